@@ -31,12 +31,15 @@ SETTINGS = os.environ.get("EIP_AGENT_CONF", "/etc/eip-agent/eip-agent.conf")
 
 def prepared() -> tuple[Any, Any, Any]:
     """The agent's settings, its metadata service, and keys that have been read."""
-    from eip_agent.observe.metadata import Keyring, MetadataService  # noqa: PLC0415 - path is first
+    from eip_agent.observe.metadata import (
+        CredentialCache,  # noqa: PLC0415 - path is first
+        ImdsClient,  # noqa: PLC0415 - path is first
+    )
     from eip_agent.settings import load_settings  # noqa: PLC0415
 
     settings = load_settings(SETTINGS, {})
-    service = MetadataService(settings.metadata_endpoint)
-    keyring = Keyring(service, None)
+    service = ImdsClient(settings.metadata_endpoint)
+    keyring = CredentialCache(service, None)
     keyring.refresh()
     here = service.identity()
     region, domain = settings.region or here.region, settings.domain or here.domain
@@ -63,23 +66,26 @@ def main(arguments: list[str]) -> None:
 def watch_way(name: str, family: str, seconds: float) -> None:
     """Notes each change of whether EventBridge answers; any answer of AWS is one."""
     from eip_agent.calls import ways  # noqa: PLC0415
-    from eip_agent.calls.aws import Clock, Endpoint  # noqa: PLC0415
-    from eip_agent.calls.channel import ExchangeError  # noqa: PLC0415
+    from eip_agent.calls.aws import (
+        AwsClock,  # noqa: PLC0415
+        ServiceClient,  # noqa: PLC0415
+    )
+    from eip_agent.calls.channel import AwsError  # noqa: PLC0415
 
     settings, _, keyring = prepared()
-    named = ways.classic_url if family == "ipv4" else ways.dualstack_url
+    named = ways.build_ipv4_url if family == "ipv4" else ways.build_dualstack_url
     url = named("events", settings)
     only(socket.AF_INET if family == "ipv4" else socket.AF_INET6)
-    private = family == "ipv4" and not settings.endpoint_url and ways.is_private(url)
+    private = family == "ipv4" and not settings.endpoint_url and ways.is_vpc_endpoint(url)
     settings = dataclasses.replace(settings, endpoint_url=url)
 
     def ask() -> bool:
         try:
             # EventBridge refuses an empty list, which changes nothing.
-            Endpoint("events", "1.1", settings, keyring, Clock()).call(
+            ServiceClient("events", "1.1", settings, keyring, AwsClock()).call(
                 "AWSEvents.PutEvents", {"Entries": []}
             )
-        except ExchangeError as error:
+        except AwsError as error:
             return error.kind in {"http", "refused", "throttled", "credentials"}
         return True
 
@@ -89,14 +95,14 @@ def watch_way(name: str, family: str, seconds: float) -> None:
 
 def watch_metadata(name: str, seconds: float) -> None:
     """Notes each change of the public addresses; None for no answer."""
-    from eip_agent.calls.channel import ExchangeError  # noqa: PLC0415
+    from eip_agent.calls.channel import AwsError  # noqa: PLC0415
 
     _, service, _ = prepared()
 
     def ask() -> list[str] | None:
         try:
             return sorted(service.public_ips())
-        except ExchangeError:
+        except AwsError:
             return None
 
     watch(name, seconds, METADATA_EVERY_SECONDS, ask, {"key": "addresses"})
@@ -158,8 +164,11 @@ def only(family: int) -> None:
 
 def speak(source: str) -> str:
     """Puts an event with this source on the bus, as a report of nobody."""
-    from eip_agent.calls.aws import Clock, Endpoint  # noqa: PLC0415
-    from eip_agent.calls.channel import ExchangeError  # noqa: PLC0415
+    from eip_agent.calls.aws import (
+        AwsClock,  # noqa: PLC0415
+        ServiceClient,  # noqa: PLC0415
+    )
+    from eip_agent.calls.channel import AwsError  # noqa: PLC0415
 
     settings, _, keyring = prepared()
     entry = {
@@ -170,10 +179,10 @@ def speak(source: str) -> str:
     }
     settings = dataclasses.replace(settings, read_seconds=10.0)
     try:
-        answer = Endpoint("events", "1.1", settings, keyring, Clock()).call(
+        answer = ServiceClient("events", "1.1", settings, keyring, AwsClock()).call(
             "AWSEvents.PutEvents", {"Entries": [entry]}
         )
-    except ExchangeError as error:
+    except AwsError as error:
         return str(error)
     (said,) = answer["Entries"]
     return "accepted" if "EventId" in said else f"{said['ErrorCode']}: {said.get('ErrorMessage')}"

@@ -66,10 +66,10 @@ def test_change_between_a_report_and_the_wait_is_reported_without_delay() -> Non
     fakes |= {"system": FakeSystem(), "credentials": None, "metadata": MagicMock(server_date="")}
     settings = Settings(cluster_id="web", node_name="n1")
     agent = Agent(settings, IDENTITY, Environment(**fakes), lambda *_, **__: None)
-    board: Any = agent._board  # noqa: SLF001 - the test plays the thread that polls IMDS
-    board.changed.queued.append(lambda: board.know(public_ips=("203.0.113.7",)))
+    board: Any = agent._store  # noqa: SLF001 - the test plays the thread that polls IMDS
+    board.changed.queued.append(lambda: board.update(public_ips=("203.0.113.7",)))
 
     agent.beat()
 
-    assert board.glance().public_ips == ("203.0.113.7",)
+    assert board.peek().public_ips == ("203.0.113.7",)
     assert board.changed.slept_seconds == 0.0

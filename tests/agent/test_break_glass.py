@@ -13,7 +13,7 @@ from agent.conclude.test_view import ME, PEER, status, with_view
 from agent.fakes import PUBLIC_IP, FakeNode, wait_until
 from agent.starts import in_background
 from eip_agent.doctor.break_glass import advise
-from eip_agent.remember.last_known import LastKnown
+from eip_agent.remember.last_known import CachedStatus
 from eip_contract.state import NO_PRIVATE_IP
 
 pytestmark = pytest.mark.long
@@ -29,18 +29,18 @@ DEAD = ("events", "dynamodb", "url")
 
 def known(
     holder: str | None = PEER, allocation_id: str = "eipalloc-0123456789abcdef0", **changes: Any
-) -> LastKnown:
+) -> CachedStatus:
     """Return the saved state, with these changes to this node's record."""
     found = status(holder, allocation_id=allocation_id)
     fields = {"interface_id": "eni-0aaaaaaaaaaaaaaa1", "private_ips": ("10.0.0.10",), **changes}
     nodes = {**found.nodes, ME: found.node(ME)._replace(**fields)}
-    return LastKnown(dataclasses.replace(found, nodes=nodes), ME, "eu-central-1", 0)
+    return CachedStatus(dataclasses.replace(found, nodes=nodes), ME, "eu-central-1", 0)
 
 
 MOVE = "crm_resource --move --resource web --node n1 --lifetime PT10M --force"
 
 
-RUNS_THERE = {"running_on": {"eip": frozenset({"n2"})}, "tops": {"eip": "web"}}
+RUNS_THERE = {"running_on": {"eip": frozenset({"n2"})}, "top_level": {"eip": "web"}}
 
 
 @pytest.mark.parametrize(

@@ -23,13 +23,13 @@ from agent.conclude.test_view import report
 from agent.fakes import ME, FakeNode, wait_until
 from agent.hostile import KINDS, Attack, dripping, endless, whole
 from eip_agent.__main__ import EX_SOFTWARE, _die, say
-from eip_agent.answer.client import NoAnswerError, answer_to
-from eip_agent.calls.aws import Clock
-from eip_agent.calls.channel import Channel, ExchangeError
-from eip_agent.calls.exchange import Exchange
+from eip_agent.answer.client import AgentUnavailableError, query_agent
+from eip_agent.calls.aws import AwsClock
+from eip_agent.calls.channel import AwsError, HttpConnection
+from eip_agent.calls.exchange import AwsArbiterClient
 from eip_agent.observe import corosync
-from eip_agent.observe.corosync import LibraryLinks, nobody_listens
-from eip_agent.observe.metadata import Keyring, MetadataService
+from eip_agent.observe.corosync import LibraryLinks, is_corosync_stopped
+from eip_agent.observe.metadata import CredentialCache, ImdsClient
 from eip_contract.validation import parse_json_object
 from needs import needed
 
@@ -52,10 +52,10 @@ def test_a_running_agent_outlives_them_all(node: FakeNode) -> None:
 @pytest.mark.parametrize("kind", [dripping, endless])
 def test_the_whole_of_an_answer_has_one_time_and_one_size(node: FakeNode, kind: Any) -> None:
     node.region.mangle = lambda status, body: kind(status, body, DICE)
-    channel = Channel(node.url, connect_seconds=1.0, read_seconds=0.5)
+    channel = HttpConnection(node.url, connect_seconds=1.0, read_seconds=0.5)
     for _ in range(4):
         began = time.monotonic()
-        with pytest.raises(ExchangeError):
+        with pytest.raises(AwsError):
             channel.request("GET", "/latest/meta-data/", None, {})
         # A second more than it may take, for a busy machine: it would drip for longer.
         assert time.monotonic() - began < 1.5
@@ -63,10 +63,10 @@ def test_the_whole_of_an_answer_has_one_time_and_one_size(node: FakeNode, kind: 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> None:
-    clock, keyring = Clock(), Keyring(MetadataService(node.url), KEYS)
+    clock, keyring = AwsClock(), CredentialCache(ImdsClient(node.url), KEYS)
     node.region.mangle = lambda status, body: kind(status, body, DICE)
-    service = MetadataService(node.url)
-    exchange = Exchange(settings(node), keyring, clock)
+    service = ImdsClient(node.url)
+    exchange = AwsArbiterClient(settings(node), keyring, clock)
     asks = (
         service.identity,
         service.credentials,
@@ -77,7 +77,7 @@ def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> N
     )
     for _ in range(1 if kind is dripping else 8):
         for ask in asks:
-            with suppress(ExchangeError):
+            with suppress(AwsError):
                 ask()
 
 
@@ -188,8 +188,8 @@ def test_whoever_asks_for_the_status_waits_for_no_answer_without_an_end(
     monkeypatch.setattr("eip_agent.answer.client._ANSWER_SECONDS", 1.0)
     with (
         planted(tmp_path / "s", parts()),
-        pytest.raises(NoAnswerError),
-        answer_to("status", str(tmp_path / "s")),
+        pytest.raises(AgentUnavailableError),
+        query_agent("status", str(tmp_path / "s")),
     ):
         pass
 
@@ -199,16 +199,20 @@ def test_a_number_without_an_end_is_an_unreadable_answer(node: FakeNode) -> None
         yield whole(status, body.replace(b'{"N": "1"}', b'{"N": 1e999}', 1))
 
     node.region.mangle = answer
-    exchange = Exchange(settings(node), Keyring(MetadataService(node.url), KEYS), Clock())
-    with pytest.raises(ExchangeError, match="cannot be read"):
+    exchange = AwsArbiterClient(
+        settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
+    )
+    with pytest.raises(AwsError, match="cannot be read"):
         exchange.get_status(consistent=True)
 
 
 def test_keys_are_renewed_by_awss_time(node: FakeNode) -> None:
-    clock = Clock()
-    clock.heard(email.utils.formatdate(time.time() + 3600, usegmt=True))  # ours is an hour behind
+    clock = AwsClock()
+    clock.synchronize(
+        email.utils.formatdate(time.time() + 3600, usegmt=True)
+    )  # ours is an hour behind
     soon = dataclasses.replace(KEYS, expires_at=int(time.time()) + 3700)
-    keyring = Keyring(MetadataService(node.url), soon, clock)
+    keyring = CredentialCache(ImdsClient(node.url), soon, clock)
     keyring.refresh()
     assert keyring.current() != soon
 
@@ -217,7 +221,7 @@ def test_the_library_is_not_asked_while_nobody_but_a_stranger_listens(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It would wait for ever for one that takes the connection and says nothing."""
-    monkeypatch.setattr(corosync, "nobody_listens", lambda: True)
+    monkeypatch.setattr(corosync, "is_corosync_stopped", lambda: True)
     library = Mock()
     monkeypatch.setattr("ctypes.CDLL", lambda _name: library)
     assert LibraryLinks(timeout_seconds=30).read([1, 2]) is None
@@ -253,6 +257,6 @@ def test_who_squats_on_corosyncs_name_is_not_corosync() -> None:
         try:
             assert squatter.stdout is not None
             squatter.stdout.readline()
-            assert nobody_listens([b"\0" + name.encode()])
+            assert is_corosync_stopped([b"\0" + name.encode()])
         finally:
             squatter.kill()

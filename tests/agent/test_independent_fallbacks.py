@@ -12,9 +12,9 @@ import pytest
 from agent.conclude.test_view import report
 from agent.fakes import PEER, PUBLIC_IP, FakeNode, _Handler, wait_until
 from agent.starts import in_background
-from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.channel import AwsError
 from eip_agent.doctor import region
-from eip_agent.observe.metadata import MetadataService
+from eip_agent.observe.metadata import ImdsClient
 from eip_agent.settings import Settings
 
 ROLES, ROLE = "security-credentials/", "security-credentials/node"
@@ -76,10 +76,10 @@ def test_addresses_are_read_while_a_credentials_request_is_in_progress(
 
     monkeypatch.setattr(_Handler, "do_GET", block_on_credentials)
     node.region.public_ips = [PUBLIC_IP]
-    service = MetadataService(node.url)
+    service = ImdsClient(node.url)
 
     def read_credentials() -> None:
-        with contextlib.suppress(ExchangeError):
+        with contextlib.suppress(AwsError):
             service.credentials()
 
     thread = threading.Thread(target=read_credentials)
@@ -93,9 +93,9 @@ def test_addresses_are_read_while_a_credentials_request_is_in_progress(
 
 
 def test_imds_is_read_again_after_it_returned_an_invalid_token(node: FakeNode) -> None:
-    service = MetadataService(node.url)
+    service = ImdsClient(node.url)
     node.region.token = "<html>\r\nProxy error\r\n</html>"
-    with pytest.raises(ExchangeError):
+    with pytest.raises(AwsError):
         service.public_ips()
     node.region.token, node.region.public_ips = "token", [PUBLIC_IP]
     assert service.public_ips() == (PUBLIC_IP,)

@@ -127,6 +127,9 @@ def test_client_detects_missing_permissions_by_the_error_code(
 ) -> None:
     response = json.dumps({"outcome": "error", "error_code": code, "reason": message}).encode()
     monkeypatch.setattr(client, "_ask", lambda *_: response)
-    with pytest.raises(client.NoAnswerError) as caught, client.answer_to("status", "agent.sock"):
+    with (
+        pytest.raises(client.AgentUnavailableError) as caught,
+        client.query_agent("status", "agent.sock"),
+    ):
         pass
     assert caught.value.refused is is_refused

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from agent.fakes import ME, PEER, ROOT, FakeNode
 from eip_agent.__main__ import main
-from eip_agent.answer.server import LocalServer
+from eip_agent.answer.server import ControlServer
 from eip_agent.settings import load_settings
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(30)]
@@ -140,7 +140,7 @@ def test_break_glass_says_what_it_could_not_check(node: FakeNode, typed: Typed) 
 def test_a_forged_answer_reaches_no_terminal_and_ends_no_command(
     node: FakeNode, typed: Typed, answer: dict[str, Any]
 ) -> None:
-    LocalServer(str(node.socket), lambda *_: answer, print).start()
+    ControlServer(str(node.socket), lambda *_: answer, print).start()
     start = node.act("start")
     ends = [
         typed("status"),

@@ -8,7 +8,7 @@ from argparse import Namespace
 from pathlib import Path
 
 import pytest
-from eip_agent.calls.commands import NoAnswerError
+from eip_agent.calls.commands import CommandError
 from eip_agent.settings import Settings
 from eip_agent.setup.command import Setup
 from needs import needed
@@ -38,5 +38,5 @@ def test_a_stop_that_maintenance_mode_holds_back_is_seen(
     file.write_text(running)
     setup._at_rest([])  # noqa: SLF001 - the rest of a setup needs a live cluster
     file.write_text(running.replace("<constraints/>", BAN))
-    with pytest.raises(NoAnswerError, match="would stop app on n1"):
+    with pytest.raises(CommandError, match="would stop app on n1"):
         setup._at_rest([])  # noqa: SLF001

@@ -61,7 +61,7 @@ class FakeNode:
 
     def setup(self, policy: str = "freeze") -> tuple[int, str]:
         asked = Namespace(shell="pcs", leave=None, yes=True, quorum_device=policy)  # noqa: S604
-        status = command.setup(vote.ThirdVote, Settings(), asked)
+        status = command.setup(vote.QuorumDeviceSetup, Settings(), asked)
         return status, "".join(self._capsys.readouterr())
 
     def has(self, text: str) -> bool:

@@ -202,7 +202,7 @@ BUGS = (
         id="N4",
         name="The agent never has Pacemaker refresh a resource that lost its IP",
         file=f"{_AGENT}/agent.py",
-        original="self._losses.step(s)",
+        original="self._losses.step(snapshot)",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node",
     ),

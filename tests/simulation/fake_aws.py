@@ -10,7 +10,14 @@ from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
 
 from simulation.clock import EPOCH_SECONDS, Event
-from simulation.product import FUNCTION_SECONDS, Clock, Credentials, ExchangeError, Keys, Settings
+from simulation.product import (
+    FUNCTION_TIMEOUT_SECONDS,
+    AwsClock,
+    AwsError,
+    CredentialProvider,
+    Credentials,
+    Settings,
+)
 
 if TYPE_CHECKING:
     from simulation.node import Node
@@ -48,14 +55,16 @@ class FakeMetadataService:
     def _request(self) -> None:
         self._node.loop.sleep(0.003)
         if self._node.region.weather.strikes("metadata_error"):
-            raise ExchangeError("timeout", "metadata")
+            raise AwsError("timeout", "metadata")
         self.server_date = _date_header(self._node)
 
 
 class FakeArbiterClient:
     """EventBridge, the function URL and DynamoDB, as one node reaches them."""
 
-    def __init__(self, node: Node, settings: Settings, keys: Keys, clock: Clock) -> None:
+    def __init__(
+        self, node: Node, settings: Settings, keys: CredentialProvider, clock: AwsClock
+    ) -> None:
         self._node, self._region = node, node.region
         self._settings, self._keys, self._clock = settings, keys, clock
 
@@ -74,27 +83,27 @@ class FakeArbiterClient:
             responded.set()
 
         self._region.called_by(report, respond)
-        if not responded.wait(self._settings.read_seconds + FUNCTION_SECONDS):
-            raise ExchangeError("timeout", "function.example")
+        if not responded.wait(self._settings.read_seconds + FUNCTION_TIMEOUT_SECONDS):
+            raise AwsError("timeout", "function.example")
         if responses[0] is None:
-            raise ExchangeError("http", "function.example")
+            raise AwsError("http", "function.example")
         return responses[0]
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
         self._request("dynamodb.example", "dynamodb_error")
         return self._region.status(self._settings.cluster_id, consistent=consistent)
 
-    def drop_ipv4(self) -> None:
+    def close_ipv4_connections(self) -> None:
         """Do nothing, because the fake keeps no connections."""
 
     def _request(self, host: str, fault: str) -> None:
-        """Wait for one round trip, and raise `ExchangeError` if it fails."""
+        """Wait for one round trip, and raise `AwsError` if it fails."""
         node = self._node
         self._keys.current()
         node.loop.sleep(node.rng.uniform(0.005, 0.03))
         if node.aws_cut:
             node.loop.sleep(0.5 if node.rng.random() < 0.5 else 2.0)
-            raise ExchangeError("connect", f"{host} did not accept the connection")
-        self._clock.heard(_date_header(node))
+            raise AwsError("connect", f"{host} did not accept the connection")
+        self._clock.synchronize(_date_header(node))
         if self._region.weather.strikes(fault):
-            raise ExchangeError("throttled", host)
+            raise AwsError("throttled", host)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Self
 
 from simulation.clock import BOOT_SECONDS, EPOCH_SECONDS, Condition, Event, Loop, Process
-from simulation.product import Ended, Files, Handler, System
+from simulation.product import CommandResult, Files, Handler, System
 
 RUN_DIRECTORY = "/run/eip-agent/"
 
@@ -16,7 +16,7 @@ class FakeSystem(System):
     """Virtual time, and threads that are tasks of one simulated process."""
 
     def __init__(
-        self, loop: Loop, process: Process, run: Callable[[Sequence[str], float], Ended]
+        self, loop: Loop, process: Process, run: Callable[[Sequence[str], float], CommandResult]
     ) -> None:
         self._loop, self._process, self._run = loop, process, run
 
@@ -40,7 +40,7 @@ class FakeSystem(System):
         command: Sequence[str],
         timeout_seconds: float,
         environment: Mapping[str, str] | None = None,  # noqa: ARG002 - no fake tool reads it
-    ) -> Ended:
+    ) -> CommandResult:
         return self._run(command, timeout_seconds)
 
 

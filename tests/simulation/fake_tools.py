@@ -12,13 +12,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from simulation.product import (
-    COMMAND_SECONDS,
-    Chance,
+    QUERY_TIMEOUT_SECONDS,
     CibCopy,
-    Ended,
-    NoAnswerError,
-    NoReadingError,
-    PacemakerView,
+    ClusterView,
+    CommandError,
+    CommandResult,
+    LinkQueryError,
+    Placement,
     Settings,
 )
 
@@ -48,7 +48,7 @@ class FakeTools:
     def _agent_of(self, resource: str) -> str:
         return "heartbeat:Dummy" if self._node.is_plain(resource) else "eip-arbiter:eip"
 
-    def run(self, command: Sequence[str], timeout_seconds: float) -> Ended:
+    def run(self, command: Sequence[str], timeout_seconds: float) -> CommandResult:
         """Run one command."""
         name, *arguments = command
         error = self._wait_for(name, timeout_seconds)
@@ -66,19 +66,19 @@ class FakeTools:
                 "crm_mon": lambda _: (0, self._crm_mon_xml(self._node.pacemaker_view())),
                 "crm_resource": self._node.crm_resource,
             }[name](arguments)
-        return Ended(name, status, output)
+        return CommandResult(name, status, output)
 
-    def look(self, _node_name: str, /) -> tuple[PacemakerView, str]:
+    def poll(self, _node_name: str, /) -> tuple[ClusterView, str]:
         """Return what `crm_mon` shows.
 
         The view does not correct the node's name, so a fault can make an agent use a wrong one.
         """
         is_disconnected = self._node.trouble("crm_mon") == "not_connected"
-        error = self._wait_for("crm_mon", COMMAND_SECONDS)
+        error = self._wait_for("crm_mon", QUERY_TIMEOUT_SECONDS)
         if is_disconnected:
-            return PacemakerView(state="offline"), ""
+            return ClusterView(state="offline"), ""
         if error:
-            return PacemakerView(unreadable=error.trouble()), ""
+            return ClusterView(unreadable=error.describe_error()), ""
         view = self._node.pacemaker_view()
         return view, self._crm_mon_xml(view)
 
@@ -87,9 +87,9 @@ class FakeTools:
         node = self._node
         root = ET.fromstring(self._ask("cibadmin", "--query"))  # noqa: S314 - the fake's own
         codes = {name: node.find_obstacle(name) for name in settings.resources}
-        chances = {name: Chance(code is None, reason_code=code) for name, code in codes.items()}
+        chances = {name: Placement(code is None, reason_code=code) for name, code in codes.items()}
 
-        def forecast(_holders: Mapping[str, str]) -> dict[str, Chance]:
+        def forecast(_holders: Mapping[str, str]) -> dict[str, Placement]:
             # The real forecast needs these tools too, and fails if one of them does.
             for tool in ("crm_mon", "crm_resource", "corosync-quorumtool"):
                 if node.trouble(tool):
@@ -100,23 +100,23 @@ class FakeTools:
         return CibCopy(root, forecast)
 
     def _ask(self, *command: str) -> str:
-        done = self.run(command, COMMAND_SECONDS)
+        done = self.run(command, QUERY_TIMEOUT_SECONDS)
         if done.status != 0:
-            raise NoAnswerError(done.trouble())
+            raise CommandError(done.describe_error())
         return done.output
 
-    def _wait_for(self, name: str, timeout_seconds: float) -> Ended | None:
+    def _wait_for(self, name: str, timeout_seconds: float) -> CommandResult | None:
         """Wait for as long as a command takes; return its result if a fault makes it fail."""
         node = self._node
         fault = node.trouble(name)
         if fault == "hangs":
             node.loop.sleep(timeout_seconds)
-            return Ended(name, None, "", f"no answer within {timeout_seconds:g} s")
+            return CommandResult(name, None, "", f"no answer within {timeout_seconds:g} s")
         is_slow = name == "crm_resource"
         node.loop.sleep(node.rng.uniform(*CRM_RESOURCE_SECONDS) if is_slow else QUERY_SECONDS)
-        return Ended(name, 1, "", "Error performing operation") if fault else None
+        return CommandResult(name, 1, "", "Error performing operation") if fault else None
 
-    def _cib_version(self, view: PacemakerView) -> int:
+    def _cib_version(self, view: ClusterView) -> int:
         """Return a number that increases whenever the cluster's state has changed."""
         node = self._node
         state = view, [node.could_run(name) for name in node.resources]
@@ -124,7 +124,7 @@ class FakeTools:
             self._state, self._version = state, self._version + 1
         return self._version
 
-    def _crm_mon_xml(self, view: PacemakerView) -> str:
+    def _crm_mon_xml(self, view: ClusterView) -> str:
         """Return the parts of `crm_mon`'s XML that the agent reads in addition to the view."""
         return (
             f'<pacemaker-result><summary><last_change time="{self._cib_version(view)}"/></summary>'
@@ -190,5 +190,5 @@ class FakeLinks:
         fault = self._node.trouble("corosync-cfgtool")
         if fault:
             self._node.loop.sleep(2.0 if fault == "hangs" else 0.01)
-            raise NoReadingError(fault)
+            raise LinkQueryError(fault)
         return self._node.links(node_ids)

@@ -17,7 +17,7 @@ from simulation.configuration import GROUP
 from simulation.fake_machine import FakeFiles
 from simulation.pacemaker import PacemakerCluster
 from simulation.pacemaker_state import Peer
-from simulation.product import PacemakerView
+from simulation.product import ClusterView
 from simulation.region import Region
 from simulation.resource_agent import KILLED, ResourceAgent
 
@@ -70,7 +70,7 @@ class Node:
         self.agent: AgentProcess | None = None
         self.files = FakeFiles(self.resource_agent.files)
         self._names = {each.number: name for name, each in cluster.peers.items()}
-        self.pacemaker_view: Callable[[], PacemakerView] = lambda: cluster.shown(peer)
+        self.pacemaker_view: Callable[[], ClusterView] = lambda: cluster.shown(peer)
         """Returns what `crm_mon` shows on this node. A scenario can replace it."""
 
     @property

@@ -11,7 +11,7 @@ from __future__ import annotations
 from simulation.pacemaker_state import Cib, Peer, Side
 from simulation.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
 from simulation.pacemaker_view import shown
-from simulation.product import PacemakerView
+from simulation.product import ClusterView
 
 REJOIN_SECONDS = (0.5, 3.0)
 """From the start of Pacemaker's daemons, where Corosync runs, until they are members."""
@@ -137,6 +137,6 @@ class PacemakerCluster(Transitions):
         peer.side.cib.epoch += 1
         self.schedule(peer.side)
 
-    def shown(self, peer: Peer) -> PacemakerView:
+    def shown(self, peer: Peer) -> ClusterView:
         """What `crm_mon` shows on this node, as the agent's parser reads it."""
         return shown(self, peer)

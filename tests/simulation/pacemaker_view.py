@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from simulation.configuration import GROUP
 from simulation.pacemaker_state import Peer, state_of
-from simulation.product import UNHEARD, PacemakerView
+from simulation.product import UNREACHABLE_SUFFIX, ClusterView
 
 if TYPE_CHECKING:
     from simulation.pacemaker_transitions import Transitions
@@ -14,19 +14,19 @@ if TYPE_CHECKING:
 RED = ("Pacemaker node health is red",)
 
 
-def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
+def shown(cluster: Transitions, peer: Peer) -> ClusterView:
     """What `crm_mon` shows on this node, as the agent's parser reads it."""
     if peer.stack in ("down", "crashed"):
-        return PacemakerView(state="offline")
+        return ClusterView(state="offline")
     if peer.stack == "dead":
-        return PacemakerView(state="unknown")
+        return ClusterView(state="unknown")
     side = peer.side
     names = cluster.configuration.names
     if peer.unprobed and len(side.members) == 1 and cluster.now < side.ready_at:
         ids = {name: cluster.peers[name].number for name in names}
         others = frozenset(names) - {peer.name}
         roles = dict.fromkeys(peer.resources, "stopped")
-        return PacemakerView(state="pending", left=others, node_ids=ids, roles=roles)
+        return ClusterView(state="pending", left=others, node_ids=ids, roles=roles)
     lost = frozenset(n for n in names if n not in side.members and n not in side.cib.left)
     roles, running_on, failed_here, incomplete = {}, {}, set(), {}
     for resource, here in peer.resources.items():
@@ -50,16 +50,18 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
     banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
     missing = [name for name in cluster.configuration.group if roles[name] != "started"]
     is_broken = any(roles[name] == "stopped" and name in failed_here for name in missing)
-    return PacemakerView(
+    return ClusterView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
         dc=side.dc,
         quorate=cluster.quorate(side),
         members=side.members,
         instances=tuple(value.partition("@")[0] for value in said.values()),
-        heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),
+        heard=frozenset(
+            name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+        ),
         online=frozenset(n for n in side.members if cluster.configuration.state_of(n) == "online"),
         lost=lost,
-        under_way=any(
+        is_in_transition=any(
             cluster.peers[name].resources[resource].role in ("Starting", "Stopping")
             for name in side.members
             for resource in peer.resources
@@ -68,7 +70,7 @@ def shown(cluster: Transitions, peer: Peer) -> PacemakerView:
         node_ids={name: cluster.peers[name].number for name in names},
         roles=roles,
         running_on=running_on,
-        tops=tops,
+        top_level=tops,
         unfinished=frozenset([GROUP] if missing else []),
         broken=frozenset([GROUP] if is_broken else []),
         banned_here={tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned},

@@ -11,8 +11,8 @@ from typing import Any
 
 from eip_agent.conclude import view
 from eip_agent.observe import watchers
-from eip_agent.observe.watchers import Watchers
-from eip_agent.remember.board import Board
+from eip_agent.observe.watchers import ClusterMonitor
+from eip_agent.remember.board import StateStore
 from eip_agent.report import contents
 from eip_agent.report.reporter import Reporter
 from eip_arbiter.arbitration.arbiter import Arbiter
@@ -44,7 +44,7 @@ def part_of_a_group_starts_for_ever() -> list[Patch]:
 @mutant
 def copies_of_a_clone_claim_for_ever() -> list[Patch]:
     """What runs on every node as Pacemaker means it is claimed by all but the holder."""
-    return [(contents, "runs_there_as_well", lambda s, resource, address: False)]
+    return [(contents, "is_running_here_and_on_holder", lambda s, resource, address: False)]
 
 
 @mutant
@@ -102,34 +102,34 @@ def _spoke_when_it_arrived(original: Any) -> Any:
 @mutant
 def offline_goes_on_to_stand() -> list[Patch]:
     """That Pacemaker is offline stands for looks that bring nothing, though Corosync is back."""
-    original = Watchers._stands  # noqa: SLF001
+    original = ClusterMonitor._stands  # noqa: SLF001
 
-    def stands(self: Watchers, before: Any, now: float) -> bool:
+    def stands(self: ClusterMonitor, before: Any, now: float) -> bool:
         offline = before.pacemaker.state == "offline" and not before.corosync_gone
         stands = offline and now - before.pacemaker_at < self._stands_seconds
         return stands or bool(original(self, before, now))
 
-    def know(self: Board, **facts: Any) -> None:
+    def know(self: StateStore, **facts: Any) -> None:
         if "corosync_gone" in facts:  # the news that it is back would end that view as well
             del facts["pacemaker"]
         take_in(self, **facts)
 
-    take_in = Board.know
-    return [(Watchers, "_stands", stands), (Board, "know", know)]
+    take_in = StateStore.update
+    return [(ClusterMonitor, "_stands", stands), (StateStore, "update", know)]
 
 
 @mutant
 def old_view_releases() -> list[Patch]:
     """A view that only stands for want of a reading, and says "stopped", gives an address up."""
-    original = view.resource_state
+    original = view.get_resource_state
 
     def state(s: Any, resource: str) -> str:
-        unread = s.pacemaker_trouble and s.pacemaker.state not in ("offline", "unknown")
-        if unread and resource not in s.words and s.last_roles.get(resource) == "stopped":
+        unread = s.cluster_error and s.pacemaker.state not in ("offline", "unknown")
+        if unread and resource not in s.last_actions and s.last_roles.get(resource) == "stopped":
             return "stopped"
         return original(s, resource)
 
-    return [(view, "resource_state", state)]
+    return [(view, "get_resource_state", state)]
 
 
 @mutant

@@ -7,10 +7,10 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from eip_agent.answer import operations as agent_operations
+from eip_agent.answer import operations
 from eip_agent.conclude import unheard, verdicts, view
-from eip_agent.followup.clean_up import CleanUp
-from eip_agent.followup.orders import Orders
+from eip_agent.followup.clean_up import FailureCleanup
+from eip_agent.followup.orders import FailoverRequests
 from eip_agent.observe import probes
 from eip_agent.report import contents
 from eip_arbiter.decision import replies
@@ -26,34 +26,37 @@ def grant_believed_from_an_old_read() -> list[Patch]:
     def verdict(s: Any, resource: str, lag_seconds: float) -> Any:
         address = s.address(resource)
         if address is not None and address.holder == s.instance_id:
-            return verdicts.Verdict("granted", "", address.term, address.ip)
+            return verdicts.Decision("granted", "", address.term, address.ip)
         return original(s, resource, lag_seconds)
 
-    original = verdicts.start_verdict
-    return [(agent_operations, "start_verdict", verdict)]
+    original = verdicts.decide_start
+    return [(operations, "decide_start", verdict)]
 
 
 @mutant
 def late_metadata_is_believed_at_once() -> list[Patch]:
     """An address that the metadata service still shows is taken for one that stayed."""
-    original = unheard.has_stayed
+    original = unheard.has_ip_stayed
 
     def stayed(s: Any, resource: str, ip: str, known_at: float, _lag_seconds: float) -> bool:
         return original(s, resource, ip, known_at, 1.0)
 
-    return [(unheard, "has_stayed", stayed)]
+    return [(unheard, "has_ip_stayed", stayed)]
 
 
 @mutant
 def terms_of_before_an_outage_count() -> list[Patch]:
     """A copy by the metadata service's word is lost to the last grant before that word."""
-    original = verdicts._is_outlived  # noqa: SLF001
+    original = verdicts._is_grant_superseded  # noqa: SLF001
 
     def outlived(s: Any, resource: str, address: Any) -> bool:
-        words = {**s.words, resource: dataclasses.replace(s.words[resource], unread=False)}
-        return original(dataclasses.replace(s, words=words), resource, address)
+        words = {
+            **s.last_actions,
+            resource: dataclasses.replace(s.last_actions[resource], unread=False),
+        }
+        return original(dataclasses.replace(s, last_actions=words), resource, address)
 
-    return [(verdicts, "_is_outlived", outlived)]
+    return [(verdicts, "_is_grant_superseded", outlived)]
 
 
 @mutant
@@ -65,49 +68,51 @@ def any_grant_serves_without_its_address() -> list[Patch]:
 @mutant
 def no_answer_is_a_loss() -> list[Patch]:
     """A monitor fails when the table cannot be read."""
-    original = verdicts.monitor_verdict
+    original = verdicts.decide_monitor
 
     def verdict(s: Any, *rest: Any) -> Any:
-        return verdicts.Verdict("lost", "") if s.status_trouble else original(s, *rest)
+        return verdicts.Decision("lost", "") if s.status_error else original(s, *rest)
 
-    return [(agent_operations, "monitor_verdict", verdict)]
+    return [(operations, "decide_monitor", verdict)]
 
 
 @mutant
 def refused_start_is_never_forgotten() -> list[Patch]:
     """Nobody cleans up after a refused start."""
-    return [(CleanUp, "step", lambda self, s: None)]
+    return [(FailureCleanup, "step", lambda self, s: None)]
 
 
 @mutant
 def order_is_not_followed() -> list[Patch]:
     """Pacemaker is never asked to follow an order."""
-    return [(Orders, "step", lambda self, s, now_epoch_ms: False)]
+    return [(FailoverRequests, "step", lambda self, s, now_epoch_ms: False)]
 
 
 @mutant
 def no_alert_cadence() -> list[Patch]:
     """An agent that lost sight of a peer goes on at calm cadence."""
-    return [(contents, "cadence_seconds", lambda s, settings, *rest: settings.report_seconds)]
+    return [
+        (contents, "choose_report_interval", lambda s, settings, *rest: settings.report_seconds)
+    ]
 
 
 @mutant
 def nothing_is_pending() -> list[Patch]:
     """A waiting start is not told as pending."""
-    return [(contents, "awaiting", lambda s, states: ())]
+    return [(contents, "list_pending_claims", lambda s, states: ())]
 
 
 @mutant
 def old_failure_outlives_a_start() -> list[Patch]:
     """A failure that Pacemaker showed before a start counts against what the start began."""
-    original = view.resource_state
+    original = view.get_resource_state
 
     def state(s: Any, resource: str) -> str:
         shown = s.last_roles.get(resource)
         started = original(s, resource) == "started"
         return "failed" if started and shown == "failed" else original(s, resource)
 
-    return [(view, "resource_state", state)]
+    return [(view, "get_resource_state", state)]
 
 
 @mutant

@@ -10,10 +10,9 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from eip_agent.answer import operations as agent_operations
+from eip_agent.answer import operations
 from eip_agent.conclude import verdicts
-from eip_agent.followup import clean_up as followup
-from eip_agent.followup import losses
+from eip_agent.followup import clean_up, losses
 from eip_agent.followup import orders as agent_orders
 from eip_arbiter.api import commands, requests
 from eip_arbiter.api import failover as verbs
@@ -94,7 +93,7 @@ def author_is_forgotten() -> list[Patch]:
 @mutant
 def back_off_outlives_its_reason() -> list[Patch]:
     """A refused start is tried again blindly each minute, whatever becomes of the reason."""
-    return [(followup, "_PAUSE_SECONDS", 60.0), (followup, "may_start_again", lambda *_: True)]
+    return [(clean_up, "_PAUSE_SECONDS", 60.0), (clean_up, "can_retry_start", lambda *_: True)]
 
 
 @mutant
@@ -139,12 +138,12 @@ def lost_copy_is_never_told() -> list[Patch]:
 
     def verdict(s: Any, resource: str, *rest: Any) -> Any:
         found = original(s, resource, *rest)
-        return verdicts.Verdict("unknown", "") if found.outcome == "lost" else found
+        return verdicts.Decision("unknown", "") if found.outcome == "lost" else found
 
-    original = verdicts.monitor_verdict
+    original = verdicts.decide_monitor
     return [
-        (losses, "taken_away", lambda s, resource: False),
-        (agent_operations, "monitor_verdict", verdict),
+        (losses, "has_lost_grant", lambda s, resource: False),
+        (operations, "decide_monitor", verdict),
     ]
 
 

@@ -18,17 +18,17 @@ from typing import Literal
 import yaml
 from eip_agent.agent import Agent
 from eip_agent.answer.server import Handler
-from eip_agent.calls.aws import FUNCTION_SECONDS, Clock, Credentials, Keys
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.commands import COMMAND_SECONDS, Ended, NoAnswerError
+from eip_agent.calls.aws import FUNCTION_TIMEOUT_SECONDS, AwsClock, CredentialProvider, Credentials
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult
 from eip_agent.calls.system import System
 from eip_agent.environment import Environment
-from eip_agent.observe.corosync import NoReadingError
+from eip_agent.observe.corosync import LinkQueryError
 from eip_agent.observe.metadata import Identity
 from eip_agent.observe.outlook import CibCopy
-from eip_agent.observe.pacemaker import UNHEARD
+from eip_agent.observe.pacemaker import UNREACHABLE_SUFFIX
 from eip_agent.remember.memory import Files
-from eip_agent.remember.sight import NEVER, OPEN, Chance, PacemakerView, Sight
+from eip_agent.remember.sight import NEVER, VOTE_PENDING, ClusterView, NodeState, Placement
 from eip_agent.report import voter
 from eip_agent.report.voter import Lease
 from eip_agent.settings import Settings
@@ -166,7 +166,7 @@ def get_last_report(agent: Agent) -> NodeReport | None:
 
 def get_status(agent: Agent) -> ClusterStatus | None:
     """Return the cluster's state as the agent knows it."""
-    return agent._board.glance().status
+    return agent._store.peek().status
 
 
 def get_pending_cleanups(agent: Agent) -> list[str]:

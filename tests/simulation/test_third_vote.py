@@ -24,13 +24,13 @@ from lab.limits import Allowance, Limit
 from simulation.memory_store import MemoryStore
 from simulation.product import (
     NEVER,
-    OPEN,
+    VOTE_PENDING,
     ClusterState,
+    ClusterView,
     Committed,
     Lease,
     Node,
-    PacemakerView,
-    Sight,
+    NodeState,
     encode_state_for_nodes,
     quorum_device,
     voter,
@@ -68,7 +68,7 @@ class World:
         self.now, self.cut_at, self.store = 0.0, 0.0, MemoryStore()
         self.machines, self.rings = (Machine(1), Machine(2)), itertools.count(8, 4)
         self.due: list[tuple[float, int, Callable[[], object]]] = []
-        self.ids, self.words = itertools.count(), Counter[str]()
+        self.ids, self.last_actions = itertools.count(), Counter[str]()
         # How long both nodes have had quorum, and for how long in total they may.
         self.overlap_seconds = self.overlap_limit_seconds = 0.0
         self.slow, self.late = 0.0, self.random.choice((0.2, 2.0, 15.0))
@@ -133,10 +133,10 @@ class World:
 
     def step(self, m: Machine) -> None:
         lost = () if m.whole else (f"n{3 - m.number}",)
-        view = PacemakerView(lost=frozenset(lost))
-        s = Sight(f"n{m.number}", instance_id(m.number), self.now, view, status=m.status)
+        view = ClusterView(lost=frozenset(lost))
+        s = NodeState(f"n{m.number}", instance_id(m.number), self.now, view, status=m.status)
         casts = m.lease.casts(s, m.ring, m.order, whole=m.whole)
-        if m.lease.word != OPEN:
+        if m.lease.word != VOTE_PENDING:
             m.counted_until = self.now + DEVICE_TIMEOUT_MS / 1000 if casts else NEVER
         if m.lease.ballot == m.sent[0] and self.now - m.sent[1] < 1:
             return
@@ -167,7 +167,7 @@ class World:
     def commit(self, m: Machine, snapshot: ClusterState, count: quorum_device.VoteDecision) -> None:
         written = self.store.write(snapshot, replace(snapshot, votes=count.votes), count.read_set)
         if isinstance(written, Committed):
-            self.words.update(vote.state for vote in count.votes.values())
+            self.last_actions.update(vote.state for vote in count.votes.values())
             self.tell(m, written.state)
 
     def tell(self, m: Machine, snapshot: ClusterState) -> None:
@@ -195,7 +195,7 @@ def test_never_two_halves_have_the_vote_and_one_has_it_once_aws_is_back() -> Non
         world.mend_all_but_the_ring()
         world.run(CALM_SECONDS, faults=False)
         assert len(world.quorate) == 1, seed
-        words += world.words
+        words += world.last_actions
     assert words.keys() >= {LENT, KEPT, REFUSED}
 
 

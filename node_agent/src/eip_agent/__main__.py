@@ -20,12 +20,12 @@ from typing import Any, Callable, TypeVar
 
 from eip_agent import __version__
 from eip_agent.agent import Agent
-from eip_agent.answer.client import NoAnswerError
+from eip_agent.answer.client import AgentUnavailableError
 from eip_agent.calls.aws import Credentials
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.environment import build_environment
-from eip_agent.observe.metadata import Identity, MetadataService
+from eip_agent.observe.metadata import Identity, ImdsClient
 from eip_agent.settings import DEFAULT_PATH, Settings, SettingsError, load_settings
 
 EX_CONFIG, EX_UNAVAILABLE, EX_SOFTWARE = 78, 69, 70
@@ -110,10 +110,13 @@ def _doctor(arguments: argparse.Namespace) -> int:
 
 def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
     """The doctor has the last word, but the exit status says whether the change was made."""
-    from eip_agent.setup.command import Setup, setup  # noqa: PLC0415 - not for the service
-    from eip_agent.setup.vote import ThirdVote  # noqa: PLC0415
+    from eip_agent.setup.command import (
+        Setup,  # noqa: PLC0415 - not for the service
+        setup,  # noqa: PLC0415 - not for the service
+    )
+    from eip_agent.setup.vote import QuorumDeviceSetup  # noqa: PLC0415
 
-    status = setup(ThirdVote if arguments.quorum_device else Setup, settings, arguments)
+    status = setup(QuorumDeviceSetup if arguments.quorum_device else Setup, settings, arguments)
     if status == 0 and arguments.leave is None and arguments.quorum_device != "off":
         _doctor(arguments)
     return status
@@ -122,15 +125,18 @@ def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
 def _show(settings: Settings, arguments: argparse.Namespace) -> int:
     """Prints the page of `status` or `break-glass`, or why there is none."""
     from eip_agent.answer import shown  # noqa: PLC0415 - the service needs none of it
-    from eip_agent.doctor.break_glass import break_glass, moved  # noqa: PLC0415
+    from eip_agent.doctor.break_glass import (
+        break_glass,  # noqa: PLC0415
+        moved,  # noqa: PLC0415
+    )
 
     try:
         if arguments.command == "status":
             page = shown.status(settings.socket, as_json=arguments.json)
         else:
             page = moved(settings) if arguments.moved else break_glass(settings, arguments.json)
-    except NoAnswerError as error:
-        sys.stderr.write("eip-agent: " + "\n".join(map(shown.printable, error.args)) + "\n")
+    except AgentUnavailableError as error:
+        sys.stderr.write("eip-agent: " + "\n".join(map(shown.sanitize, error.args)) + "\n")
         return EX_UNAVAILABLE
     sys.stdout.write(f"{page}\n")
     return 0
@@ -191,7 +197,7 @@ def run(settings: Settings) -> int:
     # The unit is ordered before Corosync and Pacemaker: they must not wait for anything but this.
     notify("READY=1\nSTATUS=asking the metadata service who this instance is")
     watchdog = _Watchdog(stopping)
-    metadata = MetadataService(settings.metadata_endpoint)
+    metadata = ImdsClient(settings.metadata_endpoint)
     identity = watchdog.during(lambda: _identity(metadata))
     fixed = _environment_credentials()
     environment = watchdog.during(lambda: build_environment(settings, metadata, fixed, say))
@@ -247,14 +253,14 @@ class _Watchdog:
         return results[0]
 
 
-def _identity(metadata: MetadataService) -> Identity:
+def _identity(metadata: ImdsClient) -> Identity:
     """Who this instance is, asked until it is answered."""
-    asking = Outcome("Asking the metadata service who this instance is", say)
+    asking = CallStatus("Asking the metadata service who this instance is", say)
     while True:
         try:
             return metadata.identity()
-        except ExchangeError as error:
-            asking.failed(error.code, str(error))
+        except AwsError as error:
+            asking.record_failure(error.code, str(error))
             time.sleep(1.0)
 
 

@@ -12,25 +12,25 @@ from typing import TYPE_CHECKING, Callable
 
 from eip_contract.envelope import build_event_source
 
-from eip_agent.answer.operations import Operations
-from eip_agent.calls.aws import Clock
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.commands import Run, Say
+from eip_agent.answer.operations import RequestHandler
+from eip_agent.calls.aws import AwsClock
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.commands import Say, ToolRunner
 from eip_agent.environment import Environment
-from eip_agent.followup.clean_up import CleanUp
-from eip_agent.followup.losses import Losses
-from eip_agent.followup.orders import Orders
-from eip_agent.observe.health import Health
-from eip_agent.observe.metadata import Identity, InstanceMetadata, Keyring
-from eip_agent.observe.outlook import Outlook
-from eip_agent.observe.probes import has_left
+from eip_agent.followup.clean_up import FailureCleanup
+from eip_agent.followup.losses import Reprobe
+from eip_agent.followup.orders import FailoverRequests
+from eip_agent.observe.health import HealthMonitor
+from eip_agent.observe.metadata import CredentialCache, Identity, InstanceMetadata
+from eip_agent.observe.outlook import ReadinessCheck
+from eip_agent.observe.probes import is_uninstalled
 from eip_agent.observe.sources import ArbiterClient, Sources
-from eip_agent.observe.watchers import Watchers
-from eip_agent.remember.board import Board
-from eip_agent.remember.last_known import Keeper
-from eip_agent.remember.memory import Words
-from eip_agent.report.away import Away
-from eip_agent.report.introduction import Introduction
+from eip_agent.observe.watchers import ClusterMonitor
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.last_known import StatusCache
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.report.away import OutageHook
+from eip_agent.report.introduction import NodeAttribute
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 
@@ -61,30 +61,34 @@ class Agent:
         files.make_directory(run_dir)
         files.make_directory(settings.state_dir)
 
-        self._clock = Clock(system)
-        keyring = Keyring(metadata, environment.credentials, self._clock)
+        self._clock = AwsClock(system)
+        keyring = CredentialCache(metadata, environment.credentials, self._clock)
         try:
             keyring.refresh()
-        except ExchangeError as error:
+        except AwsError as error:
             say("There are no credentials yet", priority=LOG_WARNING, reason=error)
         self._arbiter = arbiter = environment.connect(settings, keyring, self._clock)
         incarnation = _epoch_seconds(self._clock, metadata, arbiter)
 
-        words = Words(run_dir, files)
-        self._board = board = Board(settings.node_name, identity.instance_id, words, say, system)
-        self._keeper = Keeper(board, settings, self._clock.now_ms, files)
+        words = RuntimeFiles(run_dir, files)
+        self._store = store = StateStore(
+            settings.node_name, identity.instance_id, words, say, system
+        )
+        self._keeper = StatusCache(store, settings, self._clock.now_ms, files)
 
         crm_resource = self._tool(settings.crm_resource)
-        self._clean_up = CleanUp(words, settings.resources, crm_resource, say, system.monotonic())
-        self._losses = Losses(crm_resource, say)
-        self._orders = Orders(crm_resource, self._tool("crm_attribute"), say)
-        self._introduction = Introduction(
+        self._clean_up = FailureCleanup(
+            words, settings.resources, crm_resource, say, system.monotonic()
+        )
+        self._losses = Reprobe(crm_resource, say)
+        self._orders = FailoverRequests(crm_resource, self._tool("crm_attribute"), say)
+        self._introduction = NodeAttribute(
             settings, self._tool(settings.attrd_updater), self._tool(settings.cibadmin), say
         )
 
         self._publisher = self._build_publisher(identity)
         self._reporter = Reporter(
-            board,
+            store,
             settings,
             identity=identity,
             incarnation=incarnation,
@@ -92,7 +96,7 @@ class Agent:
             orders=self._orders,
             say=say,
         )
-        self._away = Away(board, settings, say)
+        self._away = OutageHook(store, settings, say)
 
         sources = Sources(
             arbiter=arbiter,
@@ -102,12 +106,12 @@ class Agent:
             controller=environment.controller,
             links=environment.links,
         )
-        self._watchers = Watchers(board, settings, sources, say)
-        self._health = Health(settings, say, system)
-        self._outlook = Outlook(board, settings, environment.copy_cib, say)
+        self._watchers = ClusterMonitor(store, settings, sources, say)
+        self._health = HealthMonitor(settings, say, system)
+        self._outlook = ReadinessCheck(store, settings, environment.copy_cib, say)
 
-        operations = Operations(
-            board,
+        operations = RequestHandler(
+            store,
             settings,
             reporter=self._reporter,
             publisher=self._publisher,
@@ -116,25 +120,27 @@ class Agent:
             say=say,
         )
         self._server = environment.listen(operations.handle)
-        self._exporter = _exporter(board, settings, self._clock, say)
+        self._exporter = _exporter(store, settings, self._clock, say)
 
-    def _tool(self, command: str) -> Run:
-        return partial(self._system.attempt, shlex.split(command))
+    def _tool(self, command: str) -> ToolRunner:
+        return partial(self._system.try_command, shlex.split(command))
 
     def _build_publisher(self, identity: Identity) -> Publisher:
         """Return the publisher for EventBridge, backed by one for the function URL if it is set."""
         via_url = None
         if self._settings.function_url:
-            via_url = Publisher(self._call_function, self._board.calling, system=self._system)
+            via_url = Publisher(
+                self._call_function, self._store.function_url_calls, system=self._system
+            )
         put = partial(self._arbiter.put_report, _source(identity))
-        return Publisher(put, self._board.publishing, via_url, self._system)
+        return Publisher(put, self._store.eventbridge_calls, via_url, self._system)
 
     def start(self, during: Callable[[Callable[[], object]], object]) -> None:
         """Looks once, so that the first report is a true one, then starts all threads.
 
         A look may take longer than systemd waits for a sign: `during` does it, and gives signs.
         """
-        board, watchers = self._board, self._watchers
+        store, watchers = self._store, self._watchers
         self._keeper.recall()
         self._start_voting()
         # The links come before Pacemaker too: without them nothing tells that Corosync is gone.
@@ -153,14 +159,14 @@ class Agent:
             self._exporter.start()
         never = self._system.new_event()
         for step, wake in (
-            (watchers.observe, board.observer_wake),
+            (watchers.observe, store.cluster_wake),
             (watchers.watch_links, never),
-            (watchers.read_status, board.status_wake),
-            (watchers.ask_metadata, board.metadata_wake),
+            (watchers.read_status, store.status_wake),
+            (watchers.ask_metadata, store.metadata_wake),
             (watchers.refresh_credentials, never),
-            (self._follow_up, board.order_wake),
+            (self._follow_up, store.action_wake),
             (self._health.step, never),
-            (self._outlook.step, board.outlook_wake),
+            (self._outlook.step, store.readiness_wake),
             (self._keeper.step, never),
             *([(self._away.step, never)] if self._settings.unreachable_command else []),
         ):
@@ -169,21 +175,23 @@ class Agent:
     @property
     def node_name(self) -> str:
         """This node's name as Pacemaker says it, once it did."""
-        return self._board.glance().node_name
+        return self._store.peek().node_name
 
     def beat(self) -> None:
         """Reports if there is news or a report is due, then waits for more; for the main thread."""
         # The lock is held until the wait begins, so that no change can slip in unnoticed.
-        with self._board.changed:
-            due_in = self._reporter.pulse()
-            s = self._board.glance()
+        with self._store.changed:
+            due_in = self._reporter.tick()
+            snapshot = self._store.peek()
             # Only what Pacemaker contradicts becomes news by time alone.
-            longest = _FOLLOW_UP_SECONDS if s.contradicted_since else _LONGEST_WAIT_SECONDS
-            self._board.changed.wait(max(0.0, min(due_in, longest)))
+            longest = _FOLLOW_UP_SECONDS if snapshot.contradicted_since else _LONGEST_WAIT_SECONDS
+            self._store.changed.wait(max(0.0, min(due_in, longest)))
 
     def shut_down(self) -> None:
         """Says goodbye; nothing is released."""
-        self._reporter.shut_down(left=has_left(self._settings, self._board.glance(), self._system))
+        self._reporter.shut_down(
+            left=is_uninstalled(self._settings, self._store.peek(), self._system)
+        )
         if self._exporter:
             self._exporter.stop()
 
@@ -191,31 +199,31 @@ class Agent:
         began = self._system.monotonic()
         status = self._arbiter.call_function(report)
         if status is not None:
-            self._watchers.state.take_answer(status, began)
+            self._watchers.state.apply_response(status, began)
 
     def _start_voting(self) -> None:
         """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
-        if self._board.glance().ballot is None and self._environment.quorum_device_nodes():
-            from eip_agent.report.voter import Voter  # noqa: PLC0415
+        if self._store.peek().ballot is None and self._environment.quorum_device_nodes():
+            from eip_agent.report.voter import QuorumDevice  # noqa: PLC0415
 
-            voter = Voter(self._board, self._settings, self._reporter, self._say)
+            voter = QuorumDevice(self._store, self._settings, self._reporter, self._say)
             self._system.start_thread(voter.run)
 
     def _follow_up(self) -> float:
         self._start_voting()
-        s = self._board.sight()
-        self._clean_up.step(s)
-        with self._board.changed:
+        snapshot = self._store.snapshot()
+        self._clean_up.step(snapshot)
+        with self._store.changed:
             owed = frozenset(self._clean_up.resources)
-            if owed != self._board.glance().owed:
-                self._board.know(owed=owed)
-        self._losses.step(s)
-        if self._orders.step(s, self._clock.now_ms()):
-            self._board.know()
-        self._introduction.step(s)
-        if s.orders:
+            if owed != self._store.peek().pending_cleanups:
+                self._store.update(pending_cleanups=owed)
+        self._losses.step(snapshot)
+        if self._orders.step(snapshot, self._clock.now_ms()):
+            self._store.update()
+        self._introduction.step(snapshot)
+        if snapshot.orders:
             return self._settings.claim_seconds
-        is_calm = not owed and self._board.cadence_seconds >= self._settings.report_seconds
+        is_calm = not owed and self._store.report_interval_seconds >= self._settings.report_seconds
         return _CALM_FOLLOW_UP_SECONDS if is_calm else _FOLLOW_UP_SECONDS
 
 
@@ -229,24 +237,23 @@ def _located(settings: Settings, identity: Identity) -> Settings:
     return dataclasses.replace(settings, region=region, domain=domain)
 
 
-def _epoch_seconds(clock: Clock, metadata: InstanceMetadata, arbiter: ArbiterClient) -> int:
+def _epoch_seconds(clock: AwsClock, metadata: InstanceMetadata, arbiter: ArbiterClient) -> int:
     """Now, by the metadata service's clock, else by AWS's; this machine's own may be days off."""
-    clock.heard(metadata.server_date)
-    if not clock.is_heard:
-        with contextlib.suppress(ExchangeError):
+    clock.synchronize(metadata.server_date)
+    if not clock.is_synchronized:
+        with contextlib.suppress(AwsError):
             arbiter.get_status(consistent=False)
     return clock.now_ms() // 1000
 
 
 def _exporter(
-    board: Board, settings: Settings, clock: Clock, say: Callable[..., None]
+    store: StateStore, settings: Settings, clock: AwsClock, say: Callable[..., None]
 ) -> Exporter | None:
     if not settings.metrics_file and not settings.metrics_port:
         return None
-    # Only who wants metrics pays for them in memory.
     from eip_agent.metrics.exporter import Exporter  # noqa: PLC0415
 
-    return Exporter(board, settings, clock, say)
+    return Exporter(store, settings, clock, say)
 
 
 def _repeat(step: Callable[[], float], wake: Event) -> None:

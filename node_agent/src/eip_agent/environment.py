@@ -11,17 +11,17 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Callable, Protocol
 
-from eip_agent.answer.server import Handler, LocalServer
-from eip_agent.calls.aws import Clock, Credentials, Keys
+from eip_agent.answer.server import ControlServer, Handler
+from eip_agent.calls.aws import AwsClock, CredentialProvider, Credentials
 from eip_agent.calls.commands import Say
-from eip_agent.calls.exchange import Exchange
+from eip_agent.calls.exchange import AwsArbiterClient
 from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.observe.controller import Controller
 from eip_agent.observe.corosync import CommandLinks, LibraryLinks
-from eip_agent.observe.looking import Looking
+from eip_agent.observe.looking import CrmMonCommand
 from eip_agent.observe.metadata import InstanceMetadata
 from eip_agent.observe.outlook import CibCopy, copy_cib
-from eip_agent.observe.quorum import configured_nodes
+from eip_agent.observe.quorum import read_qdevice_node_count
 from eip_agent.observe.sources import ArbiterClient, ControllerProcess, CrmMon, Links
 from eip_agent.remember.memory import REAL_FILES, Files
 from eip_agent.settings import Settings
@@ -58,7 +58,7 @@ class Environment:
     listen: Callable[[Handler], Server]
     metadata: InstanceMetadata
     credentials: Credentials | None
-    connect: Callable[[Settings, Keys, Clock], ArbiterClient]
+    connect: Callable[[Settings, CredentialProvider, AwsClock], ArbiterClient]
     crm_mon: CrmMon
     controller: ControllerProcess
     copy_cib: Callable[[Settings], CibCopy]
@@ -73,15 +73,15 @@ def build_environment(
     return Environment(
         system=REAL_SYSTEM,
         files=REAL_FILES,
-        listen=partial(LocalServer, settings.socket, say=say),
+        listen=partial(ControlServer, settings.socket, say=say),
         metadata=metadata,
         credentials=credentials,
-        connect=Exchange,
-        crm_mon=Looking(settings, say),
+        connect=AwsArbiterClient,
+        crm_mon=CrmMonCommand(settings, say),
         controller=Controller(),
         copy_cib=copy_cib,
         links=_links(settings, say),
-        quorum_device_nodes=configured_nodes,
+        quorum_device_nodes=read_qdevice_node_count,
     )
 
 

@@ -22,7 +22,7 @@ from eip_contract.validation import NAME_PATTERN
 DEFAULT_PATH = "/etc/eip-agent/eip-agent.conf"
 SECTION = "agent"
 ENVIRONMENT_PREFIX = "EIP_AGENT_"
-REGION = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
+REGION_PATTERN = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
 _DOMAIN = re.compile(r"[a-z0-9-]+(\.[a-z0-9-]+)+\Z", re.ASCII)
 _ENDPOINTS = ("auto", "ipv4", "dualstack")
 _BUS = re.compile(r"(arn:[a-z-]+:events:[a-z0-9-]+:[0-9]{12}:event-bus/)?[A-Za-z0-9._/-]{1,256}\Z")
@@ -84,7 +84,7 @@ class Settings:
     cluster_id: str = _checked("", NAME_PATTERN.match, _A_NAME)
     bus: str = _checked("", _BUS.match, "the name or the ARN of an event bus")
     table: str = _checked("", _TABLE.match, "the name of a DynamoDB table")
-    region: str = _checked("", REGION.match, "the name of a region such as eu-central-1")
+    region: str = _checked("", REGION_PATTERN.match, "the name of a region such as eu-central-1")
     endpoint_url: str = _checked("", _URL.match, _AN_URL)
     endpoint_url_events: str = _checked("", _URL.match, _AN_URL)
     endpoint_url_dynamodb: str = _checked("", _URL.match, _AN_URL)
@@ -126,7 +126,7 @@ class Settings:
     metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
     metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
 
-    def endpoint_of(self, service: str) -> str:
+    def get_endpoint_url(self, service: str) -> str:
         """The URL that is set for a service or for all, "" for AWS's own names."""
         own = {
             "events": self.endpoint_url_events,

@@ -9,19 +9,19 @@ from pathlib import Path
 import pytest
 from agent.conclude.test_view import ME, status
 from agent.followup.followed import clean_up_in, operations_of, quiet
-from eip_agent.answer.operations import Operations
-from eip_agent.conclude.verdicts import Verdict
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import Word
+from eip_agent.answer.operations import RequestHandler
+from eip_agent.conclude.verdicts import Decision
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import LastAction
 
 
-class StoppedMeanwhile(Operations):
+class StoppedMeanwhile(RequestHandler):
     """Between the verdict about a start and what follows from it, a stop comes in."""
 
     def _await_grant(
-        self, resource: str, word: Word, deadline: float, alive: Callable[[], bool]
-    ) -> Verdict:
+        self, resource: str, word: LastAction, deadline: float, alive: Callable[[], bool]
+    ) -> Decision:
         verdict = super()._await_grant(resource, word, deadline, alive)
         self.handle({"op": "stop", "resource": resource}, alive)
         return verdict
@@ -29,13 +29,13 @@ class StoppedMeanwhile(Operations):
 
 @pytest.mark.parametrize("overtaken", [False, True])
 def test_a_grant_that_a_stop_overtook_starts_nothing(tmp_path: Path, overtaken: bool) -> None:
-    board = Board("n1", ME, Words(str(tmp_path)), quiet)
-    board.know(status=status(ME), status_at=time.monotonic() + 1.0)
+    board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)), quiet)
+    board.update(status=status(ME), status_at=time.monotonic() + 1.0)
     clean_up = clean_up_in(tmp_path, lambda _: "")
-    operations = operations_of(board, clean_up, StoppedMeanwhile if overtaken else Operations)
+    operations = operations_of(board, clean_up, StoppedMeanwhile if overtaken else RequestHandler)
     start = {"op": "start", "resource": "eip", "timeout_ms": 2_000}
     answer = operations.handle(start, lambda: True)
-    word = board.sight().words["eip"]
+    word = board.snapshot().last_actions["eip"]
     if overtaken:
         assert (answer["outcome"], word.state, word.term) == ("refused", "stopped", None)
         assert answer["reason"] == "another operation took this start's place"

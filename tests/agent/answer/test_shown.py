@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from eip_agent.answer.shown import status_page
-from eip_agent.answer.troubles import troubles
+from eip_agent.answer.troubles import list_problems
 
 NOW = 1_795_352_400_000
 
@@ -108,7 +108,7 @@ def test_each_trouble_has_its_sentence_the_worst_first() -> None:
         "resources": {"eip": {"state": "failed"}},
         "health": {"failing": ["unit web.service"]},
     }
-    assert troubles(wrong) == [
+    assert list_problems(wrong) == [
         "the state cannot be read: timeout: x",
         "Pacemaker cannot be read (for 6 s): crm_mon: no answer within 5 s",
         "this node is standby in Pacemaker (for 7 s): it takes nothing over",
@@ -128,4 +128,4 @@ def test_each_trouble_has_its_sentence_the_worst_first() -> None:
         ),
     ]
     wrong["report"]["pacemaker"]["state"] = "online"
-    assert "this node's side has no quorum (for 3 min)" in troubles(wrong)
+    assert "this node's side has no quorum (for 3 min)" in list_problems(wrong)

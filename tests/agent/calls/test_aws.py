@@ -11,8 +11,8 @@ from agent.fakes import FakeNode
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoCredentials
-from eip_agent.calls.aws import Clock, Credentials, sign
-from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.aws import AwsClock, Credentials, sign_request
+from eip_agent.calls.channel import AwsError, HttpConnection
 from eip_agent.settings import Settings
 
 KEYS = Credentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "token+/=")
@@ -32,7 +32,7 @@ def test_our_signature_is_botocores(token: str | None) -> None:
     }
     now = time.time()
     keys = Credentials(KEYS.access_key, KEYS.secret_key, token)
-    ours = sign(keys, ("eu-central-1", "events"), headers, body, now)
+    ours = sign_request(keys, ("eu-central-1", "events"), headers, body, now)
     url = "https://events.eu-central-1.amazonaws.com/"
     request = AWSRequest("POST", url, headers=dict(headers), data=body)
     signer = SigV4Auth(
@@ -48,21 +48,21 @@ def test_our_signature_is_botocores(token: str | None) -> None:
 
 
 def test_a_name_that_does_not_resolve_and_a_port_that_refuses_are_different() -> None:
-    with pytest.raises(ExchangeError) as unresolved:
-        Channel("http://no-such-host.invalid", 0.5, 0.5).request("GET", "/", None, {})
+    with pytest.raises(AwsError) as unresolved:
+        HttpConnection("http://no-such-host.invalid", 0.5, 0.5).request("GET", "/", None, {})
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{unused.getsockname()[1]}"
-        with pytest.raises(ExchangeError) as refused:
-            Channel(url, 0.5, 0.5).request("GET", "/", None, {})
+        with pytest.raises(AwsError) as refused:
+            HttpConnection(url, 0.5, 0.5).request("GET", "/", None, {})
     assert (unresolved.value.kind, refused.value.kind) == ("dns", "connect")
 
 
 def test_the_clock_is_awss_once_it_has_answered(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock = Clock()
+    clock = AwsClock()
     assert abs(clock.now_ms() - time.time() * 1000) < 2_000
     monkeypatch.setattr("eip_agent.calls.aws.time.time", lambda: 0.0)
-    clock.heard("Sun, 22 Nov 2026 13:00:00 GMT")
+    clock.synchronize("Sun, 22 Nov 2026 13:00:00 GMT")
     assert 0 <= clock.now_ms() - 1_795_352_400_000 < 2_000
-    clock.heard("no date")
+    clock.synchronize("no date")
     assert 0 <= clock.now_ms() - 1_795_352_400_000 < 2_000

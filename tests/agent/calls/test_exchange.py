@@ -6,10 +6,10 @@ import pytest
 from agent.calls.test_aws import KEYS, settings
 from agent.conclude.test_view import report
 from agent.fakes import ME, FakeNode
-from eip_agent.calls.aws import Clock
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.exchange import Exchange
-from eip_agent.observe.metadata import Keyring, MetadataService
+from eip_agent.calls.aws import AwsClock
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.exchange import AwsArbiterClient
+from eip_agent.observe.metadata import CredentialCache, ImdsClient
 
 
 @pytest.mark.parametrize(
@@ -18,8 +18,10 @@ from eip_agent.observe.metadata import Keyring, MetadataService
 )
 def test_failures_are_told_apart(node: FakeNode, answer: str, kind: str) -> None:
     node.region.answer = answer
-    table = Exchange(settings(node), Keyring(MetadataService(node.url), KEYS), Clock())
-    with pytest.raises(ExchangeError) as caught:
+    table = AwsArbiterClient(
+        settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
+    )
+    with pytest.raises(AwsError) as caught:
         table.get_status(consistent=False)
     assert caught.value.kind == kind
     node.region.answer = "ok"
@@ -30,19 +32,23 @@ def test_failures_are_told_apart(node: FakeNode, answer: str, kind: str) -> None
 
 def test_an_unknown_cluster_is_no_failure(node: FakeNode) -> None:
     node.region.known = False
-    table = Exchange(settings(node), Keyring(MetadataService(node.url), KEYS), Clock())
+    table = AwsArbiterClient(
+        settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
+    )
     assert table.get_status(consistent=False) is None
 
 
 def test_a_report_arrives_as_the_contract_reads_it(node: FakeNode) -> None:
-    keyring = Keyring(MetadataService(node.url), KEYS)
+    keyring = CredentialCache(ImdsClient(node.url), KEYS)
     source = f"eip-arbiter.node/arn:aws:ec2:eu-central-1:123456789012:instance/{ME}"
-    Exchange(settings(node), keyring, Clock()).put_report(source, report())
+    AwsArbiterClient(settings(node), keyring, AwsClock()).put_report(source, report())
     assert node.region.reports == [report()]
 
 
 def test_an_entry_that_eventbridge_rejects_is_a_failure(node: FakeNode) -> None:
     node.region.answer = "reject"
-    events = Exchange(settings(node), Keyring(MetadataService(node.url), KEYS), Clock())
-    with pytest.raises(ExchangeError, match="InternalFailure"):
+    events = AwsArbiterClient(
+        settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
+    )
+    with pytest.raises(AwsError, match="InternalFailure"):
         events.put_report("x", report())

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 from agent.fakes import FakeNode, wait_until
-from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.channel import AwsError, HttpConnection
 from eip_agent.doctor.finding import Finding
 from eip_agent.doctor.region import try_endpoints
 from eip_agent.settings import Settings
@@ -82,8 +82,8 @@ def test_a_proxy_that_refuses_is_told_by_its_own_words(
     node: FakeNode, proxy: Proxy, answer: bytes
 ) -> None:
     proxy.answer = answer
-    with pytest.raises(ExchangeError) as refused:
-        Channel(node.url, 1.0, 1.0, proxy=proxy.url).request("GET", "/", None, {})
+    with pytest.raises(AwsError) as refused:
+        HttpConnection(node.url, 1.0, 1.0, proxy=proxy.url).request("GET", "/", None, {})
     assert refused.value.kind == "connect"
     assert answer.split(b"\r")[0].decode() in str(refused.value)
 

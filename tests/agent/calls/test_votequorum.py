@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 
 import pytest
-from eip_agent.calls.votequorum import Device
+from eip_agent.calls.votequorum import Votequorum
 
 OK, NOT_REGISTERED = 1, 12
 
@@ -40,7 +40,7 @@ def test_it_registers_only_to_cast_a_vote_and_not_during_a_join(
     with monkeypatch.context() as patch:
         patch.setattr(ctypes, "CDLL", lambda _: library)
         patch.setattr(time, "monotonic", lambda: began)
-        device = Device("eip_arbiter")
+        device = Votequorum("eip_arbiter")
         patch.setattr(time, "monotonic", lambda: began + seconds)
         device.poll(casts=casts)
     assert library.registered == registers

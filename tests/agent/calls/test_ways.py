@@ -20,9 +20,9 @@ from botocore.config import Config
 from botocore.endpoint_provider import EndpointProvider
 from botocore.session import Session
 from eip_agent.calls import ways
-from eip_agent.calls.aws import Clock, Credentials, Endpoint
-from eip_agent.calls.channel import Channel, ExchangeError
-from eip_agent.calls.ways import Way, Ways, classic_url, dualstack_url
+from eip_agent.calls.aws import AwsClock, Credentials, ServiceClient
+from eip_agent.calls.channel import AwsError, HttpConnection
+from eip_agent.calls.ways import Endpoint, EndpointSelector, build_dualstack_url, build_ipv4_url
 from eip_agent.settings import Settings
 
 KEYS = Credentials("AKIDEXAMPLE", "secret")
@@ -49,7 +49,7 @@ def test_the_names_are_botocores_in_every_partition(
     rules = loader.load_service_model(service, "endpoint-rule-set-1")
     provider = EndpointProvider(rules, PARTITIONS)
     settings = Settings(region=region, domain=outputs["dnsSuffix"])
-    for dualstack, ours in ((False, classic_url), (True, dualstack_url)):
+    for dualstack, ours in ((False, build_ipv4_url), (True, build_dualstack_url)):
         found = provider.resolve_endpoint(Region=region, UseDualStack=dualstack, UseFIPS=False)
         assert ours(service, settings) == found.url
     assert outputs["supportsDualStack"], "a partition without one needs no entry: say so here"
@@ -63,32 +63,38 @@ def test_the_domain_follows_from_the_region_where_nobody_tells_it(
         if "global" in region:
             continue
         suffix = partition["outputs"]["dnsSuffix"]
-        assert classic_url("events", Settings(region=region)) == f"https://events.{region}.{suffix}"
-        assert dualstack_url("events", Settings(region=region)).startswith("https://")
+        assert (
+            build_ipv4_url("events", Settings(region=region)) == f"https://events.{region}.{suffix}"
+        )
+        assert build_dualstack_url("events", Settings(region=region)).startswith("https://")
 
 
 def test_each_service_may_have_an_endpoint_of_its_own_and_the_other_keeps_its_names() -> None:
     """An interface endpoint without private DNS has a name of its own."""
     own = "https://vpce-0a.events.eu-central-1.vpce.amazonaws.com"
     settings = Settings(region="eu-central-1", endpoint_url_events=own)
-    assert Ways("events", settings).order() == (Way(own),)
-    assert Ways("dynamodb", settings).order()[-1] == Way(
+    assert EndpointSelector("events", settings).order() == (Endpoint(own),)
+    assert EndpointSelector("dynamodb", settings).order()[-1] == Endpoint(
         "https://dynamodb.eu-central-1.amazonaws.com"
     )
     both = Settings(endpoint_url="http://127.0.0.1:1", endpoint_url_events=own)
-    assert Ways("events", both).order() == (Way(own),)
-    assert Ways("dynamodb", both).order() == (Way("http://127.0.0.1:1"),)
-    assert Ways("secretsmanager", both).order() == (Way("http://127.0.0.1:1"),), "of the bootstrap"
+    assert EndpointSelector("events", both).order() == (Endpoint(own),)
+    assert EndpointSelector("dynamodb", both).order() == (Endpoint("http://127.0.0.1:1"),)
+    assert EndpointSelector("secretsmanager", both).order() == (Endpoint("http://127.0.0.1:1"),), (
+        "of the bootstrap"
+    )
 
 
 def test_a_partition_that_is_not_known_has_its_classic_name_only() -> None:
     settings = Settings(region="xx-new-1", domain="aws.example")
-    assert dualstack_url("events", settings) == ""
-    assert Ways("events", settings).order() == (Way("https://events.xx-new-1.aws.example"),)
+    assert build_dualstack_url("events", settings) == ""
+    assert EndpointSelector("events", settings).order() == (
+        Endpoint("https://events.xx-new-1.aws.example"),
+    )
 
 
-CLASSIC = Way("https://events.eu-central-1.amazonaws.com")
-DUALSTACK = Way("https://events.eu-central-1.api.aws", socket.AF_INET6)
+CLASSIC = Endpoint("https://events.eu-central-1.amazonaws.com")
+DUALSTACK = Endpoint("https://events.eu-central-1.api.aws", socket.AF_INET6)
 
 
 @pytest.mark.parametrize(
@@ -98,7 +104,7 @@ DUALSTACK = Way("https://events.eu-central-1.api.aws", socket.AF_INET6)
         ("auto", True, True, (CLASSIC, DUALSTACK)),
         ("auto", False, False, (CLASSIC,)),
         ("ipv4", True, False, (CLASSIC,)),
-        ("dualstack", False, False, (Way(DUALSTACK.url),)),
+        ("dualstack", False, False, (Endpoint(DUALSTACK.url),)),
     ],
 )
 def test_which_way_comes_first(
@@ -106,12 +112,12 @@ def test_which_way_comes_first(
     endpoints: str,
     ipv6: bool,
     private: bool,
-    order: tuple[Way, ...],
+    order: tuple[Endpoint, ...],
 ) -> None:
     monkeypatch.setattr(ways, "has_ipv6_route", lambda: ipv6)
-    monkeypatch.setattr(ways, "is_private", lambda _url: private)
+    monkeypatch.setattr(ways, "is_vpc_endpoint", lambda _url: private)
     settings = Settings(region="eu-central-1", endpoints=endpoints)
-    assert Ways("events", settings).order() == order
+    assert EndpointSelector("events", settings).order() == order
 
 
 @pytest.mark.parametrize(
@@ -131,8 +137,8 @@ def test_every_address_that_the_internet_does_not_carry_is_one_in_the_vpc(
 ) -> None:
     found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, 0))]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_: found)
-    assert ways.is_private(CLASSIC.url) is is_inside
-    assert ways.is_inside(address) is is_inside
+    assert ways.is_vpc_endpoint(CLASSIC.url) is is_inside
+    assert ways.is_vpc_address(address) is is_inside
 
 
 def test_a_way_that_failed_comes_last_until_it_is_tried_again(
@@ -140,9 +146,9 @@ def test_a_way_that_failed_comes_last_until_it_is_tried_again(
 ) -> None:
     now, has_ipv6 = [1000.0], [True]
     monkeypatch.setattr(ways, "has_ipv6_route", lambda: has_ipv6[0])
-    monkeypatch.setattr(ways, "is_private", lambda _url: False)
+    monkeypatch.setattr(ways, "is_vpc_endpoint", lambda _url: False)
     monkeypatch.setattr("eip_agent.calls.ways.time.monotonic", lambda: now[0])
-    of_events = Ways("events", Settings(region="eu-central-1"))
+    of_events = EndpointSelector("events", Settings(region="eu-central-1"))
     of_events.failed(of_events.order()[0])
     assert of_events.order() == (CLASSIC, DUALSTACK)
     now[0] += 601
@@ -158,36 +164,38 @@ def test_where_the_first_way_is_dead_the_next_one_is_taken_in_the_same_call(
 ) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
-        dead = Way(f"http://127.0.0.1:{unused.getsockname()[1]}")
-        order = [dead, Way(node.url)]
-        monkeypatch.setattr(Ways, "order", lambda _self: tuple(order))
+        dead = Endpoint(f"http://127.0.0.1:{unused.getsockname()[1]}")
+        order = [dead, Endpoint(node.url)]
+        monkeypatch.setattr(EndpointSelector, "order", lambda _self: tuple(order))
         monkeypatch.setattr(
-            Ways, "failed", lambda _self, way: order.sort(key=lambda each: each == way)
+            EndpointSelector, "failed", lambda _self, way: order.sort(key=lambda each: each == way)
         )
-        endpoint = Endpoint("dynamodb", "1.0", Settings(region="eu-central-1"), Keys(), Clock())
+        endpoint = ServiceClient(
+            "dynamodb", "1.0", Settings(region="eu-central-1"), Keys(), AwsClock()
+        )
         asked = {"ConsistentRead": True, "Key": {"sk": {"S": "state"}}}
         assert "Item" in endpoint.call("DynamoDB_20120810.GetItem", asked)
-        assert order[0] == Way(node.url)
+        assert order[0] == Endpoint(node.url)
 
 
-def by_names(monkeypatch: pytest.MonkeyPatch, answers: dict[Way, Any]) -> list[Way]:
+def by_names(monkeypatch: pytest.MonkeyPatch, answers: dict[Endpoint, Any]) -> list[Endpoint]:
     """A node with IPv6, and a fake of what each name answers. Gives the ways as they are asked."""
-    asked: list[Way] = []
+    asked: list[Endpoint] = []
 
-    def request(channel: Channel, *_sent: Any) -> Any:
+    def request(channel: HttpConnection, *_sent: Any) -> Any:
         asked.append(next(way for way in answers if way.url.endswith(channel.host)))
-        if isinstance(answers[asked[-1]], ExchangeError):
+        if isinstance(answers[asked[-1]], AwsError):
             raise answers[asked[-1]]
         return answers[asked[-1]]
 
     monkeypatch.setattr(ways, "has_ipv6_route", lambda: True)
-    monkeypatch.setattr(ways, "is_private", lambda _url: False)
-    monkeypatch.setattr(Channel, "request", request)
+    monkeypatch.setattr(ways, "is_vpc_endpoint", lambda _url: False)
+    monkeypatch.setattr(HttpConnection, "request", request)
     return asked
 
 
 TAKEN, DENIED = (200, b"{}"), (400, b'{"__type": "AccessDeniedException"}')
-FAILURES = ExchangeError("dns", "no such name"), (404, b"<UnknownOperationException/>"), (503, b"")
+FAILURES = AwsError("dns", "no such name"), (404, b"<UnknownOperationException/>"), (503, b"")
 
 
 @pytest.mark.parametrize("answer", [TAKEN, *FAILURES], ids=["works", "no name", "404", "503"])
@@ -195,21 +203,21 @@ def test_events_are_put_whether_or_not_the_dualstack_name_takes_them(
     monkeypatch: pytest.MonkeyPatch, answer: Any
 ) -> None:
     asked = by_names(monkeypatch, {DUALSTACK: answer, CLASSIC: TAKEN})
-    endpoint = Endpoint("events", "1.1", Settings(region="eu-central-1"), Keys(), Clock())
+    endpoint = ServiceClient("events", "1.1", Settings(region="eu-central-1"), Keys(), AwsClock())
     assert [endpoint.call("AWSEvents.PutEvents", {}) for _ in range(2)] == [{}, {}]
     again = [DUALSTACK] if answer == (503, b"") else []  # It may pass, and IPv6 outlives a move.
     twice = [DUALSTACK, CLASSIC, *again, CLASSIC]
     assert asked == ([DUALSTACK] * 2 if answer is TAKEN else twice)
 
 
-@pytest.mark.parametrize("classic", [DENIED, ExchangeError("connect", "no address")], ids=str)
+@pytest.mark.parametrize("classic", [DENIED, AwsError("connect", "no address")], ids=str)
 def test_a_refusal_that_the_other_name_does_not_cure_is_reported_and_ipv6_stays_first(
     monkeypatch: pytest.MonkeyPatch, classic: Any
 ) -> None:
     answers = {DUALSTACK: DENIED, CLASSIC: classic}
     asked = by_names(monkeypatch, answers)
-    endpoint = Endpoint("events", "1.1", Settings(region="eu-central-1"), Keys(), Clock())
-    with pytest.raises(ExchangeError, match="refused: AccessDeniedException"):
+    endpoint = ServiceClient("events", "1.1", Settings(region="eu-central-1"), Keys(), AwsClock())
+    with pytest.raises(AwsError, match="refused: AccessDeniedException"):
         endpoint.call("AWSEvents.PutEvents", {})
     answers[DUALSTACK] = TAKEN
     endpoint.call("AWSEvents.PutEvents", {})
@@ -248,27 +256,27 @@ def server() -> Iterator[Deaf]:
     deaf.listener.close()
 
 
-def ask(channel: Channel) -> int:
+def ask(channel: HttpConnection) -> int:
     return channel.request("GET", "/", None, {})[0]
 
 
 def test_a_connection_is_kept_until_the_node_lost_the_address_it_was_made_from(
     server: Deaf,
 ) -> None:
-    channel = Channel(server.url, 0.5, 0.5)
+    channel = HttpConnection(server.url, 0.5, 0.5)
     assert [ask(channel), ask(channel), server.connections] == [200, 200, 1]
-    channel.drop_ipv4()
+    channel.close_ipv4_connections()
     assert [ask(channel), ask(channel), server.connections] == [200, 200, 2]
 
 
 def test_a_request_whose_answer_is_lost_with_the_public_address_is_sent_again_at_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        channel = Channel(f"http://127.0.0.1:{listener.getsockname()[1]}", 5, 20)
+        channel = HttpConnection(f"http://127.0.0.1:{listener.getsockname()[1]}", 5, 20)
 
         def serve() -> None:
             with listener.accept()[0] as first:
                 first.recv(4096)
-                channel.drop_ipv4()
+                channel.close_ipv4_connections()
                 with listener.accept()[0] as second:
                     second.recv(4096)
                     second.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
@@ -280,9 +288,9 @@ def test_a_request_whose_answer_is_lost_with_the_public_address_is_sent_again_at
 def test_a_connection_from_an_address_that_is_no_longer_this_machines_is_not_used(
     server: Deaf, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    channel = Channel(server.url, 0.5, 0.5)
+    channel = HttpConnection(server.url, 0.5, 0.5)
     ask(channel)
-    monkeypatch.setattr("eip_agent.calls.channel.source_towards", lambda *_: "198.51.100.9")
+    monkeypatch.setattr("eip_agent.calls.channel.find_source_address", lambda *_: "198.51.100.9")
     assert [ask(channel), server.connections] == [200, 2]
 
 
@@ -290,7 +298,7 @@ def test_a_kept_connection_whose_packets_are_lost_costs_one_short_time_out(
     server: Deaf, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel's error is played, as it comes once nothing was acknowledged for long enough."""
-    channel = Channel(server.url, 0.5, 1.5)
+    channel = HttpConnection(server.url, 0.5, 1.5)
     ask(channel)
     waits, answered = [], http.client.HTTPConnection.getresponse
 
@@ -308,9 +316,9 @@ def test_a_kept_connection_whose_packets_are_lost_costs_one_short_time_out(
 
 def test_a_server_that_is_only_slow_is_given_its_time(node: FakeNode) -> None:
     node.region.answer = "hang"
-    channel = Channel(node.url, 0.2, 0.6)
+    channel = HttpConnection(node.url, 0.2, 0.6)
     began = time.monotonic()
-    with pytest.raises(ExchangeError, match="timeout"):
+    with pytest.raises(AwsError, match="timeout"):
         channel.request("POST", "/", b"{}", {"Content-Length": "2", "X-Amz-Target": "x"})
     assert 0.5 < time.monotonic() - began < 3
 
@@ -340,14 +348,14 @@ def test_a_dualstack_name_is_signed_as_botocore_signs_it(
     with pytest.raises(Heard):
         client.list_tables() if service == "dynamodb" else client.list_event_buses()
 
-    def ours(_self: Channel, *sent: Any) -> tuple[int, bytes]:
+    def ours(_self: HttpConnection, *sent: Any) -> tuple[int, bytes]:
         signed["ours"] = sent[3]["authorization"].split("Credential=")[1]
         signed["host"] = sent[3]["host"]
         return 200, b"{}"
 
-    monkeypatch.setattr(Channel, "request", ours)
+    monkeypatch.setattr(HttpConnection, "request", ours)
     settings = Settings(region="eu-central-1", endpoints="dualstack")
-    Endpoint(service, "1.0", settings, Keys(), Clock()).call("x", {})
+    ServiceClient(service, "1.0", settings, Keys(), AwsClock()).call("x", {})
     assert signed["url"] == f"https://{signed['host']}/"
     scopes = [signed[who].split("/", 2)[2].split(",")[0] for who in ("botocore", "ours")]
     assert scopes == [f"eu-central-1/{service}/aws4_request"] * 2

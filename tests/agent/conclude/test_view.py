@@ -6,24 +6,24 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.conclude.view import lost_peers, resource_state
-from eip_agent.remember.sight import PacemakerView, Sight, Word
+from eip_agent.conclude.view import find_lost_peers, get_resource_state
+from eip_agent.remember.sight import ClusterView, LastAction, NodeState
 from eip_agent.report.contents import (
-    CHANCE_SECONDS,
-    awaiting,
-    cadence_seconds,
-    cause,
-    failing,
-    is_unheard,
+    PLACEMENT_MAX_AGE_SECONDS,
+    choose_report_interval,
+    classify_cause,
+    is_report_undelivered,
+    list_health_failures,
+    list_pending_claims,
 )
-from eip_agent.report.contents import news as news_of
+from eip_agent.report.contents import extract_significant_fields as news_of
 from eip_agent.settings import Settings
 from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, PacemakerStatus, RequestProgress, ResourceState, Suspect
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
-WHOLE = PacemakerView(
+WHOLE = ClusterView(
     state="online",
     members=("n1", "n2"),
     node_ids={"n1": 1, "n2": 2},
@@ -56,8 +56,8 @@ def with_reports(state: ClusterStatus, reports: dict[str, tuple[int, int]]) -> C
     return dataclasses.replace(state, nodes=nodes)
 
 
-def sight(**changes: Any) -> Sight:
-    base = Sight(
+def sight(**changes: Any) -> NodeState:
+    base = NodeState(
         "n1",
         ME,
         100.0,
@@ -70,34 +70,34 @@ def sight(**changes: Any) -> Sight:
     return dataclasses.replace(base, **changes)
 
 
-def with_view(**changes: Any) -> PacemakerView:
+def with_view(**changes: Any) -> ClusterView:
     return dataclasses.replace(WHOLE, **changes)
 
 
 def test_a_whole_cluster_suspects_nobody() -> None:
-    assert lost_peers(sight()) == frozenset()
+    assert find_lost_peers(sight()) == frozenset()
 
 
 def test_a_link_that_is_down_suspects_its_node_while_pacemaker_still_waits() -> None:
-    assert lost_peers(sight(links={2: False})) == {"n2"}
+    assert find_lost_peers(sight(links={2: False})) == {"n2"}
 
 
 def test_a_member_lost_without_a_word_is_suspected_whatever_the_links_say() -> None:
     view = with_view(members=("n1",), lost=frozenset({"n2"}))
-    assert lost_peers(sight(pacemaker=view)) == {"n2"}
-    assert lost_peers(sight(pacemaker=view, links=None)) == {"n2"}
+    assert find_lost_peers(sight(pacemaker=view)) == {"n2"}
+    assert find_lost_peers(sight(pacemaker=view, links=None)) == {"n2"}
 
 
 def test_a_clean_leave_is_not_suspected() -> None:
     view = with_view(members=("n1",), left=frozenset({"n2"}))
-    assert lost_peers(sight(pacemaker=view, links={2: False})) == frozenset()
+    assert find_lost_peers(sight(pacemaker=view, links={2: False})) == frozenset()
 
 
 def test_a_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> None:
     never = sight(ever_seen=frozenset({"n1"}), links={2: False})
-    assert lost_peers(never) == frozenset()
+    assert find_lost_peers(never) == frozenset()
     expected = with_view(members=("n1",), lost=frozenset({"n2"}))
-    assert lost_peers(dataclasses.replace(never, pacemaker=expected)) == {"n2"}
+    assert find_lost_peers(dataclasses.replace(never, pacemaker=expected)) == {"n2"}
 
 
 @pytest.mark.parametrize(
@@ -124,66 +124,68 @@ def test_a_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> Non
 def test_the_resource_agents_word_goes_before_pacemakers_view(
     word: str | None, role: str | None, pacemaker: str, expected: str
 ) -> None:
-    words = {} if word is None else {"eip": Word(word, 98.0)}
+    words = {} if word is None else {"eip": LastAction(word, 98.0)}
     roles = {} if role is None else {"eip": role}
-    s = sight(words=words, pacemaker=with_view(state=pacemaker), last_roles=roles)
-    assert resource_state(s, "eip") == expected
+    s = sight(last_actions=words, pacemaker=with_view(state=pacemaker), last_roles=roles)
+    assert get_resource_state(s, "eip") == expected
 
 
 def test_a_failure_from_before_the_last_start_is_over() -> None:
     """Pacemaker could not be read since: what it said then is not about this start."""
-    words, roles = {"eip": Word("started", 99.0)}, {"eip": "failed"}
+    words, roles = {"eip": LastAction("started", 99.0)}, {"eip": "failed"}
     for read_at, state in ((98.9, "started"), (99.1, "failed")):
-        s = sight(words=words, last_roles=roles, pacemaker_at=read_at)
-        assert resource_state(s, "eip") == state
+        s = sight(last_actions=words, last_roles=roles, pacemaker_at=read_at)
+        assert get_resource_state(s, "eip") == state
 
 
 def test_pacemaker_is_believed_only_when_it_goes_on_saying_that_nothing_runs() -> None:
-    words = {"eip": Word("started", 50.0)}
-    assert resource_state(sight(words=words), "eip") == "started"
+    words = {"eip": LastAction("started", 50.0)}
+    assert get_resource_state(sight(last_actions=words), "eip") == "started"
     for since, state in ((83.0, "stopped"), (90.0, "started")):
-        s = sight(words=words, contradicted_since={"eip": since})
-        assert resource_state(s, "eip") == state
+        s = sight(last_actions=words, contradicted_since={"eip": since})
+        assert get_resource_state(s, "eip") == state
 
 
 def test_a_node_that_joins_again_still_runs_what_it_ran() -> None:
     joining = with_view(state="pending", roles={"eip": "stopped"})
-    own = sight(words={"eip": Word("started", 50.0)}, pacemaker=joining)
+    own = sight(last_actions={"eip": LastAction("started", 50.0)}, pacemaker=joining)
     watched = sight(pacemaker=joining, last_roles={"eip": "started"})
-    assert resource_state(own, "eip") == resource_state(watched, "eip") == "started"
+    assert get_resource_state(own, "eip") == get_resource_state(watched, "eip") == "started"
 
 
 def test_a_resource_that_ran_before_pacemaker_went_away_is_unknown() -> None:
     gone = sight(pacemaker=with_view(state="offline"), last_roles={"eip": "started"})
-    assert resource_state(gone, "eip") == "unknown"
+    assert get_resource_state(gone, "eip") == "unknown"
 
 
 def test_a_claim_is_pending_until_the_status_says_that_it_is_ours() -> None:
-    assert awaiting(sight(), {"eip": "starting"}) == ("eip",)
-    assert awaiting(sight(), {"eip": "started"}) == ("eip",)
-    assert awaiting(sight(status=status(PEER)), {"eip": "started"}) == ("eip",)
-    assert awaiting(sight(status=status(None)), {"eip": "started"}) == ("eip",)
-    assert awaiting(sight(status=status(ME)), {"eip": "started"}) == ()
-    assert awaiting(sight(status=status(PEER)), {"eip": "stopped"}) == ()
+    assert list_pending_claims(sight(), {"eip": "starting"}) == ("eip",)
+    assert list_pending_claims(sight(), {"eip": "started"}) == ("eip",)
+    assert list_pending_claims(sight(status=status(PEER)), {"eip": "started"}) == ("eip",)
+    assert list_pending_claims(sight(status=status(None)), {"eip": "started"}) == ("eip",)
+    assert list_pending_claims(sight(status=status(ME)), {"eip": "started"}) == ()
+    assert list_pending_claims(sight(status=status(PEER)), {"eip": "stopped"}) == ()
 
 
 def test_what_is_watched_as_it_is_claims_nothing_that_the_holder_runs_in_sight() -> None:
     both = with_view(running_on={"eip": frozenset({"n1", "n2"})})
     clone = sight(status=status(PEER), pacemaker=both)
-    assert awaiting(clone, {"eip": "started"}) == ()
+    assert list_pending_claims(clone, {"eip": "started"}) == ()
     for change in (
         {"links": {2: False}},
         {"pacemaker": with_view(running_on={"eip": frozenset({"n1"})})},
-        {"words": {"eip": Word("started", 50.0)}},
+        {"last_actions": {"eip": LastAction("started", 50.0)}},
         {"status": status(None)},
     ):
-        assert awaiting(dataclasses.replace(clone, **change), {"eip": "started"}) == ("eip",)
+        assert list_pending_claims(dataclasses.replace(clone, **change), {"eip": "started"}) == (
+            "eip",
+        )
 
 
 def test_a_start_is_a_claim_whatever_pacemaker_can_be_read_to_say() -> None:
-    s = sight(words={"eip": Word("starting", 99.0)}, pacemaker=PacemakerView())
-    assert resource_state(s, "eip") == "starting"
-    assert awaiting(s, {"eip": "starting"}) == ("eip",)
+    s = sight(last_actions={"eip": LastAction("starting", 99.0)}, pacemaker=ClusterView())
+    assert get_resource_state(s, "eip") == "starting"
+    assert list_pending_claims(s, {"eip": "starting"}) == ("eip",)
 
 
 @pytest.mark.parametrize(
@@ -199,7 +201,7 @@ def test_a_start_is_a_claim_whatever_pacemaker_can_be_read_to_say() -> None:
 def test_a_claim_that_nothing_answers_is_repeated_ever_more_rarely(
     claimed_for: float, suspects: tuple[str, ...], seconds: float
 ) -> None:
-    got = cadence_seconds(sight(), SETTINGS, frozenset(suspects), ("eip",), claimed_for)
+    got = choose_report_interval(sight(), SETTINGS, frozenset(suspects), ("eip",), claimed_for)
     assert got == seconds
 
 
@@ -209,29 +211,29 @@ def test_a_claim_that_nothing_answers_is_repeated_ever_more_rarely(
         ({}, 1.0),
         ({"pacemaker": with_view(running_on={"eip": frozenset({"n2"})})}, 10.0),
         ({"pacemaker": with_view(state="offline")}, 10.0),
-        ({"owed": frozenset()}, 10.0),
+        ({"pending_cleanups": frozenset()}, 10.0),
     ],
 )
 def test_a_refused_start_keeps_the_node_alert_while_the_service_runs_nowhere(
     changes: dict[str, Any], seconds: float
 ) -> None:
-    s = dataclasses.replace(sight(owed=frozenset({"eip"})), **changes)
-    assert cadence_seconds(s, SETTINGS, frozenset(), ()) == seconds
+    s = dataclasses.replace(sight(pending_cleanups=frozenset({"eip"})), **changes)
+    assert choose_report_interval(s, SETTINGS, frozenset(), ()) == seconds
 
 
 def test_red_health_is_told_only_by_a_view_of_now() -> None:
     red = sight(pacemaker=with_view(failing=("Pacemaker node health is red",)))
-    assert failing(red) == ("Pacemaker node health is red",)
-    assert failing(dataclasses.replace(red, pacemaker_trouble="no answer")) == ()
+    assert list_health_failures(red) == ("Pacemaker node health is red",)
+    assert list_health_failures(dataclasses.replace(red, cluster_error="no answer")) == ()
 
 
 def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_unfit() -> None:
     why = ("Pacemaker node health is red",)
-    asked = sight(pacemaker=with_view(failing=why), chances_at=99.0, tolerated=why)
-    assert failing(asked) == ()
-    assert failing(dataclasses.replace(asked, tolerated=())) == why
-    long_ago = asked.now - CHANCE_SECONDS - 1
-    assert failing(dataclasses.replace(asked, chances_at=long_ago)) == why
+    asked = sight(pacemaker=with_view(failing=why), placements_at=99.0, tolerated=why)
+    assert list_health_failures(asked) == ()
+    assert list_health_failures(dataclasses.replace(asked, tolerated=())) == why
+    long_ago = asked.now - PLACEMENT_MAX_AGE_SECONDS - 1
+    assert list_health_failures(dataclasses.replace(asked, placements_at=long_ago)) == why
 
 
 @pytest.mark.parametrize(
@@ -253,7 +255,7 @@ def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_u
 def test_the_cadence_follows_the_trouble(
     changes: dict[str, Any], suspects: tuple[str, ...], pending: tuple[str, ...], seconds: float
 ) -> None:
-    got = cadence_seconds(sight(**changes), SETTINGS, frozenset(suspects), pending)
+    got = choose_report_interval(sight(**changes), SETTINGS, frozenset(suspects), pending)
     assert got == seconds
 
 
@@ -290,7 +292,7 @@ def report(**changes: Any) -> NodeReport:
     ],
 )
 def test_a_report_says_the_weightiest_reason(changes: dict[str, Any], expected: str) -> None:
-    assert cause(report(), report(**changes)) == expected
+    assert classify_cause(report(), report(**changes)) == expected
     assert (news_of(report()) != news_of(report(**changes))) == (expected != "heartbeat")
 
 
@@ -314,24 +316,26 @@ def test_a_report_that_hangs_on_its_way_is_seen_in_the_state(
 ) -> None:
     last = {PEER: (1, 1)} if known is None else {ME: known}
     s = sight(status=with_reports(status(), last), status_at=read_at)
-    assert is_unheard(s, report(), taken_at=100.0) is unheard
+    assert is_report_undelivered(s, report(), taken_at=100.0) is unheard
 
 
 def test_an_old_view_does_not_say_that_a_resource_is_stopped() -> None:
     """Pacemaker may have started it since, and `stopped` would give its address away."""
-    assert resource_state(sight(), "eip") == "stopped"
-    assert resource_state(sight(pacemaker_trouble="crm_mon hangs"), "eip") == "unknown"
+    assert get_resource_state(sight(), "eip") == "stopped"
+    assert get_resource_state(sight(cluster_error="crm_mon hangs"), "eip") == "unknown"
 
 
 def test_an_address_whose_service_has_failed_behind_a_cut_is_given_up_once() -> None:
-    view = with_view(tops={"eip": "web"}, broken=frozenset({"web"}), lost=frozenset({"n2"}))
-    down = sight(pacemaker=view, words={"eip": Word("started", 10.0)}, whole_at={"eip": 20.0})
-    assert resource_state(down, "eip") == "failed"
+    view = with_view(top_level={"eip": "web"}, broken=frozenset({"web"}), lost=frozenset({"n2"}))
+    down = sight(
+        pacemaker=view, last_actions={"eip": LastAction("started", 10.0)}, whole_at={"eip": 20.0}
+    )
+    assert get_resource_state(down, "eip") == "failed"
     less: list[dict[str, Any]] = [
         {"whole_at": {"eip": 5.0}},  # it has not served since it came
-        {"pacemaker": dataclasses.replace(view, under_way=True)},
+        {"pacemaker": dataclasses.replace(view, is_in_transition=True)},
         {"pacemaker": dataclasses.replace(view, lost=frozenset())},
-        {"pacemaker_trouble": "no answer"},
+        {"cluster_error": "no answer"},
     ]
     for changes in less:
-        assert resource_state(dataclasses.replace(down, **changes), "eip") == "started"
+        assert get_resource_state(dataclasses.replace(down, **changes), "eip") == "started"

@@ -7,22 +7,22 @@ from agent.calls.test_aws import KEYS
 from agent.conclude.test_view import report
 from agent.fakes import FakeNode
 from agent.hostile import whole
-from eip_agent.calls.aws import Clock
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.exchange import Exchange
+from eip_agent.calls.aws import AwsClock
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.exchange import AwsArbiterClient
 from eip_agent.doctor.region import try_second_way
-from eip_agent.observe.metadata import Keyring, MetadataService
+from eip_agent.observe.metadata import CredentialCache, ImdsClient
 from eip_agent.settings import Settings
 from eip_arbiter.arbitration.handler import build_error_response
 from eip_contract.report import ReportRejected
 
 
-def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Keyring]:
+def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, CredentialCache]:
     """Make the fake function URL return the arbiter's real response for a rejected report."""
     response = build_error_response(ReportRejected(reason, message))
     node.region.mangle = lambda *_: iter([whole(response["statusCode"], response["body"].encode())])
     settings = Settings(region="eu-central-1", function_url=node.url)
-    return settings, Keyring(MetadataService(node.url), KEYS)
+    return settings, CredentialCache(ImdsClient(node.url), KEYS)
 
 
 @pytest.mark.parametrize("message", ["3.6 is not newer than 3.7", "stale", "AccessDenied"])
@@ -43,6 +43,6 @@ def test_doctor_rates_the_function_url_by_the_rejection_code(
 
 
 def test_agent_counts_only_a_superseded_report_as_delivered(node: FakeNode) -> None:
-    assert Exchange(*reject(node, "stale", "x"), Clock()).call_function(report()) is None
-    with pytest.raises(ExchangeError):
-        Exchange(*reject(node, "not_tagged", "stale"), Clock()).call_function(report())
+    assert AwsArbiterClient(*reject(node, "stale", "x"), AwsClock()).call_function(report()) is None
+    with pytest.raises(AwsError):
+        AwsArbiterClient(*reject(node, "not_tagged", "stale"), AwsClock()).call_function(report())

@@ -16,11 +16,11 @@ from agent.doctor.doctor_samples import SAMPLES, SETTINGS, bad, edited, only
 from agent.fakes import ME, PEER, PUBLIC_IP, FakeNode
 from eip_agent import __version__
 from eip_agent.calls import ways
-from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.channel import AwsError
 from eip_agent.doctor import local, region
 from eip_agent.doctor.region import try_second_way
 from eip_agent.doctor.way import Facts, judge_way
-from eip_agent.observe.metadata import Identity, Interface, MetadataService
+from eip_agent.observe.metadata import Identity, ImdsClient, Interface
 from eip_agent.settings import Settings
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus, NodeStatus
 
@@ -305,7 +305,7 @@ def test_packets_are_followed_towards_the_service_that_is_reached_by_a_public_ad
     def source(_family: int, peer: tuple[str, int]) -> str:
         return SECOND if peer[0].startswith("10.") else PRIMARY
 
-    monkeypatch.setattr(region, "source_towards", source)
+    monkeypatch.setattr(region, "find_source_address", source)
     for private in PUBLIC_AWS:
         assert region.source_of({**PUBLIC_AWS, private: "10.0.1.5"}.values()) == PRIMARY
     assert region.source_of(IPV6_AWS.values()) == ""
@@ -324,11 +324,11 @@ def test_without_a_region_in_the_settings_the_instances_own_is_asked(
             tried.append(url)
 
         def request(self, *_: Any) -> None:
-            raise ExchangeError("connect", "refused")
+            raise AwsError("connect", "refused")
 
     identity = Identity(ME, "eu-west-3", "eu-west-3a", "123456789012", "aws")
-    monkeypatch.setattr(MetadataService, "identity", lambda _self: identity)
-    monkeypatch.setattr(region, "Channel", Unreachable)
+    monkeypatch.setattr(ImdsClient, "identity", lambda _self: identity)
+    monkeypatch.setattr(region, "HttpConnection", Unreachable)
     monkeypatch.setattr(ways, "has_ipv6_route", lambda: False)
     region.examine(dataclasses.replace(SETTINGS, region=written), None, {})
     assert {f"https://{name}.{asked}.amazonaws.com" for name in ("events", "dynamodb")} == {*tried}

@@ -19,14 +19,14 @@ from agent.doctor.test_doctor_node import agent_says
 from agent.fakes import FakeNode
 from agent.hostile import whole
 from botocore.session import Session
-from eip_agent.calls.aws import Clock
-from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.aws import AwsClock
+from eip_agent.calls.channel import AwsError, HttpConnection
 from eip_agent.calls.errors import ErrorCode, classify_aws_error
-from eip_agent.calls.exchange import Exchange
+from eip_agent.calls.exchange import AwsArbiterClient
 from eip_agent.doctor import local, region
 from eip_agent.doctor.finding import Finding
 from eip_agent.doctor.remedies import DYNAMODB, EVENTS, METADATA, UNKNOWN, remedy
-from eip_agent.observe.metadata import Keyring, MetadataService
+from eip_agent.observe.metadata import CredentialCache, ImdsClient
 
 COMMON = {
     "AccessDeniedException": "NodePolicy",
@@ -119,13 +119,13 @@ DENIED, BAD_SIGNATURE = "AccessDeniedException", "InvalidSignatureException"
 
 def read_state(node: FakeNode) -> None:
     settings = dataclasses.replace(SETTINGS, region="eu-central-1", endpoint_url=node.url)
-    keyring = Keyring(MetadataService(node.url), KEYS)
-    Exchange(settings, keyring, Clock()).get_status(consistent=True)
+    keyring = CredentialCache(ImdsClient(node.url), KEYS)
+    AwsArbiterClient(settings, keyring, AwsClock()).get_status(consistent=True)
 
 
 def remedy_for(call: Callable[[], object], service: str) -> str:
     """Return the remediation for the error that a call raises."""
-    with pytest.raises(ExchangeError) as caught:
+    with pytest.raises(AwsError) as caught:
         call()
     return remedy(caught.value.code, service)
 
@@ -181,7 +181,7 @@ def test_remediation_matches_a_response_without_an_aws_code(
 def test_remediation_matches_the_error_of_a_rejected_eventbridge_entry(node: FakeNode) -> None:
     node.region.answer = "reject"
     settings = dataclasses.replace(SETTINGS, region="eu-central-1", endpoint_url=node.url)
-    exchange = Exchange(settings, Keyring(MetadataService(node.url), KEYS), Clock())
+    exchange = AwsArbiterClient(settings, CredentialCache(ImdsClient(node.url), KEYS), AwsClock())
     assert "AWS Health" in remedy_for(lambda: exchange.put_report("source", report()), EVENTS)
 
 
@@ -210,8 +210,8 @@ def certificate_error(verify_code: int) -> ssl.SSLError:
 def test_remediation_matches_the_error_of_a_failed_connection(
     monkeypatch: pytest.MonkeyPatch, of: str, error: OSError, says: str
 ) -> None:
-    monkeypatch.setattr(Channel, "_open", Mock(side_effect=error))
-    channel = Channel("http://127.0.0.1:1", 1.0, 1.0)
+    monkeypatch.setattr(HttpConnection, "_open", Mock(side_effect=error))
+    channel = HttpConnection("http://127.0.0.1:1", 1.0, 1.0)
     assert says in remedy_for(lambda: channel.request("GET", "/", None, {}), of)
 
 
@@ -219,7 +219,7 @@ def test_remediation_matches_the_error_of_a_failed_connection(
     ("kind", "says"), [("timeout", "security group"), ("credentials", "metadata service")]
 )
 def test_remediation_follows_the_kind_if_there_is_no_specific_code(kind: str, says: str) -> None:
-    assert says in remedy(ExchangeError(kind, "x").code, EVENTS)
+    assert says in remedy(AwsError(kind, "x").code, EVENTS)
 
 
 @pytest.mark.parametrize(
@@ -243,7 +243,7 @@ def test_remediation_matches_the_imds_response(
     node: FakeNode, path: str, response: tuple[int, str] | None, says: str
 ) -> None:
     node.region.metadata_faults = {path: response}
-    service = MetadataService(node.url)
+    service = ImdsClient(node.url)
     call = service.identity if path == "document" else service.credentials
     assert says in remedy_for(call, METADATA)
 
@@ -268,12 +268,12 @@ def test_what_the_running_agent_met_has_the_same_remedy() -> None:
 
 
 def test_what_the_doctor_meets_itself_has_the_same_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refused(_self: Exchange, **_: Any) -> None:
-        raise ExchangeError("refused", "x", ErrorCode.CLOCK_SKEW)
+    def refused(_self: AwsArbiterClient, **_: Any) -> None:
+        raise AwsError("refused", "x", ErrorCode.CLOCK_SKEW)
 
-    monkeypatch.setattr(Exchange, "get_status", refused)
+    monkeypatch.setattr(AwsArbiterClient, "get_status", refused)
     findings: list[Finding] = []
-    keyring = Keyring(MetadataService("http://127.0.0.1:1"), None)
+    keyring = CredentialCache(ImdsClient("http://127.0.0.1:1"), None)
     assert region._read_table(findings, SETTINGS, keyring) is None  # noqa: SLF001
     assert todo(findings).startswith("set the clock")
 
@@ -281,10 +281,10 @@ def test_what_the_doctor_meets_itself_has_the_same_remedy(monkeypatch: pytest.Mo
 def test_a_role_without_keys_leaves_the_metadata_service_well(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def no_role(_self: MetadataService) -> None:
-        raise ExchangeError("credentials", "this instance has no IAM role")
+    def no_role(_self: ImdsClient) -> None:
+        raise AwsError("credentials", "this instance has no IAM role")
 
-    monkeypatch.setattr(MetadataService, "credentials", no_role)
+    monkeypatch.setattr(ImdsClient, "credentials", no_role)
     settings = dataclasses.replace(SETTINGS, metadata_endpoint=node.url)
     findings = region.examine(settings, None, {})
     levels = {f.check: f.level for f in findings}
@@ -296,12 +296,12 @@ def test_why_the_role_gives_no_keys_is_kept(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said = '{"Code": "AssumeRoleUnauthorizedAccess", "Message": "EC2 cannot assume the role."}'
-    service = MetadataService(node.url)
+    service = ImdsClient(node.url)
     monkeypatch.setattr(
         "eip_agent.observe.metadata._Session.get",
         lambda _self, path, **_: "role" if path.endswith("credentials/") else said,
     )
-    with pytest.raises(ExchangeError) as caught:
+    with pytest.raises(AwsError) as caught:
         service.credentials()
     assert "AssumeRoleUnauthorizedAccess EC2 cannot assume the role." in str(caught.value)
     assert "sts:AssumeRole" in remedy(caught.value.code, METADATA)

@@ -8,11 +8,11 @@ import pytest
 from agent.doctor.doctor_samples import bad, only
 from eip_agent.doctor import local, sight
 from eip_agent.doctor.resources import judge_chance
-from eip_agent.remember.sight import Chance, PacemakerView
+from eip_agent.remember.sight import ClusterView, Placement
 
 
 def here(state: str, **more: Any) -> list[tuple[str, str]]:
-    return bad(local.check_here(PacemakerView(state, "n1", **more)))
+    return bad(local.check_here(ClusterView(state, "n1", **more)))
 
 
 def test_this_node_in_pacemakers_eyes() -> None:
@@ -44,44 +44,48 @@ def sees(state: str = "online", looking: str = "", name: str = "n1") -> dict[str
     ],
 )
 def test_the_agent_must_see_what_the_doctor_sees(answer: dict[str, Any], says: str) -> None:
-    level, said = only(sight.judge_agents_sight(answer, PacemakerView("online", "n1")))
+    level, said = only(sight.judge_agents_sight(answer, ClusterView("online", "n1")))
     assert level == "failure"
     assert says in said
-    assert bad(sight.judge_agents_sight(sees(), PacemakerView("online", "n1"))) == []
-    assert bad(sight.judge_agents_sight(sees("offline"), PacemakerView("offline"))) == []
+    assert bad(sight.judge_agents_sight(sees(), ClusterView("online", "n1"))) == []
+    assert bad(sight.judge_agents_sight(sees("offline"), ClusterView("offline"))) == []
     no_report = sees() | {"report": None}
-    assert list(sight.judge_agents_sight(no_report, PacemakerView("online", "n1"))) == []
+    assert list(sight.judge_agents_sight(no_report, ClusterView("online", "n1"))) == []
 
 
 def test_names_are_told_as_pacemaker_says_them() -> None:
-    assert not list(sight.judge_names(PacemakerView("online", "HANA01"), "", "hana01"))
-    (other,) = sight.judge_names(PacemakerView("online", "n1"), "", "ip-1")
-    (silent,) = sight.judge_names(PacemakerView(), "no", "ip-1")
+    assert not list(sight.judge_names(ClusterView("online", "HANA01"), "", "hana01"))
+    (other,) = sight.judge_names(ClusterView("online", "n1"), "", "ip-1")
+    (silent,) = sight.judge_names(ClusterView(), "no", "ip-1")
     assert other.found == "Pacemaker calls this node n1, not ip-1"
     assert "no; taken for ip-1" in silent.found
-    strange = PacemakerView("online", "n1", strange=("n 3",))
+    strange = ClusterView("online", "n1", invalid_names=("n 3",))
     assert "'n 3'" in only(sight.judge_names(strange, "", "n1"))[1]
 
 
 def test_a_failover_to_a_remote_node_is_none() -> None:
-    found = judge_chance("eip", Chance(True, "r1"), "n1", ("n1", "n2"))
+    found = judge_chance("eip", Placement(True, "r1"), "n1", ("n1", "n2"))
     assert (found.level, "a remote node" in found.found) == ("failure", True)
-    assert judge_chance("eip", Chance(True, "n2"), "n1", ("n1", "n2")).level == "ok"
+    assert judge_chance("eip", Placement(True, "n2"), "n1", ("n1", "n2")).level == "ok"
 
 
 @pytest.mark.parametrize(
     ("chance", "level", "says"),
     [
-        (Chance(True, "n2"), "ok", "now it would go to n2"),
-        (Chance(False, "n3", "banned"), "failure", "n1 cannot take eip over: banned"),
-        (Chance(True, "", "banned"), "failure", "no node would take eip over now: banned"),
-        (Chance(True, None, "votes"), "warning", "where it would go now is not known: votes"),
-        (Chance(None, "n2", "why"), "warning", "nobody knows whether n1 could take eip over: why"),
-        (Chance(), "warning", "nobody knows"),
+        (Placement(True, "n2"), "ok", "now it would go to n2"),
+        (Placement(False, "n3", "banned"), "failure", "n1 cannot take eip over: banned"),
+        (Placement(True, "", "banned"), "failure", "no node would take eip over now: banned"),
+        (Placement(True, None, "votes"), "warning", "where it would go now is not known: votes"),
+        (
+            Placement(None, "n2", "why"),
+            "warning",
+            "nobody knows whether n1 could take eip over: why",
+        ),
+        (Placement(), "warning", "nobody knows"),
     ],
 )
 def test_the_schedulers_word_and_what_it_does_not_say(
-    chance: Chance, level: str, says: str
+    chance: Placement, level: str, says: str
 ) -> None:
     found = judge_chance("eip", chance, "n1", ("n1", "n2"))
     assert found.level == level

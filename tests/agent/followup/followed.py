@@ -8,49 +8,49 @@ from types import SimpleNamespace
 from typing import Any
 
 from agent.conclude.test_view import ME, PEER, sight, status, with_view
-from eip_agent.answer.operations import Operations
-from eip_agent.calls.commands import Run
-from eip_agent.followup.clean_up import CleanUp
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import Sight, Word
+from eip_agent.answer.operations import RequestHandler
+from eip_agent.calls.commands import ToolRunner
+from eip_agent.followup.clean_up import FailureCleanup
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import LastAction, NodeState
 from eip_agent.settings import Settings
 from eip_contract.reply import UNBLOCKED, Reply
 
 
 class Pacemaker:
-    """Notes what crm_resource is asked for; fails while `trouble` says so."""
+    """Notes what crm_resource is asked for; fails while `error` says so."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
-        self.trouble = ""
+        self.error = ""
 
     def run(self, arguments: list[str]) -> str:
         self.asked.append(" ".join(arguments))
-        return self.trouble
+        return self.error
 
 
 def quiet(_sentence: str, **_fields: object) -> None:
     """Takes the place of the journal."""
 
 
-def at(now: float, **changes: Any) -> Sight:
+def at(now: float, **changes: Any) -> NodeState:
     refused = with_view(failed_here=frozenset({"eip"}))
     base = sight(
         status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
         status_at=now,
-        words={"eip": Word("stopped", 0.0)},
+        last_actions={"eip": LastAction("stopped", 0.0)},
     )
     changes = {"pacemaker": refused, "pacemaker_at": now, "now": now, **changes}
     return dataclasses.replace(base, **changes)
 
 
 def operations_of(
-    board: Board, clean_up: CleanUp, kind: type[Operations] = Operations
-) -> Operations:
+    board: StateStore, clean_up: FailureCleanup, kind: type[RequestHandler] = RequestHandler
+) -> RequestHandler:
     """The shipped operations; a fake reporter takes reports and sends none."""
     reporter: Any = SimpleNamespace(
-        next_order=(1, 1), pulse=lambda: 1.0, flush=lambda _seconds: None
+        next_report_number=(1, 1), tick=lambda: 1.0, flush=lambda _seconds: None
     )
     return kind(
         board,
@@ -63,6 +63,6 @@ def operations_of(
     )
 
 
-def clean_up_in(folder: Path, run: Run) -> CleanUp:
+def clean_up_in(folder: Path, run: ToolRunner) -> FailureCleanup:
     """The shipped clean-up of an agent that starts with this run folder."""
-    return CleanUp(Words(str(folder)), ("eip", "vip"), run, quiet, 0.0)
+    return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, quiet, 0.0)

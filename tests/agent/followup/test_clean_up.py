@@ -6,7 +6,7 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 from agent.conclude.test_view import PEER, status, with_view
-from eip_agent.remember.sight import Sight, Word
+from eip_agent.remember.sight import LastAction, NodeState
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -40,14 +40,14 @@ def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
     clean_up.note("eip", 10.0)
     clean_up.step(at(40.0, pacemaker=with_view()))
     assert clean_up.resources == [], "it seems to be gone"
-    word = {"eip": Word("stopped", 10.0)}
+    word = {"eip": LastAction("stopped", 10.0)}
     for now in (45.0, 46.0, 48.0):
-        clean_up.step(at(now, words=word))
+        clean_up.step(at(now, last_actions=word))
     assert pacemaker.asked == ["--cleanup --resource eip --node n1"]
     clean_up.step(at(80.0, pacemaker=with_view()))
     assert clean_up.resources == []
     for now in (145.0, 146.0, 150.0):
-        clean_up.step(at(now, words=word))
+        clean_up.step(at(now, last_actions=word))
     assert len(pacemaker.asked) == 1, "by then it is another one"
 
 
@@ -66,7 +66,7 @@ def test_nothing_is_cleaned_up_while_the_resource_starts_or_runs(tmp_path: Path)
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 10.0)
     for now in (12.0, 15.0, 18.0):
-        clean_up.step(at(now, words={"eip": Word("starting", now)}))
+        clean_up.step(at(now, last_actions={"eip": LastAction("starting", now)}))
     assert not pacemaker.asked
 
 
@@ -78,7 +78,7 @@ def test_refused_starts_are_remembered_across_restarts_and_tried_again_while_pac
     before.note("eip", 0.0)
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     assert clean_up.resources == ["eip"]
-    pacemaker.trouble = "exit status 1"
+    pacemaker.error = "exit status 1"
     for now in range(1, 121):
         clean_up.step(at(float(now)))
     assert 20 <= len(pacemaker.asked) <= 25, "a failing command is no reason to wait ever longer"
@@ -100,10 +100,10 @@ def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Pat
     assert clean_up.resources == ["eip", "vip"]
 
 
-def running(now: float, **changes: Any) -> Sight:
+def running(now: float, **changes: Any) -> NodeState:
     """Granted here long ago and running, while Pacemaker shows an old failure of it here."""
     here = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n1"})})
-    base = at(now, pacemaker=here, words={"eip": Word("started", 5.0, term=3)})
+    base = at(now, pacemaker=here, last_actions={"eip": LastAction("started", 5.0, term=3)})
     return dataclasses.replace(base, last_roles={"eip": "started"}, **changes)
 
 
@@ -123,8 +123,8 @@ def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_
         {"links": {2: False}},
         {"pacemaker": twice},
         {"pacemaker_at": 4.0},
-        {"words": {"eip": Word("started", 5.0)}},
-        {"words": {"eip": Word("starting", 5.0)}},
+        {"last_actions": {"eip": LastAction("started", 5.0)}},
+        {"last_actions": {"eip": LastAction("starting", 5.0)}},
     ]
     for change in changes:
         pacemaker = Pacemaker()
@@ -139,7 +139,7 @@ def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 1.0)
     for now in range(10, 40):
-        clean_up.step(at(float(now), pacemaker_trouble="no answer"))
+        clean_up.step(at(float(now), cluster_error="no answer"))
     assert not pacemaker.asked
 
 
@@ -173,7 +173,7 @@ def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) 
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.note("eip", 1.0)
     view = with_view(failed_here=frozenset({"eip"}), lost=frozenset({"n3"}))
-    words = {"eip": Word("started", 0.0)}
+    words = {"eip": LastAction("started", 0.0)}
     for now in (10.0, 12.0):
-        clean_up.step(at(now, pacemaker=view, words=words, last_roles={"eip": "failed"}))
+        clean_up.step(at(now, pacemaker=view, last_actions=words, last_roles={"eip": "failed"}))
     assert pacemaker.asked == ["--cleanup --resource eip --node n1"]

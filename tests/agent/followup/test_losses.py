@@ -8,20 +8,20 @@ from typing import Any
 import pytest
 from agent.conclude.test_view import ME, PEER, status, with_view
 from agent.followup.followed import Pacemaker, at, quiet
-from eip_agent.followup.losses import Losses
-from eip_agent.remember.sight import PacemakerView, Sight, Word
+from eip_agent.followup.losses import Reprobe
+from eip_agent.remember.sight import ClusterView, LastAction, NodeState
 
 
-def lost(term: int = 3, holder: str = PEER, **changes: Any) -> Sight:
+def lost(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
     """n1 runs what was granted to n2, which is behind a cut."""
-    started = {"eip": Word("started", 1.0, term=2, public_ip="203.0.113.7")}
+    started = {"eip": LastAction("started", 1.0, term=2, public_ip="203.0.113.7")}
     changes = {"links": {2: False}, **changes}
-    return at(20.0, words=started, status=status(holder, term=term), **changes)
+    return at(20.0, last_actions=started, status=status(holder, term=term), **changes)
 
 
-def losses() -> tuple[Pacemaker, Losses]:
+def losses() -> tuple[Pacemaker, Reprobe]:
     pacemaker = Pacemaker()
-    return pacemaker, Losses(pacemaker.run, quiet)
+    return pacemaker, Reprobe(pacemaker.run, quiet)
 
 
 def test_behind_a_cut_the_copys_monitor_has_time_to_tell_that_it_lost_its_address() -> None:
@@ -39,7 +39,7 @@ FAILED = with_view(roles={"eip": "failed"}, running_on={"eip": frozenset({"n2"})
 
 @pytest.mark.parametrize("view", [TWICE, FAILED], ids=["a good copy", "a failed one"])
 def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
-    view: PacemakerView,
+    view: ClusterView,
 ) -> None:
     pacemaker, watch = losses()
     s = lost(links={2: True}, pacemaker=view)
@@ -64,8 +64,8 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
         lost(pacemaker=with_view(state="unknown")),
         dataclasses.replace(lost(), status=status(None, term=3)),
         dataclasses.replace(lost(), status_at=1.0),
-        dataclasses.replace(lost(), words={"eip": Word("started", 1.0)}),
-        dataclasses.replace(lost(), words={"eip": Word("stopped", 1.0, term=2)}),
+        dataclasses.replace(lost(), last_actions={"eip": LastAction("started", 1.0)}),
+        dataclasses.replace(lost(), last_actions={"eip": LastAction("stopped", 1.0, term=2)}),
     ],
     ids=[
         "the term of our grant",
@@ -78,7 +78,7 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
         "it is stopped already",
     ],
 )
-def test_nothing_less_than_a_later_grant_to_another_node_is_a_loss(s: Sight) -> None:
+def test_nothing_less_than_a_later_grant_to_another_node_is_a_loss(s: NodeState) -> None:
     pacemaker, watch = losses()
     watch.step(s)
     watch.step(dataclasses.replace(s, status_at=s.status_at + 30.0 * (s.status_at > 1.0)))

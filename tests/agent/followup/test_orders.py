@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 from agent.conclude.test_view import ME, PEER, sight, status, with_view
 from agent.followup.followed import Pacemaker, quiet
-from eip_agent.followup.orders import Orders
-from eip_agent.remember.sight import Chance, Sight
+from eip_agent.followup.orders import FailoverRequests
+from eip_agent.remember.sight import NodeState, Placement
 from needs import needed
 
 CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"
@@ -35,24 +35,24 @@ CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch
 
 MOVE = "--move --resource web --lifetime PT10S --node n1 --force"
 CLEARS = ["--clear --resource web --node n2", "--clear --resource web --node n1"]
-BANNED, UNKNOWN = {"eip": Chance(False, why_not="a ban")}, {"eip": Chance(why_not="too slow")}
-THERE = with_view(quorate=True, tops={"eip": "web"}, running_on={"eip": frozenset({"n2"})})
+BANNED, UNKNOWN = {"eip": Placement(False, why_not="a ban")}, {"eip": Placement(why_not="too slow")}
+THERE = with_view(quorate=True, top_level={"eip": "web"}, running_on={"eip": frozenset({"n2"})})
 
 
-def ordered(now: float = 0.0, *, force: bool = False, **changes: Any) -> Sight:
+def ordered(now: float = 0.0, *, force: bool = False, **changes: Any) -> NodeState:
     order = status(
         PEER, request_id="o1", request_target=ME, request_until_ms=5_000, request_force=force
     )
-    times = dict.fromkeys(("now", "status_at", "pacemaker_at", "chances_at"), now)
-    base = sight(status=order, pacemaker=THERE, chances={"eip": Chance(True)}, **times)
+    times = dict.fromkeys(("now", "status_at", "pacemaker_at", "placements_at"), now)
+    base = sight(status=order, pacemaker=THERE, placements={"eip": Placement(True)}, **times)
     return dataclasses.replace(base, **changes)
 
 
-def followed(*sights: Sight, trouble: str = "") -> tuple[list[str], str]:
+def followed(*sights: NodeState, error: str = "") -> tuple[list[str], str]:
     """What Pacemaker is asked, and the last progress."""
     pacemaker = Pacemaker()
-    pacemaker.trouble = trouble
-    orders = Orders(pacemaker.run, pacemaker.run, quiet)
+    pacemaker.error = error
+    orders = FailoverRequests(pacemaker.run, pacemaker.run, quiet)
     for each in sights:
         orders.step(each, 1_000)
     progress = orders.progress
@@ -71,8 +71,8 @@ def test_it_is_done_only_once_the_whole_group_runs_here(unfinished: set[str], st
 
 
 def test_the_lease_is_renewed_for_as_long_as_a_database_stops() -> None:
-    stopping = dataclasses.replace(THERE, running_on={}, under_way=True)
-    later = (ordered(now, pacemaker=stopping, chances=UNKNOWN) for now in range(1, 31))
+    stopping = dataclasses.replace(THERE, running_on={}, is_in_transition=True)
+    later = (ordered(now, pacemaker=stopping, placements=UNKNOWN) for now in range(1, 31))
     asked, progress = followed(ordered(), *later)
     assert asked == [MOVE] + 10 * ["--ban --resource web --lifetime PT10S --node n2", MOVE]
     assert progress.startswith("moving")
@@ -80,23 +80,23 @@ def test_the_lease_is_renewed_for_as_long_as_a_database_stops() -> None:
 
 def test_a_promoted_copy_is_banned_only_if_a_preference_moves_nothing() -> None:
     idle = dataclasses.replace(THERE, promotable=frozenset({"web"}))
-    busy, prefer = dataclasses.replace(idle, under_way=True), MOVE.removesuffix(" --force")
+    busy, prefer = dataclasses.replace(idle, is_in_transition=True), MOVE.removesuffix(" --force")
     assert followed(*(ordered(now, pacemaker=busy) for now in range(10)))[0] == 4 * [prefer]
     in_vain = [*(ordered(now, pacemaker=idle) for now in range(7)), ordered(9, pacemaker=busy)]
     ban = "--ban --resource web --lifetime PT10S --node n2"
     assert followed(*in_vain)[0] == [prefer, prefer, MOVE, ban, MOVE]
-    assert followed(in_vain[0], trouble="already active")[0][:2] == [prefer, MOVE]
+    assert followed(in_vain[0], error="already active")[0][:2] == [prefer, MOVE]
 
 
 @pytest.mark.parametrize(
     ("changes", "why"),
     [
-        ({"chances": BANNED}, "a ban"),
-        ({"chances": UNKNOWN}, "it takes `force`, since it may fail: too slow"),
+        ({"placements": BANNED}, "a ban"),
+        ({"placements": UNKNOWN}, "it takes `force`, since it may fail: too slow"),
         ({"pacemaker_at": -1.0}, "it cannot read its Pacemaker"),
-        ({"pacemaker_trouble": "it hangs"}, "it cannot read its Pacemaker"),
+        ({"cluster_error": "it hangs"}, "it cannot read its Pacemaker"),
         ({"status_at": -6.0}, "it has lost its way to AWS"),
-        ({"publish_trouble": "throttled"}, "it has lost its way to AWS"),
+        ({"publish_error": "throttled"}, "it has lost its way to AWS"),
     ],
 )
 def test_nothing_stops_without_the_schedulers_yes(changes: dict[str, Any], why: str) -> None:
@@ -105,26 +105,29 @@ def test_nothing_stops_without_the_schedulers_yes(changes: dict[str, Any], why: 
 
 @pytest.mark.parametrize(
     "before",
-    [{"chances_at": -1.0}, {"chances_at": 0.0, "chances": UNKNOWN}],
+    [{"placements_at": -1.0}, {"placements_at": 0.0, "placements": UNKNOWN}],
     ids=["asked before the order", "asked while the node joined"],
 )
 def test_an_order_waits_for_a_slow_scheduler(before: dict[str, Any]) -> None:
     """A question of 9 s, the pause of 10 s, and the question whose answer counts."""
     waiting = (ordered(now, **before) for now in range(28))
-    asked, progress = followed(*waiting, ordered(28, chances_at=19.0))
+    asked, progress = followed(*waiting, ordered(28, placements_at=19.0))
     assert (asked, progress) == ([MOVE], "moving: Pacemaker is asked to move it")
 
 
 def test_an_order_ends_after_a_minute_without_the_schedulers_answer() -> None:
-    silent = (ordered(now, chances_at=-1.0) for now in range(61))
+    silent = (ordered(now, placements_at=-1.0) for now in range(61))
     assert followed(*silent) == ([], "failed: Pacemaker's scheduler has not answered")
 
 
 @pytest.mark.parametrize(
     ("then", "why"),
-    [(ordered(1, chances=BANNED), "a ban"), (ordered(15), "Pacemaker has done nothing for 15 s")],
+    [
+        (ordered(1, placements=BANNED), "a ban"),
+        (ordered(15), "Pacemaker has done nothing for 15 s"),
+    ],
 )
-def test_a_move_in_vain_is_taken_back_and_not_tried_again(then: Sight, why: str) -> None:
+def test_a_move_in_vain_is_taken_back_and_not_tried_again(then: NodeState, why: str) -> None:
     assert followed(ordered(), then, ordered(20)) == ([MOVE, *CLEARS], f"failed: {why}")
 
 
@@ -141,12 +144,12 @@ def test_pacemaker_is_asked_once_corosync_is_back() -> None:
 
 
 def test_a_move_that_pacemaker_refuses_is_reported_in_printable_text() -> None:
-    assert followed(ordered(), trouble="no\nway" + 200 * "!")[1] == "failed: no way" + 114 * "!"
+    assert followed(ordered(), error="no\nway" + 200 * "!")[1] == "failed: no way" + 114 * "!"
 
 
 def test_force_lifts_once_and_overrules_only_the_schedulers_doubt() -> None:
     view = dataclasses.replace(THERE, state="standby", banned_here={"web": frozenset({"app"})})
-    still_no = [ordered(now, force=True, pacemaker=view, chances=BANNED) for now in range(3)]
+    still_no = [ordered(now, force=True, pacemaker=view, placements=BANNED) for now in range(3)]
     lifts = [
         "--cleanup --resource web --node n1",
         "--clear --resource app --node n1",
@@ -154,7 +157,7 @@ def test_force_lifts_once_and_overrules_only_the_schedulers_doubt() -> None:
         "--delete --name standby --lifetime reboot --node n1",
     ]
     assert followed(*still_no)[0] == lifts
-    assert followed(*still_no, ordered(3, force=True, chances=UNKNOWN))[0] == [*lifts, MOVE]
+    assert followed(*still_no, ordered(3, force=True, placements=UNKNOWN))[0] == [*lifts, MOVE]
 
 
 @pytest.mark.parametrize(("target", "until_ms"), [(PEER, 5_000), (ME, 999)])
@@ -167,11 +170,11 @@ def test_of_two_orders_each_is_followed_and_the_one_that_failed_is_reported() ->
     eip = ordered().orders["eip"]
     vip = dataclasses.replace(eip, resource="vip", request_id="o2")
     both = dataclasses.replace(status(), addresses={"eip": eip, "vip": vip})
-    yes = dict.fromkeys(both.addresses, Chance(True))
-    then = ordered(1, status=both, chances={**yes, "vip": BANNED["eip"]})
-    asked, progress = followed(ordered(status=both, chances=yes), then)
+    yes = dict.fromkeys(both.addresses, Placement(True))
+    then = ordered(1, status=both, placements={**yes, "vip": BANNED["eip"]})
+    asked, progress = followed(ordered(status=both, placements=yes), then)
     assert (asked[:2], progress) == ([MOVE, MOVE.replace("web", "vip")], "failed: a ban")
-    calm = (ordered(now, status=both, chances=yes) for now in range(3))
+    calm = (ordered(now, status=both, placements=yes) for now in range(3))
     assert followed(*calm)[0] == asked[:2], "neither makes the other ask again"
 
 
@@ -189,7 +192,7 @@ def test_an_operators_own_ban_outlives_an_order(tmp_path: Path) -> None:
         return done.stderr.decode() if done.returncode else ""
 
     assert not run(["--ban", "--resource", "eip", "--node", "n3"])
-    orders, there = Orders(run, run, quiet), dataclasses.replace(THERE, tops={})
+    orders, there = FailoverRequests(run, run, quiet), dataclasses.replace(THERE, top_level={})
     for now in (0, 5):
         orders.step(ordered(now, pacemaker=there), 1_000)
         assert "cli-ban-eip-on-n2" in cib.read_text()

@@ -7,11 +7,11 @@ import socket
 import urllib.request
 from pathlib import Path
 
-from eip_agent.calls.aws import Clock
+from eip_agent.calls.aws import AwsClock
 from eip_agent.metrics.exporter import Exporter
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import Chance, PacemakerView, Sight, Word
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import ClusterView, LastAction, NodeState, Placement
 from eip_agent.settings import Settings
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
@@ -29,20 +29,20 @@ ADDRESS = AddressStatus(
 STATUS = ClusterStatus(
     version=1, addresses={"eip": ADDRESS}, nodes={ME: NodeStatus("n1"), PEER: NodeStatus("n2")}
 )
-WHOLE = Sight(
+WHOLE = NodeState(
     "n1",
     ME,
     100.0,
-    pacemaker=PacemakerView(
+    pacemaker=ClusterView(
         state="online", quorate=True, members=("n1", "n2"), node_ids={"n1": 1, "n2": 2}
     ),
     pacemaker_at=99.0,
     links={2: True},
     ever_seen=frozenset({"n1", "n2"}),
     last_roles={"eip": "started"},
-    words={"eip": Word("started", 10.0)},
-    chances={"eip": Chance(could_run=True, next_node="n2")},
-    chances_at=90.0,
+    last_actions={"eip": LastAction("started", 10.0)},
+    placements={"eip": Placement(could_run=True, next_node="n2")},
+    placements_at=90.0,
     status=STATUS,
     status_at=98.0,
     public_ips=("203.0.113.7",),
@@ -51,16 +51,21 @@ WHOLE = Sight(
 
 def export(folder: Path) -> str:
     """The text that is scraped."""
-    board = Board("n1", ME, Words(str(folder)), lambda *_, **__: None)
-    late = board.sight().now - WHOLE.now
-    facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(Sight)}
-    times = {name: facts[name] + late for name in ("pacemaker_at", "chances_at", "status_at")}
-    board.know(**{**facts, **times})
-    for outcome in (board.publishing, board.calling, board.reading, board.looking):
-        outcome.succeeded()
-    board.asking_metadata.succeeded()
-    clock = Clock()
-    clock.heard("Sun, 22 Nov 2026 21:00:00 GMT")
+    board = StateStore("n1", ME, RuntimeFiles(str(folder)), lambda *_, **__: None)
+    late = board.snapshot().now - WHOLE.now
+    facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(NodeState)}
+    times = {name: facts[name] + late for name in ("pacemaker_at", "placements_at", "status_at")}
+    board.update(**{**facts, **times})
+    for outcome in (
+        board.eventbridge_calls,
+        board.function_url_calls,
+        board.status_reads,
+        board.cluster_polls,
+    ):
+        outcome.record_success()
+    board.imds_reads.record_success()
+    clock = AwsClock()
+    clock.synchronize("Sun, 22 Nov 2026 21:00:00 GMT")
     exporter = Exporter(board, Settings(cluster_id="web"), clock, lambda *_, **__: None)
     return exporter.text().decode()
 

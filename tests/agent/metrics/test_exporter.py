@@ -15,12 +15,12 @@ from pathlib import Path
 import pytest
 from agent.fakes import ME, PUBLIC_IP, FakeNode, wait_until
 from agent.metrics.exported import STATUS, free_port, scraped
-from eip_agent.calls.aws import Clock
+from eip_agent.calls.aws import AwsClock
 from eip_agent.metrics.exporter import Exporter
 from eip_agent.metrics.figures import METRICS, PREFIX
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import ClusterView
 from eip_agent.settings import Settings
 from eip_contract.state import NodeStatus
 from needs import needed
@@ -87,44 +87,44 @@ def test_node_exporter_shows_them_through_a_link_while_pacemaker_is_dead(node: F
 
 
 @pytest.fixture
-def board(tmp_path: Path) -> Board:
-    return Board("n1", ME, Words(str(tmp_path)), lambda *_, **__: None)
+def board(tmp_path: Path) -> StateStore:
+    return StateStore("n1", ME, RuntimeFiles(str(tmp_path)), lambda *_, **__: None)
 
 
-def test_nothing_is_served_unless_it_is_set(board: Board) -> None:
+def test_nothing_is_served_unless_it_is_set(board: StateStore) -> None:
     before = threading.active_count()
-    exporter = Exporter(board, Settings(), Clock(), lambda *_, **__: None)
+    exporter = Exporter(board, Settings(), AwsClock(), lambda *_, **__: None)
     exporter.start()
     exporter.stop()
     assert threading.active_count() == before
 
 
 def test_a_node_has_its_name_of_before_until_pacemaker_answers(tmp_path: Path) -> None:
-    board = Board("ip-10-0-0-5", ME, Words(str(tmp_path)), lambda *_, **__: None)
-    board.know(status=dataclasses.replace(STATUS, nodes={ME: NodeStatus("n1")}))
-    exporter = Exporter(board, Settings(), Clock(), lambda *_, **__: None)
+    board = StateStore("ip-10-0-0-5", ME, RuntimeFiles(str(tmp_path)), lambda *_, **__: None)
+    board.update(status=dataclasses.replace(STATUS, nodes={ME: NodeStatus("n1")}))
+    exporter = Exporter(board, Settings(), AwsClock(), lambda *_, **__: None)
     exporter.start()
     assert b'node_name="n1"' in exporter.text()
-    board.know(pacemaker=PacemakerView(node_name="renamed"))
+    board.update(pacemaker=ClusterView(node_name="renamed"))
     assert b'node_name="renamed"' in exporter.text()
-    board.know(pacemaker=PacemakerView())
+    board.update(pacemaker=ClusterView())
     assert b'node_name="renamed"' in exporter.text()
 
 
 def test_a_fault_of_its_own_leaves_no_metrics_and_is_said(
-    board: Board, monkeypatch: pytest.MonkeyPatch
+    board: StateStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lines: list[str] = []
-    exporter = Exporter(board, Settings(), Clock(), lambda text, **_: lines.append(text))
-    monkeypatch.setattr(board, "sight", lambda: 1 / 0)
+    exporter = Exporter(board, Settings(), AwsClock(), lambda text, **_: lines.append(text))
+    monkeypatch.setattr(board, "snapshot", lambda: 1 / 0)
     assert [exporter.text(), exporter.text()] == [b"# EOF\n"] * 2
     assert lines == ["Composing the metrics fails"]
 
 
-def test_a_folder_that_cannot_be_written_is_said(board: Board, tmp_path: Path) -> None:
+def test_a_folder_that_cannot_be_written_is_said(board: StateStore, tmp_path: Path) -> None:
     lines: list[str] = []
     settings = Settings(metrics_file=str(tmp_path / "none/eip-agent.prom"))
-    exporter = Exporter(board, settings, Clock(), lambda text, **_: lines.append(text))
+    exporter = Exporter(board, settings, AwsClock(), lambda text, **_: lines.append(text))
     exporter.start()
     wait_until(lambda: lines, "it says so")
     exporter.stop()

@@ -7,7 +7,7 @@ from itertools import chain
 
 import pytest
 from agent.metrics.exported import ADDRESS, PEER, STATUS, WHOLE
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.metrics.figures import (
     METRICS,
     exposition,
@@ -16,10 +16,10 @@ from eip_agent.metrics.figures import (
     of_record,
     of_resources,
 )
-from eip_agent.remember.sight import NEVER, Chance, PacemakerView, Sight, Word
+from eip_agent.remember.sight import NEVER, ClusterView, LastAction, NodeState, Placement
 
 
-def said(s: Sight) -> dict[str, int]:
+def said(s: NodeState) -> dict[str, int]:
     """The exported values by metric and labels, as `quorate` or `peer_reachable n2`."""
     values: dict[str, int] = {}
     for name, labels, value in chain(of_record(s), of_cluster(s), of_resources(s, ["eip"])):
@@ -54,11 +54,11 @@ def test_the_active_node_of_a_whole_cluster() -> None:
 
 
 def test_a_node_that_knows_nothing_says_nothing() -> None:
-    assert said(Sight("n1", "i-0aaaaaaaaaaaaaaa1", 100.0)) == {}
+    assert said(NodeState("n1", "i-0aaaaaaaaaaaaaaa1", 100.0)) == {}
 
 
 def test_without_pacemaker_the_rest_is_still_said() -> None:
-    s = dataclasses.replace(WHOLE, pacemaker=PacemakerView(), links=None)
+    s = dataclasses.replace(WHOLE, pacemaker=ClusterView(), links=None)
     assert said(s) == {
         "registered": 1,
         "address_held": 1,
@@ -69,7 +69,7 @@ def test_without_pacemaker_the_rest_is_still_said() -> None:
 
 def test_a_state_that_cannot_be_read_is_soon_no_evidence_of_who_holds_the_address() -> None:
     for age, known in ((59.0, True), (61.0, False)):
-        s = dataclasses.replace(WHOLE, status_trouble="no answer", status_at=100.0 - age)
+        s = dataclasses.replace(WHOLE, status_error="no answer", status_at=100.0 - age)
         assert ("address_held" in said(s), "registered" in said(s)) == (known, known)
         assert said(s)["address_associated"] == 1, "the metadata service says that"
 
@@ -86,26 +86,27 @@ def test_a_peer_that_left_cleanly_is_neither_seen_nor_lost() -> None:
 
 
 @pytest.mark.parametrize(
-    ("chance", "shown"), [(Chance(), None), (Chance(next_node=""), 0), (Chance(next_node="n2"), 1)]
+    ("chance", "shown"),
+    [(Placement(), None), (Placement(next_node=""), 0), (Placement(next_node="n2"), 1)],
 )
 def test_readiness_is_unknown_unless_pacemaker_could_be_asked(
-    chance: Chance, shown: int | None
+    chance: Placement, shown: int | None
 ) -> None:
-    s = dataclasses.replace(WHOLE, chances={"eip": chance})
+    s = dataclasses.replace(WHOLE, placements={"eip": chance})
     assert said(s).get("failover_possible") == shown
 
 
 def test_a_start_that_waits_and_an_instance_that_the_control_plane_does_not_have() -> None:
     other = dataclasses.replace(ADDRESS, holder=PEER)
     status = dataclasses.replace(STATUS, addresses={"eip": other})
-    words = {"eip": Word("starting", 90.0)}
-    s = dataclasses.replace(WHOLE, status=status, words=words, unregistered_since=80.0)
+    words = {"eip": LastAction("starting", 90.0)}
+    s = dataclasses.replace(WHOLE, status=status, last_actions=words, unregistered_since=80.0)
     assert (said(s)["address_pending"], said(s)["address_held"], said(s)["registered"]) == (1, 0, 0)
 
 
 def test_calls_that_were_never_made_are_left_out() -> None:
-    never, failed, worked = (Outcome("Calling", lambda *_, **__: None) for _ in range(3))
-    failed.failed("timeout", "no answer")
+    never, failed, worked = (CallStatus("Calling", lambda *_, **__: None) for _ in range(3))
+    failed.record_failure("timeout", "no answer")
     worked.succeeded_at = 95.0
     found = list(of_calls({"a": never, "b": failed, "c": worked}, 100.0, 5000.0))
     assert found == [

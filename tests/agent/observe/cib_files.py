@@ -8,8 +8,8 @@ from pathlib import Path
 
 from agent.observe.cibs import primitive
 from eip_agent.observe.cib import Cib
-from eip_agent.observe.scheduler import answers
-from eip_agent.remember.sight import Chance
+from eip_agent.observe.scheduler import predict_placements
+from eip_agent.remember.sight import Placement
 from eip_agent.settings import Settings
 from needs import needed
 
@@ -79,7 +79,7 @@ class Files:
         hidden: str = "",
         holder: str = "",
         fencer: str | None = "fence",
-    ) -> Chance:
+    ) -> Placement:
         """What the scheduler says on a node.
 
         Args:
@@ -104,7 +104,7 @@ class Files:
                 path.write_text(listed(fencer if target == "n1" else "fence"))
         settings = self.settings(node, (resource,))
         holders = {resource: holder} if holder else {}
-        return answers(Cib.live(settings, str(self.scratch)), holders)[resource]
+        return predict_placements(Cib.live(settings, str(self.scratch)), holders)[resource]
 
 
 NOT_HERE = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from eip_agent.calls.commands import Ended
+from eip_agent.calls.commands import CommandResult
 from eip_agent.calls.system import System
 from eip_agent.observe.sources import Sources
 
@@ -15,7 +15,7 @@ from eip_agent.observe.sources import Sources
 class FakeCommands(System):
     """A system on which a function answers every command."""
 
-    def __init__(self, respond: Callable[[Sequence[str]], Ended]) -> None:
+    def __init__(self, respond: Callable[[Sequence[str]], CommandResult]) -> None:
         self._respond = respond
 
     def run(
@@ -23,7 +23,7 @@ class FakeCommands(System):
         command: Sequence[str],
         timeout_seconds: float,  # noqa: ARG002 - the fake responds immediately
         environment: Mapping[str, str] | None = None,  # noqa: ARG002
-    ) -> Ended:
+    ) -> CommandResult:
         return self._respond(command)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from agent.observe.cib_files import APP_WITH_DB, EIP, Files
 from agent.observe.cibs import cib, clone, group, primitive, ran
-from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Placement
 from eip_contract.report import ReasonCode
 
 pytestmark = pytest.mark.long
@@ -28,7 +28,7 @@ def test_a_start_that_fails_and_is_tried_again_for_ever_is_no_yes(
     for node in ("n1", "n2"):
         found = files.ask(text, node)
         why = f"a start or promotion of db failed on {node} (fail count 57), and it is tried again"
-        assert found == Chance(None, None, why, ReasonCode.START_RETRYING)
+        assert found == Placement(None, None, why, ReasonCode.START_RETRYING)
 
 
 def test_a_promotion_that_fails_again_and_again_is_no_yes(files: Files) -> None:
@@ -47,7 +47,7 @@ def test_a_promotion_that_fails_again_and_again_is_no_yes(files: Files) -> None:
         transient={"n1": "master-db=10", "n2": "master-db=5 fail-count-db#promote_0=7"},
     )
     why = "a start or promotion of db failed on n2 (fail count 7), and it is tried again"
-    assert files.ask(text, resource="db", holder="n1") == Chance(
+    assert files.ask(text, resource="db", holder="n1") == Placement(
         None, None, why, ReasonCode.START_RETRYING
     )
 
@@ -62,7 +62,7 @@ def test_a_failed_start_that_expires_is_tried_again_for_ever_as_well(files: File
         transient=failed,
     )
     why = "a start or promotion of db failed on n2 (fail count 1000000), and it is tried again"
-    assert files.ask(text) == Chance(None, None, why, ReasonCode.START_RETRYING)
+    assert files.ask(text) == Placement(None, None, why, ReasonCode.START_RETRYING)
 
 
 def test_of_several_that_fail_the_one_is_named_that_it_needs(files: Files) -> None:
@@ -82,4 +82,4 @@ def test_a_start_that_failed_of_what_it_does_not_need_is_no_reason(files: Files)
     failed = {"n1": ran("eip"), "n2": ran("db", rc=1)}
     options = "start-failure-is-fatal=false"
     text = cib(EIP + primitive("db"), options=options, nodes=failed, transient=OFTEN)
-    assert files.ask(text) == Chance(could_run=True, next_node="n2")
+    assert files.ask(text) == Placement(could_run=True, next_node="n2")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from agent.observe.cib_files import EIP, FENCING, Files, votes
 from agent.observe.cibs import cib, primitive, ran
-from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Placement
 from eip_contract.report import ReasonCode
 
 pytestmark = pytest.mark.long
@@ -109,7 +109,7 @@ CAN = {
 @pytest.mark.parametrize("kind", CAN)
 def test_the_node_would_be_fenced(files: Files, kind: str) -> None:
     text, fencer = CAN[kind]
-    assert files.ask(text, fencer=fencer) == Chance(could_run=True, next_node="n2")
+    assert files.ask(text, fencer=fencer) == Placement(could_run=True, next_node="n2")
 
 
 def test_a_device_that_fails_to_start_for_ever_is_no_yes(files: Files) -> None:
@@ -120,7 +120,7 @@ def test_a_device_that_fails_to_start_for_ever_is_no_yes(files: Files) -> None:
         transient={node: text.replace("=INFINITY", "=57") for node, text in FAILED.items()},
     )
     why = "a start or promotion of fence failed on n1 (fail count 57), and it is tried again"
-    assert files.ask(text) == Chance(
+    assert files.ask(text) == Placement(
         could_run=True, next_node=None, why_not=why, reason_code=ReasonCode.START_RETRYING
     )
 
@@ -132,14 +132,14 @@ def test_a_fencer_that_cannot_be_asked_is_no_yes(files: Files) -> None:
 
 
 def test_without_fencing_nobody_asks_the_fencer(files: Files) -> None:
-    assert files.ask(cib(EIP + device()), fencer=None) == Chance(could_run=True, next_node="n2")
+    assert files.ask(cib(EIP + device()), fencer=None) == Placement(could_run=True, next_node="n2")
 
 
 def test_the_node_that_fails_cannot_fence_itself(files: Files) -> None:
     """Its own fencer has no device for it, as is often meant; what runs elsewhere says whom."""
     avoids = "<rsc_location id='l' rsc='fence' node='n1' score='-INFINITY'/>"
     text = cib(EIP + device(), options=FENCING, constraints=avoids)
-    assert files.ask(text, "n1", fencer="") == Chance(could_run=True, next_node="n2")
+    assert files.ask(text, "n1", fencer="") == Placement(could_run=True, next_node="n2")
     asked = cib(EIP + device(""), options=FENCING, constraints=avoids)
     found = files.ask(asked, "n1", fencer="")
     assert (found.next_node, found.why_not) == (

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from agent.fakes import FakeNode, wait_until
 from eip_agent.observe import corosync
-from eip_agent.observe.corosync import LibraryLinks, NoReadingError
+from eip_agent.observe.corosync import LibraryLinks, LinkQueryError
 
 CS_OK = 1
 
@@ -42,7 +42,7 @@ def library(
 ) -> Iterator[FakeLibcfg]:
     fake = FakeLibcfg(request.param)
     monkeypatch.setattr("ctypes.CDLL", lambda _name: fake)
-    monkeypatch.setattr(corosync, "nobody_listens", lambda: False)
+    monkeypatch.setattr(corosync, "is_corosync_stopped", lambda: False)
     yield fake
     fake.resumed.set()
 
@@ -54,7 +54,7 @@ def read_or_error(links: LibraryLinks) -> object:
     def read() -> None:
         try:
             result.set_result(links.read([2]))
-        except NoReadingError as error:
+        except LinkQueryError as error:
             result.set_result(error)
 
     threading.Thread(target=read, daemon=True).start()
@@ -66,12 +66,12 @@ def test_links_are_unknown_while_corosync_is_frozen_and_current_after_it_resumes
 ) -> None:
     links = LibraryLinks()
     for _ in range(50):
-        assert isinstance(read_or_error(links), NoReadingError)
+        assert isinstance(read_or_error(links), LinkQueryError)
     wait_until(lambda: library.blocked_calls, "the library is called")
     assert library.blocked_calls == 1
     library.is_reachable = False
     library.resumed.set()
-    while isinstance(result := read_or_error(links), NoReadingError):
+    while isinstance(result := read_or_error(links), LinkQueryError):
         pass
     assert result == {2: False}, "the result of the call that timed out must be discarded"
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_agent.observe.probes import has_left
+from eip_agent.observe.probes import is_uninstalled
 
 SHOWN = '<nodes><node name="n1"/></nodes><resources><resource resource_agent="{}"/></resources>'
 AWSEIP = SHOWN.format("ocf:heartbeat:awseip")
@@ -26,5 +26,5 @@ def test_it_has_left_only_if_pacemaker_shows_no_resource_of_ours(
     shown: str, status: int, left: bool
 ) -> None:
     settings: Any = SimpleNamespace(crm_mon=f"sh -c 'echo \"$0\"; exit {status}' '{shown}'")
-    sight: Any = SimpleNamespace(pacemaker_trouble="", pacemaker=SimpleNamespace(state="online"))
-    assert has_left(settings, sight) is left
+    sight: Any = SimpleNamespace(cluster_error="", pacemaker=SimpleNamespace(state="online"))
+    assert is_uninstalled(settings, sight) is left

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from agent.fakes import FakeNode, wait_until
-from eip_agent.observe.health import Health, Judged, answers, connects
+from eip_agent.observe.health import HealthMonitor, Hysteresis, answers, connects
 from eip_agent.settings import Settings
 
 
@@ -30,7 +30,7 @@ from eip_agent.settings import Settings
     ],
 )
 def test_only_outcomes_in_a_row_change_a_judgement(outcomes: str, red: bool) -> None:
-    judged = Judged(3, 2, red=False)
+    judged = Hysteresis(3, 2, red=False)
     changes = [judged.take(good=letter == "g") for letter in outcomes]
     assert judged.red is red
     assert sum(changes) % 2 == int(red)
@@ -60,7 +60,7 @@ class Pacemaker:
         path.unlink(missing_ok=True)
         return calls
 
-    def health(self, **changes: Any) -> Health:
+    def health(self, **changes: Any) -> HealthMonitor:
         settings = Settings(
             attrd_updater=str(self.folder / "attrd_updater"),
             systemctl=str(self.folder / "systemctl"),
@@ -68,7 +68,7 @@ class Pacemaker:
             health_successes=2,
             **changes,
         )
-        return Health(settings, lambda _sentence, **fields: self.said.append(fields))
+        return HealthMonitor(settings, lambda _sentence, **fields: self.said.append(fields))
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from agent.observe.cib_files import APP_WITH_DB, EIP, FENCING, NOT_HERE, Files
 from agent.observe.cibs import cib, primitive, ran
 from agent.observe.test_next_node import running
-from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Placement
 
 OTHERS = [f"d{number}" for number in range(400)]
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"
@@ -60,7 +60,7 @@ def test_a_bundle_keeps_the_history_of_what_pacemaker_makes_of_it(files: Files) 
         f"<network control-port='3121' ip-range-start='10.0.0.50'/>{primitive('web')}</bundle>"
     )
     text = with_others(running(files, cib(bundle, nodes={"n1": "", "n2": ""})))
-    assert files.ask(text, resource="web") == Chance(could_run=True, next_node="n2")
+    assert files.ask(text, resource="web") == Placement(could_run=True, next_node="n2")
     assert asked_about(files) == {"web", "b-0", "b-docker-0", "b-ip-10.0.0.50"}
 
 
@@ -68,5 +68,5 @@ def test_a_resource_that_an_acl_refers_to_stays(files: Files) -> None:
     """Without it the copy would not be valid."""
     role = "<acl_role id='role'><acl_permission id='p' kind='read' reference='d7'/></acl_role>"
     text = with_others(cib(EIP)).replace("</configuration>", f"<acls>{role}</acls></configuration>")
-    assert files.ask(text) == Chance(could_run=True, next_node="n2")
+    assert files.ask(text) == Placement(could_run=True, next_node="n2")
     assert asked_about(files) == {"eip", "d7"}

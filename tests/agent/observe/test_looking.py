@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_agent.observe.looking import Looking
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.observe.looking import CrmMonCommand
+from eip_agent.remember.sight import ClusterView
 from eip_agent.settings import Settings
 
 HEALTHY = (Path(__file__).parents[1] / "samples/healthy.n1.xml").read_text()
@@ -28,7 +28,7 @@ class Pacemaker:
         self.calls_it("n1")
         commands = {name: str(folder / name) for name in ("crm_mon", "crm_node")}
         settings = dataclasses.replace(Settings(), **commands)  # type: ignore[arg-type]
-        self.looking = Looking(settings, self._say)
+        self.cluster_polls = CrmMonCommand(settings, self._say)
 
     def shows(self, text: str, status: int = 0) -> None:
         (self.folder / "shown").write_text(text)
@@ -43,8 +43,8 @@ class Pacemaker:
         path = self.folder / "asked"
         return len(path.read_text().splitlines()) if path.exists() else 0
 
-    def look(self, name: str) -> PacemakerView:
-        return self.looking.look(name)[0]
+    def poll(self, name: str) -> ClusterView:
+        return self.cluster_polls.poll(name)[0]
 
     def _write(self, name: str, script: str) -> None:
         (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -60,38 +60,38 @@ def pacemaker(tmp_path: Path) -> Pacemaker:
 
 
 def test_pacemakers_own_name_counts_where_the_machine_has_another(pacemaker: Pacemaker) -> None:
-    view = pacemaker.look("ip-10-0-1-11")
+    view = pacemaker.poll("ip-10-0-1-11")
     assert (view.state, view.node_name) == ("online", "n1")
     assert "another name" in pacemaker.said[0]
-    assert pacemaker.look("n1").node_name == "n1"
+    assert pacemaker.poll("n1").node_name == "n1"
     assert (len(pacemaker.said), pacemaker.asked) == (1, 1), "asked once, and said once"
 
 
 def test_a_machine_that_is_called_as_another_node_is_not_taken_for_it(pacemaker: Pacemaker) -> None:
-    view = pacemaker.look("n2")
+    view = pacemaker.poll("n2")
     assert (view.node_name, view.roles) == ("n1", {"eip": "started"})
 
 
 def test_the_name_is_asked_again_after_pacemaker_was_away(pacemaker: Pacemaker) -> None:
-    pacemaker.look("n1")
+    pacemaker.poll("n1")
     pacemaker.shows(NOT_CONNECTED, 102)
-    assert pacemaker.look("n1").state == "offline"
+    assert pacemaker.poll("n1").state == "offline"
     pacemaker.shows(HEALTHY)
     pacemaker.calls_it("n2")
-    assert pacemaker.look("n1").node_name == "n2"
+    assert pacemaker.poll("n1").node_name == "n2"
 
 
 def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
     pacemaker: Pacemaker,
 ) -> None:
     pacemaker.calls_it("no", status=102)
-    assert pacemaker.look("n1").state == "online"
+    assert pacemaker.poll("n1").state == "online"
     assert "exit status 102" in pacemaker.said[0]
-    view = pacemaker.look("ip-10-0-1-11")
+    view = pacemaker.poll("ip-10-0-1-11")
     assert view.state == "unknown"
     assert view.unreadable == "Pacemaker knows no node ip-10-0-1-11, but n1, n2"
     pacemaker.calls_it("n2")
-    assert pacemaker.look("ip-10-0-1-11").node_name == "n2"
+    assert pacemaker.poll("ip-10-0-1-11").node_name == "n2"
 
 
 @pytest.mark.parametrize(
@@ -106,4 +106,4 @@ def test_a_look_that_fails_says_why(
     pacemaker: Pacemaker, text: str, status: int, reason: str
 ) -> None:
     pacemaker.shows(text, status)
-    assert pacemaker.look("n1").unreadable.startswith(reason)
+    assert pacemaker.poll("n1").unreadable.startswith(reason)

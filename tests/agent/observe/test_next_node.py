@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import pytest
 from agent.observe.cib_files import EIP, TOOLS, Files, votes
 from agent.observe.cibs import cib, clone, group, primitive, ran
-from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Placement
 from needs import needed
 
 pytestmark = pytest.mark.long
@@ -39,7 +39,7 @@ def test_a_node_that_is_about_to_start_it_fails_as_well(files: Files, node: str)
 def test_a_node_on_which_it_is_blocked_fails_as_well(files: Files) -> None:
     stop_failed = {"n1": ran("eip", task="stop", rc=1), "n2": ""}
     text = cib(EIP, nodes=stop_failed, transient={"n1": "fail-count-eip#stop_0=INFINITY"})
-    assert files.ask(text) == Chance(could_run=True, next_node="n2")
+    assert files.ask(text) == Placement(could_run=True, next_node="n2")
 
 
 BOTH = {"n1": ran("eip"), "n2": ran("eip")}
@@ -103,16 +103,16 @@ TWO = {"n1": ran("eip"), "n2": ""}
 @pytest.mark.parametrize("on", ["n1", "n2"])
 def test_a_remote_node_that_pacemaker_would_take_is_named(files: Files, on: str) -> None:
     text = with_remote(TWO, on=on)
-    assert files.ask(text) == Chance(could_run=True, next_node="r1")
+    assert files.ask(text) == Placement(could_run=True, next_node="r1")
     kept_off = with_remote(TWO, on=on, more=NOT_REMOTE)
-    assert files.ask(kept_off) == Chance(could_run=True, next_node="n2")
+    assert files.ask(kept_off) == Placement(could_run=True, next_node="n2")
 
 
 def test_a_remote_node_takes_no_part_in_whether_this_one_could(files: Files) -> None:
     three = {"n1": ran("eip"), "n2": "", "n3": ""}
     for node in ("n2", "n3"):
         found = files.ask(with_remote(three, on="n3"), node, quorum=MAJORITY)
-        assert found == Chance(could_run=True, next_node="n2")
+        assert found == Placement(could_run=True, next_node="n2")
 
 
 def test_a_guest_node_is_a_remote_one(files: Files) -> None:
@@ -133,7 +133,7 @@ def test_what_runs_in_a_bundle_is_not_sent_away_from_it(files: Files) -> None:
     assert "uname='b-0'" in text or 'uname="b-0"' in text
     for resource in ("b", "web"):
         found = files.ask(text, resource=resource)
-        assert found == Chance(could_run=True, next_node="n2")
+        assert found == Placement(could_run=True, next_node="n2")
 
 
 def running(files: Files, text: str) -> str:

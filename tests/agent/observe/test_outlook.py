@@ -12,16 +12,16 @@ import pytest
 from agent.conclude.test_view import status, with_view
 from agent.observe.cib_files import TWO_NODES
 from agent.observe.fakes import FakeCommands
-from eip_agent.calls.commands import Ended, NoAnswerError
+from eip_agent.calls.commands import CommandError, CommandResult
 from eip_agent.observe.cib import Cib, ClusterTooLargeError
-from eip_agent.observe.outlook import Outlook, copy_cib
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import Chance
-from eip_agent.report.contents import CHANCE_SECONDS, with_chance
+from eip_agent.observe.outlook import ReadinessCheck, copy_cib
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import Placement
+from eip_agent.report.contents import PLACEMENT_MAX_AGE_SECONDS, with_placement
 from eip_agent.settings import Settings
 from eip_contract.report import ReasonCode, ResourceState
 
-READY = {"eip": Chance(could_run=True, next_node="n2")}
+READY = {"eip": Placement(could_run=True, next_node="n2")}
 
 
 class Asked:
@@ -29,34 +29,34 @@ class Asked:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
         self.now, self.takes, self.refuses = 100.0, 0.1, ""
-        self.error: type[NoAnswerError] = NoAnswerError
+        self.error: type[CommandError] = CommandError
         self.at: list[float] = []
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
-        monkeypatch.setattr("eip_agent.observe.outlook.answers", self._ask)
-        monkeypatch.setattr("eip_agent.observe.cib.ask", self._query)
+        monkeypatch.setattr("eip_agent.observe.outlook.predict_placements", self._ask)
+        monkeypatch.setattr("eip_agent.observe.cib.check_command", self._query)
         self.quorum, self.looked_at_quorum = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
         self.answer, self.holders = READY, dict[str, str]()
         words: Any = SimpleNamespace(load=lambda _now: {})
         self.said: list[str] = []
         say: Any = lambda text, **_: self.said.append(text)  # noqa: E731
-        self.board = Board("n1", "i-1", words, say, FakeCommands(self._show))
-        self.outlook = Outlook(
+        self.board = StateStore("n1", "i-1", words, say, FakeCommands(self._show))
+        self.outlook = ReadinessCheck(
             self.board, Settings(socket=str(folder / "agent.sock")), copy_cib, say
         )
         self.shows("calm")
 
-    def _show(self, command: Sequence[str]) -> Ended:
+    def _show(self, command: Sequence[str]) -> CommandResult:
         if "--no-children" in command:
-            return Ended("cibadmin", 0, f'<cib epoch="3" num_updates="{self.updates}"/>')
+            return CommandResult("cibadmin", 0, f'<cib epoch="3" num_updates="{self.updates}"/>')
         self.looked_at_quorum += 1
-        return Ended("corosync-quorumtool", 0, f"Date: {self.now}\n{self.quorum}")
+        return CommandResult("corosync-quorumtool", 0, f"Date: {self.now}\n{self.quorum}")
 
-    def _query(self, *_: str) -> Ended:
+    def _query(self, *_: str) -> CommandResult:
         text = f'<cib num_updates="{self.updates}" epoch="3" have-quorum="1">{self.cib}</cib>'
-        return Ended("cibadmin", 0, text)
+        return CommandResult("cibadmin", 0, text)
 
-    def _ask(self, cib: Cib, holders: dict[str, str]) -> dict[str, Chance]:
+    def _ask(self, cib: Cib, holders: dict[str, str]) -> dict[str, Placement]:
         self.holders = holders
         assert Path(cib.path).parent.stat().st_mode & 0o777 == 0o700
         self.at.append(self.now)
@@ -67,7 +67,7 @@ class Asked:
 
     def shows(self, text: str, **view: Any) -> None:
         text = f"<last_update time='{self.now}'/>{text}"
-        self.board.know(crm_mon=text, pacemaker=with_view(**view), pacemaker_at=self.now)
+        self.board.update(crm_mon=text, pacemaker=with_view(**view), pacemaker_at=self.now)
 
     def for_seconds(self, seconds: int) -> list[float]:
         """Steps each second; tells when it was asked meanwhile, rounded, from now on."""
@@ -84,7 +84,7 @@ def asked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Asked:
 
 def test_a_calm_cluster_has_it_asked_each_hour_only(asked: Asked) -> None:
     assert asked.for_seconds(60) == [0, 3]
-    assert asked.board.sight().chances == READY
+    assert asked.board.snapshot().placements == READY
     assert asked.for_seconds(7200) == pytest.approx([3545, 7146], abs=12)
 
 
@@ -93,9 +93,9 @@ def test_an_answer_counts_for_as_long_as_nothing_speaks_against_it(asked: Asked)
     stopped = ResourceState("stopped", 5)
     for _ in range(120):
         asked.for_seconds(60)
-        assert with_chance(asked.board.sight(), "eip", stopped).could_run
-    asked.now += CHANCE_SECONDS + 1  # nobody looks any more
-    assert with_chance(asked.board.sight(), "eip", stopped) == stopped
+        assert with_placement(asked.board.snapshot(), "eip", stopped).could_run
+    asked.now += PLACEMENT_MAX_AGE_SECONDS + 1  # nobody looks any more
+    assert with_placement(asked.board.snapshot(), "eip", stopped) == stopped
 
 
 @pytest.mark.parametrize(
@@ -128,12 +128,12 @@ def test_what_only_the_version_of_the_cib_tells_is_seen_within_minutes(asked: As
 
 
 def test_what_came_and_went_between_two_looks_is_not_believed_for_minutes(asked: Asked) -> None:
-    asked.answer = {"eip": Chance(could_run=False)}  # a failure, which no `crm_mon` has shown
+    asked.answer = {"eip": Placement(could_run=False)}  # a failure, which no `crm_mon` has shown
     asked.for_seconds(5)
     asked.answer, asked.updates = READY, 1
     asked.shows("calm")
     asked.for_seconds(1)
-    assert asked.board.sight().chances == READY
+    assert asked.board.snapshot().placements == READY
 
 
 def test_a_cib_that_changes_unseen_all_the_time_has_it_asked_every_few_minutes_only(
@@ -157,30 +157,30 @@ def test_a_vote_that_is_lost_is_seen_within_a_minute(asked: Asked) -> None:
 
 def test_whose_loss_is_the_question_is_asked_anew_when_the_address_moves(asked: Asked) -> None:
     asked.for_seconds(60)
-    asked.board.know(status=status("i-2"))
+    asked.board.update(status=status("i-2"))
     assert asked.for_seconds(10) == [0, 3]
     assert asked.holders == {"eip": "i-2"}
-    asked.board.know(status=status("i-2"))
+    asked.board.update(status=status("i-2"))
     assert asked.for_seconds(10) == []
 
 
 def test_what_is_not_known_is_asked_again_each_minute(asked: Asked) -> None:
-    asked.answer = {"eip": Chance(could_run=True, next_node=None)}
+    asked.answer = {"eip": Placement(could_run=True, next_node=None)}
     assert asked.for_seconds(200) == pytest.approx([0, 3, 63, 123, 183], abs=3)
 
 
 def test_what_pacemaker_is_about_to_change_is_waited_for_but_not_for_ever(asked: Asked) -> None:
     asked.for_seconds(60)
-    asked.shows("starting", under_way=True)
+    asked.shows("starting", is_in_transition=True)
     assert asked.for_seconds(30) == [15]
 
 
 def test_a_claim_goes_first(asked: Asked) -> None:
     asked.for_seconds(60)
     asked.shows("the other node is lost")
-    asked.board.cadence_seconds = Settings().claim_seconds
+    asked.board.report_interval_seconds = Settings().claim_seconds
     assert asked.for_seconds(20) == []
-    asked.board.cadence_seconds = Settings().report_seconds
+    asked.board.report_interval_seconds = Settings().report_seconds
     assert asked.for_seconds(20) == [0]
 
 
@@ -206,13 +206,13 @@ def test_without_an_answer_it_is_unknown_with_the_reason_and_asked_again(asked: 
     asked.shows("acls")
     asked.for_seconds(10)
     assert len(asked.at) >= 4
-    assert asked.board.sight().chances == {
-        "eip": Chance(None, None, asked.refuses, ReasonCode.SCHEDULER_UNAVAILABLE)
+    assert asked.board.snapshot().placements == {
+        "eip": Placement(None, None, asked.refuses, ReasonCode.SCHEDULER_UNAVAILABLE)
     }
     assert asked.said == ["Asking Pacemaker's scheduler fails"]
     asked.refuses = ""
     asked.for_seconds(10)
-    assert asked.board.sight().chances == READY
+    assert asked.board.snapshot().placements == READY
     assert asked.said[1:] == ["Asking Pacemaker's scheduler succeeds again"]
 
 
@@ -222,15 +222,15 @@ def test_bad_health_is_tolerated_where_the_scheduler_would_run_the_service_all_t
 ) -> None:
     red = ("Pacemaker node health is red",)
     asked.for_seconds(10)
-    asked.answer = {"eip": Chance(could_run)}
+    asked.answer = {"eip": Placement(could_run)}
     asked.shows("red", failing=red)
-    assert asked.board.sight().tolerated == (), "what it said while all was green is no yes"
+    assert asked.board.snapshot().tolerated == (), "what it said while all was green is no yes"
     asked.for_seconds(10)
-    assert asked.board.sight().tolerated == (red if could_run else ())
+    assert asked.board.snapshot().tolerated == (red if could_run else ())
 
 
 def test_a_cluster_that_is_too_large_is_not_asked_about_at_each_look(asked: Asked) -> None:
     asked.refuses, asked.error = "400 resources", ClusterTooLargeError
     asked.for_seconds(10)
     assert len(asked.for_seconds(125)) == 2
-    assert asked.board.sight().chances["eip"].why_not == asked.refuses
+    assert asked.board.snapshot().placements["eip"].why_not == asked.refuses

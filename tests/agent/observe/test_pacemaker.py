@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from eip_agent.observe.corosync import CommandLinks, parse_cfgtool
 from eip_agent.observe.pacemaker import parse_crm_mon, parse_quorum_mode
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.remember.sight import ClusterView
 
 SAMPLES = Path(__file__).parents[1] / "samples"
 
 
-def sample(state: str, node: str) -> PacemakerView:
+def sample(state: str, node: str) -> ClusterView:
     return parse_crm_mon((SAMPLES / f"{state}.{node}.xml").read_text(), node, ["eip"])
 
 
@@ -125,7 +125,7 @@ def test_what_cannot_be_read_is_unknown(text: str) -> None:
     assert parse_crm_mon(text, "n1", ["eip"]).state == "unknown"
 
 
-def built(resources: str, node: str = 'online="true"', options: str = "") -> PacemakerView:
+def built(resources: str, node: str = 'online="true"', options: str = "") -> ClusterView:
     text = (
         f"<pacemaker-result><summary><cluster_options {options}/></summary><nodes>"
         f'<node name="n1" id="1" {node}/><node name="n2" id="2" online="true"/></nodes>'
@@ -162,7 +162,7 @@ COPY_THERE = primitive("eip", "Unpromoted", "n2")
 )
 def test_groups_clones_and_roles_become_one_state(resources: str, state: str, top: str) -> None:
     view = built(resources)
-    assert (view.roles["eip"], view.tops["eip"]) == (state, top)
+    assert (view.roles["eip"], view.top_level["eip"]) == (state, top)
 
 
 @pytest.mark.parametrize(
@@ -241,7 +241,7 @@ def test_nodes_without_corosync_are_nobodys_peers() -> None:
     assert view.members == ("n1", "n2")
     assert set(view.node_ids) == {"n1", "n2"}
     assert (view.dc, view.quorate) == (None, True), "a report may not name it"
-    assert view.strange == ("n 3",)
+    assert view.invalid_names == ("n 3",)
     assert "a report cannot carry" in parse_crm_mon(text, "n 3", ("eip",)).unreadable
 
 

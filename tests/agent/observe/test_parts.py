@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from agent.observe.test_pacemaker import built, primitive
 from eip_agent.observe.pacemaker import parse_crm_mon
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.remember.sight import ClusterView
 
 SAMPLES = Path(__file__).parents[1] / "samples"
 FS, APP = primitive("fs", "Started", "n1"), primitive("app", "Started", "n1")
@@ -58,7 +58,7 @@ def test_a_bundle_is_what_its_best_replica_on_a_node_is(watched: str) -> None:
     text = (SAMPLES / "bundle.n1.xml").read_text()
     here, there = (parse_crm_mon(text, node, [watched]) for node in ("n1", "n2"))
     assert (here.roles[watched], there.roles[watched]) == ("started", "stopped")
-    assert here.tops == {watched: "web"}
+    assert here.top_level == {watched: "web"}
     assert here.running_on[watched] == frozenset({"n1"})
 
 
@@ -111,7 +111,7 @@ def test_of_a_promotable_clone_the_promotion_counts(
         assert not views["n1"].incomplete
 
 
-def seen(resources: str, node: str, watched: str, more: str = "") -> PacemakerView:
+def seen(resources: str, node: str, watched: str, more: str = "") -> ClusterView:
     text = (
         "<r><nodes><node name='n1' id='1' online='true' type='member'/>"
         "<node name='n2' id='2' online='true' type='member'/>"

@@ -12,14 +12,14 @@ from agent.observe.cib_files import EIP, TOOLS
 from agent.observe.cibs import cib, group, primitive, ran
 from eip_agent.calls.system import System
 from eip_agent.conclude.view import SETTLING_SECONDS
-from eip_agent.observe.looking import Looking
+from eip_agent.observe.looking import CrmMonCommand
 from eip_agent.observe.probes import UNPROBED_SECONDS, Probes
-from eip_agent.remember.sight import PacemakerView, Sight, Word
+from eip_agent.remember.sight import ClusterView, LastAction, NodeState
 from eip_agent.settings import Settings
 from needs import needed
 
-RAN = sight(words={}, last_roles={"eip": "started", "web": "started"})
-WORD = sight(words={"eip": Word("started", 10.0)}, last_roles={})
+RAN = sight(last_actions={}, last_roles={"eip": "started", "web": "started"})
+WORD = sight(last_actions={"eip": LastAction("started", 10.0)}, last_roles={})
 SETTINGS = replace(Settings(), node_name="n1", resources=("eip",))
 
 
@@ -39,7 +39,7 @@ class Cluster:
 
     def role(
         self,
-        before: Sight = RAN,
+        before: NodeState = RAN,
         settings: Settings = SETTINGS,
         probes: Probes | None = None,
         between: str = "",
@@ -48,8 +48,8 @@ class Cluster:
         (watched,) = settings.resources
         first = []
 
-        def look() -> tuple[PacemakerView, str]:
-            seen = Looking(settings, lambda *_, **__: None).look("n1")
+        def look() -> tuple[ClusterView, str]:
+            seen = CrmMonCommand(settings, lambda *_, **__: None).poll("n1")
             first.append(seen[0].roles[watched])
             if between:
                 self.remembers(between)
@@ -82,7 +82,7 @@ PENDING = ran("eip", task="monitor", rc=193).replace("op-status='0'", "op-status
     ],
 )
 def test_what_ran_here_is_not_stopped_by_a_pacemaker_that_has_yet_to_look(
-    cluster: Cluster, before: Sight, history: str, role: str
+    cluster: Cluster, before: NodeState, history: str, role: str
 ) -> None:
     cluster.remembers(history)
     assert cluster.role(before) == role
@@ -116,7 +116,7 @@ def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_
     cluster: Cluster,
 ) -> None:
     """It was restarted along with Pacemaker. Our resource agent would have told it what runs."""
-    nothing_known = sight(words={}, last_roles={})
+    nothing_known = sight(last_actions={}, last_roles={})
     cluster.remembers("")
     assert cluster.role(nothing_known) == "unknown"
     cluster.remembers("", OURS)
@@ -126,12 +126,12 @@ def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_
 @pytest.mark.parametrize(
     "before",
     [
-        sight(words={}, last_roles={"eip": "stopped"}),
-        sight(words={"eip": Word("stopped", 10.0)}, last_roles={"eip": "started"}),
+        sight(last_actions={}, last_roles={"eip": "stopped"}),
+        sight(last_actions={"eip": LastAction("stopped", 10.0)}, last_roles={"eip": "started"}),
     ],
     ids=["stopped before", "stopped by its resource agent"],
 )
-def test_nobody_asks_about_what_did_not_run_here(cluster: Cluster, before: Sight) -> None:
+def test_nobody_asks_about_what_did_not_run_here(cluster: Cluster, before: NodeState) -> None:
     """A node that has just booted says so at once: a start elsewhere may wait for that word."""
     cluster.remembers("")
     assert cluster.role(before, replace(SETTINGS, cibadmin="/nonexistent/cibadmin")) == "stopped"
@@ -154,5 +154,5 @@ def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
     for later, role in ((0.0, "unknown"), (patience - 1, "unknown"), (1.0, "stopped")):
         now[0] += later
         assert cluster.role(settings=settings, probes=probes) == role
-    assert cluster.role(sight(words={}), settings, probes) == "stopped"
+    assert cluster.role(sight(last_actions={}), settings, probes) == "stopped"
     assert cluster.role(settings=settings, probes=probes) == "unknown"

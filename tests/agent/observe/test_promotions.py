@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from agent.observe.cib_files import EIP, NOT_HERE, Files
 from agent.observe.cibs import cib, clone, primitive, ran
-from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Placement
 
 pytestmark = pytest.mark.long
 
@@ -22,7 +22,7 @@ PROMOTED = {
 def test_an_unpromoted_copy_with_a_score_would_be_promoted(files: Files) -> None:
     scores = {"n1": "master-db=10", "n2": "master-db=5"}
     text = cib(DB, nodes=PROMOTED, transient=scores)
-    assert files.ask(text, resource="db") == Chance(could_run=True, next_node="n2")
+    assert files.ask(text, resource="db") == Placement(could_run=True, next_node="n2")
 
 
 def test_an_unpromoted_copy_without_a_score_would_not(files: Files) -> None:
@@ -53,7 +53,7 @@ def test_what_needs_a_promotion_that_nobody_knows_is_not_known_either(files: Fil
     assert "is for its resource agent" in found.why_not
     kept = {"n1": "master-db=10", "n2": "master-db=5"}
     text = cib(ONLY + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=kept)
-    assert files.ask(text) == Chance(could_run=True, next_node="n2")
+    assert files.ask(text) == Placement(could_run=True, next_node="n2")
     banned = cib(
         ONLY + EIP,
         nodes=nodes,

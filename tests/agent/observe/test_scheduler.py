@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from agent.observe.cib_files import APP_WITH_DB, EIP, FENCING, NOT_HERE, STOPPED, Files, votes
 from agent.observe.cibs import cib, group, primitive, ran
-from eip_agent.remember.sight import Chance
+from eip_agent.remember.sight import Placement
 from eip_contract.report import ReasonCode
 
 pytestmark = pytest.mark.long
@@ -133,7 +133,7 @@ NO = {
 
 @pytest.mark.parametrize("kind", YES)
 def test_pacemaker_would_run_it_on_the_other_node(files: Files, kind: str) -> None:
-    assert files.ask(YES[kind]) == Chance(could_run=True, next_node="n2")
+    assert files.ask(YES[kind]) == Placement(could_run=True, next_node="n2")
 
 
 @pytest.mark.parametrize("kind", NO)
@@ -148,11 +148,11 @@ def test_a_failed_member_keeps_the_rest_of_its_group_from_being_whole(files: Fil
     text = cib(IN_GROUP, nodes=FAILED_APP, transient=failed)
     for_group, for_member = files.ask(text, resource="web"), files.ask(text)
     why = "app has failed (fail count 1000000)"
-    assert for_group == Chance(
+    assert for_group == Placement(
         could_run=False, next_node="", why_not=why, reason_code=ReasonCode.RESOURCE_FAILED
     )
     # Pacemaker would start the first member all the same, and the address would follow it.
-    assert for_member == Chance(
+    assert for_member == Placement(
         could_run=False, next_node="n2", why_not=why, reason_code=ReasonCode.RESOURCE_FAILED
     )
 
@@ -178,11 +178,11 @@ def test_a_failure_that_has_expired_bans_nothing(files: Files) -> None:
     meta = "migration-threshold=1 failure-timeout=60s"
     failed = {"n2": "fail-count-eip#monitor_10000=1 last-failure-eip#monitor_10000=1700000000"}
     text = cib(primitive("eip", meta), transient=failed)
-    assert files.ask(text) == Chance(could_run=True, next_node="n2")
+    assert files.ask(text) == Placement(could_run=True, next_node="n2")
 
 
 def test_the_holder_says_the_same_of_the_next_node(files: Files) -> None:
-    assert files.ask(cib(EIP), "n1") == Chance(could_run=True, next_node="n2")
+    assert files.ask(cib(EIP), "n1") == Placement(could_run=True, next_node="n2")
     banned = files.ask(NO["a ban"][0], "n1")
     assert (banned.could_run, banned.next_node) == (True, "")
     assert banned.why_not == "Pacemaker's scheduler would leave it stopped"
@@ -193,5 +193,5 @@ def test_of_three_nodes_the_scheduler_names_the_one_that_it_prefers(files: Files
     prefers = "<rsc_location id='p' rsc='eip' node='n3' score='5'/>"
     majority = votes(1, 1, 1, quorum=2)
     text = cib(EIP, nodes=nodes, constraints=prefers)
-    assert files.ask(text, "n2", quorum=majority) == Chance(could_run=True, next_node="n3")
-    assert files.ask(text, "n3", quorum=majority) == Chance(could_run=True, next_node="n3")
+    assert files.ask(text, "n2", quorum=majority) == Placement(could_run=True, next_node="n3")
+    assert files.ask(text, "n3", quorum=majority) == Placement(could_run=True, next_node="n3")

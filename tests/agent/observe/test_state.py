@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 from agent.conclude.test_view import ME, PEER, status
-from eip_agent.observe.state import State
-from eip_agent.remember.board import Board
+from eip_agent.observe.state import StatusTracker
+from eip_agent.remember.board import StateStore
 from eip_agent.settings import Settings
 from eip_contract.state import NodeStatus
 
@@ -32,39 +32,39 @@ def quiet(*_: Any, **__: Any) -> None:
 def test_an_answer_counts_by_its_version(
     version: int, table: str, began: float, holder: str, status_at: float
 ) -> None:
-    words: Any = SimpleNamespace(load=lambda _now: {}, drop_note=lambda *_: False)
-    board = Board("n1", ME, words, quiet)
-    state = State(board, Settings(cluster_id="web"), quiet)
+    words: Any = SimpleNamespace(load=lambda _now: {}, clear_flag=lambda *_: False)
+    board = StateStore("n1", ME, words, quiet)
+    state = StatusTracker(board, Settings(cluster_id="web"), quiet)
     state.take(dataclasses.replace(status(PEER), version=5, table_id="t"), 10.0)
     answer = dataclasses.replace(status(ME), version=version, table_id=table)
-    state.take_answer(answer, began)
-    seen = board.sight()
+    state.apply_response(answer, began)
+    seen = board.snapshot()
     assert seen.status is not None
     assert (seen.status.addresses["eip"].holder, seen.status_at) == (holder, status_at)
 
 
 def test_a_new_order_is_looked_at_at_once() -> None:
     """It may be over within a second, and Pacemaker has moved the resource by then."""
-    words: Any = SimpleNamespace(load=lambda _now: {}, drop_note=lambda *_: False)
-    board = Board("n1", ME, words, quiet)
-    state = State(board, Settings(cluster_id="web"), quiet)
+    words: Any = SimpleNamespace(load=lambda _now: {}, clear_flag=lambda *_: False)
+    board = StateStore("n1", ME, words, quiet)
+    state = StatusTracker(board, Settings(cluster_id="web"), quiet)
     state.take(status(ME), 1.0)
-    assert not board.order_wake.is_set()
+    assert not board.action_wake.is_set()
     ordered = dataclasses.replace(
         status(ME).addresses["eip"], request_id="order-1", request_target=ME
     )
     for began in (2.0, 3.0):
         state.take(dataclasses.replace(status(ME), addresses={"eip": ordered}), began)
-        assert board.order_wake.is_set() == (began == 2.0)
-        board.order_wake.clear()
+        assert board.action_wake.is_set() == (began == 2.0)
+        board.action_wake.clear()
 
 
 @pytest.mark.parametrize(("late", "heard_at"), [(frozenset(), 20.0), (frozenset({PEER}), 10.0)])
 def test_a_late_report_is_no_sign_of_life(late: frozenset[str], heard_at: float) -> None:
     words: Any = SimpleNamespace(load=lambda _now: {})
-    board = Board("n1", ME, words, quiet)
-    state = State(board, Settings(cluster_id="web"), quiet)
+    board = StateStore("n1", ME, words, quiet)
+    state = StatusTracker(board, Settings(cluster_id="web"), quiet)
     state.take(status(), 10.0)
     peer = NodeStatus("n2", (1, 6), is_late=PEER in late)
     state.take(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)
-    assert board.sight().advanced_at[PEER] == heard_at
+    assert board.snapshot().advanced_at[PEER] == heard_at

@@ -5,19 +5,19 @@ from __future__ import annotations
 import pytest
 from agent.observe.cib_files import EIP, TWO_NODES, Files, votes
 from agent.observe.cibs import cib
-from eip_agent.observe.quorum import quorate_without
-from eip_agent.remember.sight import Chance
+from eip_agent.observe.quorum import is_quorate_without
+from eip_agent.remember.sight import Placement
 from eip_contract.report import ReasonCode
 
 
 def test_a_rest_without_quorum_runs_it_nowhere(files: Files) -> None:
     found = files.ask(cib(EIP), quorum=votes(1, 1, quorum=2))
     why = "without n1, the cluster would not be quorate"
-    assert found == Chance(
+    assert found == Placement(
         could_run=True, next_node="", why_not=why, reason_code=ReasonCode.NO_QUORUM
     )
     ignored = cib(EIP, options="no-quorum-policy=ignore")
-    assert files.ask(ignored, quorum=votes(1, 1, quorum=2)) == Chance(True, "n2")
+    assert files.ask(ignored, quorum=votes(1, 1, quorum=2)) == Placement(True, "n2")
 
 
 def test_a_quorum_that_nobody_tells_is_not_known_where_it_decides(files: Files) -> None:
@@ -25,7 +25,7 @@ def test_a_quorum_that_nobody_tells_is_not_known_where_it_decides(files: Files) 
     assert (found.could_run, found.next_node) == (True, None)
     assert "depends on the quorum" in found.why_not
     ignored = cib(EIP, options="no-quorum-policy=ignore")
-    assert files.ask(ignored, quorum="") == Chance(could_run=True, next_node="n2")
+    assert files.ask(ignored, quorum="") == Placement(could_run=True, next_node="n2")
 
 
 TEN_DIGITS = votes(1, 1, quorum=1, flags="2Node Quorate WaitForAll", first=1084783375)
@@ -52,4 +52,4 @@ TEN_DIGITS = votes(1, 1, quorum=1, flags="2Node Quorate WaitForAll", first=10847
 def test_the_quorum_after_a_loss_is_counted_in_votes(
     text: str, lost: list[int], quorate: bool | None
 ) -> None:
-    assert quorate_without(text, lost) is quorate
+    assert is_quorate_without(text, lost) is quorate

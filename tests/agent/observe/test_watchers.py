@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from agent.conclude.test_view import PEER, status, with_reports, with_view
 from agent.observe.fakes import FakeCommands, fake_sources
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.commands import Ended
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.commands import CommandResult
 from eip_agent.conclude.unheard import ABSENCE_SECONDS
-from eip_agent.conclude.view import lost_peers
-from eip_agent.observe.watchers import Watchers
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import Sighting, Word
+from eip_agent.conclude.view import find_lost_peers
+from eip_agent.observe.watchers import ClusterMonitor
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import ImdsObservation, LastAction
 from eip_agent.settings import Settings
 from eip_contract.state import ClusterStatus
 
@@ -28,15 +28,15 @@ def quiet(*_: Any, **__: Any) -> None:
 
 def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     views = [with_view(), with_view(members=("n1",)), with_view(members=("n1",))]
-    sources = fake_sources(crm_mon=SimpleNamespace(look=lambda _: (views.pop(0), "")))
-    stopped = {"eip": Word("stopped", 0.0)}
-    words: Any = SimpleNamespace(load=lambda _now: stopped, drop_note=lambda *_: False)
-    board = Board("n1", "i-1", words, quiet, FakeCommands(lambda _: Ended("x", 0, "")))
-    watchers = Watchers(board, Settings(), sources, quiet)
+    sources = fake_sources(crm_mon=SimpleNamespace(poll=lambda _: (views.pop(0), "")))
+    stopped = {"eip": LastAction("stopped", 0.0)}
+    words: Any = SimpleNamespace(load=lambda _now: stopped, clear_flag=lambda *_: False)
+    board = StateStore("n1", "i-1", words, quiet, FakeCommands(lambda _: CommandResult("x", 0, "")))
+    watchers = ClusterMonitor(board, Settings(), sources, quiet)
     for _ in range(3):
         watchers.observe()
-    board.know(links={2: False})
-    assert lost_peers(board.sight()) == {"n2"}
+    board.update(links={2: False})
+    assert find_lost_peers(board.snapshot()) == {"n2"}
 
 
 class Reader:
@@ -47,21 +47,22 @@ class Reader:
         self.answer: tuple[str, ...] | None = None
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         words: Any = SimpleNamespace(
-            load=lambda _now: {"eip": Word("started", 50.0, term=3, public_ip=HERE[0])},
+            load=lambda _now: {"eip": LastAction("started", 50.0, term=3, public_ip=HERE[0])},
             save=lambda _words: None,
         )
-        self.board = Board("n1", "i-1", words, quiet)
+        self.board = StateStore("n1", "i-1", words, quiet)
         settings = Settings(cluster_id="web")
         keyring: Any = SimpleNamespace(refresh=lambda: None)
         metadata: Any = SimpleNamespace(public_ips=self._public_ips)
         arbiter = SimpleNamespace(
-            get_status=lambda **_: self.status, drop_ipv4=lambda: self.changes.append(self.now)
+            get_status=lambda **_: self.status,
+            close_ipv4_connections=lambda: self.changes.append(self.now),
         )
         self.status: ClusterStatus | None = None
         sources = fake_sources(arbiter=arbiter, metadata=metadata, keyring=keyring)
         self.changes: list[float] = []
         self.said: list[str] = []
-        self.watchers = Watchers(
+        self.watchers = ClusterMonitor(
             self.board,
             settings,
             sources,
@@ -72,12 +73,12 @@ class Reader:
         """One read, so many seconds after the last one; returns the row of absences."""
         self.now, self.answer = self.now + after, answer
         self.watchers.ask_metadata()
-        seen = self.board.sight().sightings.get("eip")
+        seen = self.board.snapshot().imds_observations.get("eip")
         return (seen.since, seen.at) if seen and not seen.is_here else None
 
     def _public_ips(self) -> tuple[str, ...]:
         if self.answer is None:
-            raise ExchangeError("timeout", "metadata")
+            raise AwsError("timeout", "metadata")
         return self.answer
 
 
@@ -108,8 +109,10 @@ def test_what_was_read_before_a_freeze_is_forgotten(reader: Reader) -> None:
 
 def test_a_new_word_of_the_resource_agent_begins_anew(reader: Reader) -> None:
     reader.read(ELSEWHERE, 1.0)
-    reader.board.set_word("eip", Word("started", reader.now, term=4, public_ip=HERE[0]))
-    assert reader.board.sight().sightings == {}
+    reader.board.set_last_action(
+        "eip", LastAction("started", reader.now, term=4, public_ip=HERE[0])
+    )
+    assert reader.board.snapshot().imds_observations == {}
 
 
 def test_ec2_is_asked_each_second_whose_an_address_is_that_the_state_gives_to_another(
@@ -132,7 +135,7 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
     def since(status: ClusterStatus | None, after: float) -> float | None:
         reader.now, reader.status = reader.now + after, status
         reader.watchers.read_status()
-        return reader.board.sight().unregistered_since
+        return reader.board.snapshot().unregistered_since
 
     with_me = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
     told = "The control plane does not have this instance"
@@ -151,31 +154,31 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
 
 
 def test_a_start_sees_its_address_come_only_after_it_saw_it_absent(reader: Reader) -> None:
-    def arrival() -> Sighting | None:
-        return reader.board.sight().sightings.get("eip")
+    def arrival() -> ImdsObservation | None:
+        return reader.board.snapshot().imds_observations.get("eip")
 
-    reader.board.know(status=status(PEER))
+    reader.board.update(status=status(PEER))
     reader.read(HERE, 1.0)
-    reader.board.set_word("eip", Word("starting", reader.now))
+    reader.board.set_last_action("eip", LastAction("starting", reader.now))
     reader.read(HERE, 1.0)
-    assert arrival() == Sighting(True, 102.0, 102.0), "it was here all along"
+    assert arrival() == ImdsObservation(True, 102.0, 102.0), "it was here all along"
     reader.read(ELSEWHERE, 1.0)
     reader.read(None, 1.0)
-    assert arrival() == Sighting(False, 103.0, 103.0, is_change=True)
+    assert arrival() == ImdsObservation(False, 103.0, 103.0, is_change=True)
     reader.read(HERE, 1.0)
     reader.read(HERE, 1.0)
-    assert arrival() == Sighting(True, 105.0, 106.0, is_change=True)
+    assert arrival() == ImdsObservation(True, 105.0, 106.0, is_change=True)
     reader.read(ELSEWHERE, 1.0)
-    assert arrival() == Sighting(False, 107.0, 107.0, is_change=True), "it went again"
+    assert arrival() == ImdsObservation(False, 107.0, 107.0, is_change=True), "it went again"
     reader.read(HERE, 1.0)
-    reader.board.set_word("eip", Word("starting", reader.now))
+    reader.board.set_last_action("eip", LastAction("starting", reader.now))
     reader.read(HERE, 1.0)
-    assert arrival() == Sighting(True, 109.0, 109.0), "that was another start"
+    assert arrival() == ImdsObservation(True, 109.0, 109.0), "that was another start"
 
 
 def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> None:
     """Its target takes back what Pacemaker was asked, as soon as the order is over."""
-    reader.board.cadence_seconds = Settings().report_seconds
+    reader.board.report_interval_seconds = Settings().report_seconds
     reader.status = status(PEER)
     assert reader.watchers.read_status() == Settings().status_seconds
     reader.status = status(PEER, request_id="ops-1", request_target="i-1")

@@ -10,10 +10,10 @@ from typing import Any
 
 from agent.conclude.test_view import ME
 from agent.fakes import FakeNode
-from eip_agent.answer.server import LocalServer
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import Word
+from eip_agent.answer.server import ControlServer
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import LastAction
 
 
 def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
@@ -23,7 +23,7 @@ def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     path = str(tmp_path / "s")
-    LocalServer(path, fails, lambda text, **more: said.append((text, more["reason"]))).start()
+    ControlServer(path, fails, lambda text, **more: said.append((text, more["reason"]))).start()
     with socket.socket(socket.AF_UNIX) as channel:
         channel.settimeout(5)
         channel.connect(path)
@@ -36,9 +36,9 @@ def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
 
 def test_a_word_that_cannot_be_kept_counts_all_the_same() -> None:
     said: list[str] = []
-    board = Board("n1", ME, Words("/nowhere"), lambda text, **_: said.append(text))
-    board.set_word("eip", Word("stopped", 1.0))
-    assert board.sight().words["eip"].state == "stopped"
+    board = StateStore("n1", ME, RuntimeFiles("/nowhere"), lambda text, **_: said.append(text))
+    board.set_last_action("eip", LastAction("stopped", 1.0))
+    assert board.snapshot().last_actions["eip"].state == "stopped"
     assert said == ["The resource agent's word could not be kept"]
 
 

@@ -7,8 +7,8 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-from eip_agent.remember.memory import Words, replace_file
-from eip_agent.remember.sight import Word
+from eip_agent.remember.memory import RuntimeFiles, replace_file
+from eip_agent.remember.sight import LastAction
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,17 +34,19 @@ def test_a_file_is_replaced_from_many_threads_at_once(tmp_path: Path) -> None:
 
 
 def test_words_survive_but_a_waiting_start_has_to_be_said_again(tmp_path: Path) -> None:
-    words = Words(str(tmp_path))
-    granted = Word("started", 5.0, (1, 2), 7, "203.0.113.7", "t1")
-    words.save({"eip": granted, "web": Word("starting", 5.0), "old": Word("stopped", 5.0)})
+    words = RuntimeFiles(str(tmp_path))
+    granted = LastAction("started", 5.0, (1, 2), 7, "203.0.113.7", "t1")
+    words.save(
+        {"eip": granted, "web": LastAction("starting", 5.0), "old": LastAction("stopped", 5.0)}
+    )
     loaded = words.load(99.0)
     assert loaded == {
-        "eip": Word("started", 99.0, term=7, public_ip="203.0.113.7", table_id="t1"),
-        "old": Word("stopped", 99.0),
+        "eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7", table_id="t1"),
+        "old": LastAction("stopped", 99.0),
     }
     older = {"eip": {"state": "started", "term": 7, "public_ip": "203.0.113.7"}}
     (tmp_path / "words.json").write_text(json.dumps(older))
-    assert words.load(99.0) == {"eip": Word("started", 99.0, term=7, public_ip="203.0.113.7")}
+    assert words.load(99.0) == {"eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7")}
     (tmp_path / "words.json").write_text("{")
     assert words.load(99.0) == {}
 
@@ -52,11 +54,11 @@ def test_words_survive_but_a_waiting_start_has_to_be_said_again(tmp_path: Path) 
 @pytest.mark.parametrize("kind", ["released", "failed"])
 def test_a_note_is_read_once(tmp_path: Path, kind: str) -> None:
     (tmp_path / f"{kind}.eip").touch()
-    words = Words(str(tmp_path))
+    words = RuntimeFiles(str(tmp_path))
     others = {"released": "failed", "failed": "released"}
-    assert not words.drop_note(others[kind], "eip")
-    assert words.drop_note(kind, "eip")
-    assert not words.drop_note(kind, "eip")
+    assert not words.clear_flag(others[kind], "eip")
+    assert words.clear_flag(kind, "eip")
+    assert not words.clear_flag(kind, "eip")
 
 
 def test_stored_keys_stay_the_same_and_unknown_keys_are_ignored(tmp_path: Path) -> None:
@@ -69,6 +71,6 @@ def test_stored_keys_stay_the_same_and_unknown_keys_are_ignored(tmp_path: Path) 
         "lost": "moved",
     }
     (tmp_path / "words.json").write_text(json.dumps({"eip": {**stored, "added_later": 1}}))
-    files = Words(str(tmp_path))
+    files = RuntimeFiles(str(tmp_path))
     files.save(files.load(99.0))
     assert json.loads((tmp_path / "words.json").read_text()) == {"eip": stored}

@@ -6,9 +6,9 @@ import time
 from pathlib import Path
 
 import pytest
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.report.away import Away
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.report.away import OutageHook
 from eip_agent.settings import Settings
 
 
@@ -21,14 +21,14 @@ class Node:
     def start(self) -> None:
         script = f"cd {self.folder} && [ ! -e broken ] && echo $EIP_EVENT $EIP_COMMAND >> told"
         settings = Settings(cluster_id="web", unreachable_command=f"sh -c '{script}'")
-        self.board = Board("n1", "i-1", Words(str(self.folder)), lambda *_, **__: None)
-        self.away = Away(self.board, settings, lambda *_, **__: None)
+        self.board = StateStore("n1", "i-1", RuntimeFiles(str(self.folder)), lambda *_, **__: None)
+        self.away = OutageHook(self.board, settings, lambda *_, **__: None)
 
     def lasts(self, seconds: float, *, heard: bool) -> list[str]:
         end, told = self.now + seconds, self.folder / "told"
         while self.now < end:
             if heard:
-                self.board.know(advanced_at={"i-1": self.now})
+                self.board.update(advanced_at={"i-1": self.now})
             self.now += self.away.step()
         return told.read_text().splitlines() if told.exists() else []
 

@@ -6,16 +6,18 @@ from typing import Any
 
 import pytest
 from agent.conclude.test_view import sight, with_view
-from eip_agent.remember.sight import Chance
-from eip_agent.report.contents import CHANCE_SECONDS, with_chance
+from eip_agent.remember.sight import Placement
+from eip_agent.report.contents import PLACEMENT_MAX_AGE_SECONDS, with_placement
 from eip_contract.report import ResourceState
 
 STOPPED = ResourceState("stopped", 5)
-CHANCES = {"eip": Chance(could_run=True, next_node="n1")}
+CHANCES = {"eip": Placement(could_run=True, next_node="n1")}
 
 
 def told(**changes: Any) -> ResourceState:
-    return with_chance(sight(**{"chances": CHANCES, "chances_at": 99.0, **changes}), "eip", STOPPED)
+    return with_placement(
+        sight(**{"placements": CHANCES, "placements_at": 99.0, **changes}), "eip", STOPPED
+    )
 
 
 def test_an_answer_is_told_beside_the_state() -> None:
@@ -28,9 +30,9 @@ def test_no_answer_is_told_while_pacemakers_view_is_not_to_be_believed(state: st
 
 
 def test_an_answer_that_nobody_renews_ends() -> None:
-    assert told(chances_at=100.0 - CHANCE_SECONDS).could_run is True
-    assert told(chances_at=99.0 - CHANCE_SECONDS) == STOPPED
+    assert told(placements_at=100.0 - PLACEMENT_MAX_AGE_SECONDS).could_run is True
+    assert told(placements_at=99.0 - PLACEMENT_MAX_AGE_SECONDS) == STOPPED
 
 
 def test_nothing_is_told_of_a_resource_that_was_not_asked_about() -> None:
-    assert told(chances={}) == STOPPED
+    assert told(placements={}) == STOPPED

@@ -34,15 +34,15 @@ def test_an_agent_that_the_table_is_ahead_of_goes_on_above_it(tmp_path: Path) ->
     first = node.report(status=ahead(8, 4), status_at=1.0)
     assert (first.incarnation, first.seq) == (9, 0)
     assert node.reporter.passed_over == "8.4"
-    assert node.reporter.next_order == (9, 1)
+    assert node.reporter.next_report_number == (9, 1)
     node.report(status=ahead(9, 0), status_at=2.0)
-    assert node.reporter.next_order == (9, 1), "its own report is not ahead of it"
+    assert node.reporter.next_report_number == (9, 1), "its own report is not ahead of it"
 
 
 def test_a_start_is_numbered_above_the_table_from_its_first_claim_on(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    node.board.know(status=ahead(8, 4))
-    assert node.reporter.next_order == (9, 0)
+    node.board.update(status=ahead(8, 4))
+    assert node.reporter.next_report_number == (9, 0)
 
 
 def test_nothing_is_above_the_last_number(tmp_path: Path) -> None:

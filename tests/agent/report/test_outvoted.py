@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from eip_agent.remember.sight import PacemakerView, Sight
-from eip_agent.report.introduction import Introduction
+from eip_agent.remember.sight import ClusterView, NodeState
+from eip_agent.report.introduction import NodeAttribute
 from eip_agent.settings import Settings
 from eip_contract.vote import REFUSED
 
@@ -29,17 +29,17 @@ def written(*looks: Look) -> list[str]:
         values.insert(1, "repair")
         return ""
 
-    introduction = Introduction(Settings(), attrd_updater, cibadmin, lambda *_, **__: None)
+    introduction = NodeAttribute(Settings(), attrd_updater, cibadmin, lambda *_, **__: None)
     for now, facts in looks:
         shown = facts.get("shows", values[-1])
-        view = PacemakerView(
+        view = ClusterView(
             facts.get("state", "online"),
             instances=("i-1",) if shown.startswith("i-1") else (),
             heard=frozenset(["n1"] if shown and not shown.endswith("-unheard") else []),
         )
         heard = {"i-1": facts.get("heard_at", now)}
-        said = {name: facts.get(name, "") for name in ("vote", "pacemaker_trouble")}
-        introduction.step(Sight("n1", "i-1", now, view, advanced_at=heard, **said))
+        said = {name: facts.get(name, "") for name in ("vote", "cluster_error")}
+        introduction.step(NodeState("n1", "i-1", now, view, advanced_at=heard, **said))
     return values[1:]
 
 
@@ -69,7 +69,7 @@ def test_a_ban_that_an_earlier_agent_left_is_lifted() -> None:
 
 
 def test_the_cib_is_repaired_only_where_pacemaker_was_hidden_and_then_shows_no_attribute() -> None:
-    hidden: Look = (0, {"pacemaker_trouble": "denied"})
+    hidden: Look = (0, {"cluster_error": "denied"})
     assert written(hidden, (1, {"shows": ""}), (2, {"shows": ""})) == ["repair", "i-1@1"]
     assert written(hidden, (1, {})) == []
     assert written((1, {"shows": ""})) == ["i-1@1"]

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 from agent.conclude.test_view import report
 from agent.fakes import wait_until
 from eip_agent.__main__ import _identity
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.observe.metadata import Identity
 from eip_agent.report import publisher as publisher_module
 from eip_agent.report.publisher import Publisher
@@ -30,7 +30,7 @@ def test_a_report_that_is_overtaken_is_never_sent() -> None:
         sent.append(given.seq)
         gate.wait(5)
 
-    publisher = Publisher(put, Outcome("Publishing", lambda *_a, **_k: None))
+    publisher = Publisher(put, CallStatus("Publishing", lambda *_a, **_k: None))
     publisher.start()
     publisher.offer(dataclasses.replace(report(), seq=1))
     wait_until(lambda: sent == [1], "the first is under way")
@@ -45,10 +45,10 @@ def test_a_report_that_is_overtaken_is_never_sent() -> None:
 def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -> None:
     lines: list[str] = []
     errors = [
-        ExchangeError("dns", "a"),
-        ExchangeError("dns", "b"),
-        ExchangeError("timeout", "c"),
-        ExchangeError("dns", "d"),
+        AwsError("dns", "a"),
+        AwsError("dns", "b"),
+        AwsError("timeout", "c"),
+        AwsError("dns", "d"),
         None,
         None,
     ]
@@ -61,7 +61,7 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
     def tried(left: int) -> bool:
         return len(errors) < left
 
-    outcome = Outcome("Publishing", lambda sentence, **_fields: lines.append(sentence))
+    outcome = CallStatus("Publishing", lambda sentence, **_fields: lines.append(sentence))
     publisher = Publisher(put, outcome)
     publisher.start()
     while errors:
@@ -72,7 +72,7 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
     wait_until(lambda: publisher.sent_count == 2, "both were sent")
     fails = "Publishing fails"
     assert lines == [fails, "Publishing succeeds again"]
-    assert outcome.trouble == ""
+    assert outcome.error == ""
 
 
 def test_another_kind_of_failure_is_said_after_five_minutes(
@@ -80,15 +80,15 @@ def test_another_kind_of_failure_is_said_after_five_minutes(
 ) -> None:
     now, lines = [1_000.0], []
     monkeypatch.setattr("eip_agent.calls.system.time", SimpleNamespace(monotonic=lambda: now[0]))
-    outcome = Outcome("Publishing", lambda _sentence, **fields: lines.append(fields))
+    outcome = CallStatus("Publishing", lambda _sentence, **fields: lines.append(fields))
     for _ in range(86_400):
-        outcome.failed("connect", "a")
-        outcome.failed("timeout", "b")
+        outcome.record_failure("connect", "a")
+        outcome.record_failure("timeout", "b")
         now[0] += 1.0
     assert [line["reason"] for line in lines[:3]] == ["a", "b", "a"]
     assert len(lines) == 86_400 / 300
-    outcome.succeeded()
-    outcome.failed("timeout", "b")
+    outcome.record_success()
+    outcome.record_failure("timeout", "b")
     assert lines[-2:] == [{"after_seconds": "86400.0"}, {"priority": LOG_WARNING, "reason": "b"}]
 
 
@@ -102,7 +102,7 @@ def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
 
     def identity() -> Identity:
         if kinds:
-            raise ExchangeError(kinds.pop(), "x")
+            raise AwsError(kinds.pop(), "x")
         return found
 
     monkeypatch.setattr("eip_agent.__main__.time", SimpleNamespace(sleep=lambda _seconds: None))
@@ -118,11 +118,11 @@ def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once
 
     def put(given: NodeReport) -> None:
         if is_down.is_set():
-            raise ExchangeError("timeout", "EventBridge")
+            raise AwsError("timeout", "EventBridge")
         by_bus.append(given.seq)
 
-    def outcome() -> Outcome:
-        return Outcome("Publishing", lambda *_a, **_k: None)
+    def outcome() -> CallStatus:
+        return CallStatus("Publishing", lambda *_a, **_k: None)
 
     second = Publisher(lambda given: by_url.append(given.seq), outcome())
     publisher = Publisher(put, outcome(), second)
@@ -154,11 +154,11 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
         if is_slow.is_set():
             answers.wait(30)
         if is_down.is_set():
-            raise ExchangeError("timeout", "the function's URL")
+            raise AwsError("timeout", "the function's URL")
         by_url.append(given.seq)
 
-    def outcome() -> Outcome:
-        return Outcome("Publishing", lambda *_a, **_k: None)
+    def outcome() -> CallStatus:
+        return CallStatus("Publishing", lambda *_a, **_k: None)
 
     second = Publisher(call, outcome())
     publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)
@@ -193,8 +193,10 @@ def test_a_calm_report_does_not_wait_for_a_url_that_is_busy_with_a_move() -> Non
         if given.seq > 1:
             moved.wait(60)
 
-    second = Publisher(call, Outcome("Calling", print))
-    publisher = Publisher(lambda given: by_bus.append(given.seq), Outcome("Putting", print), second)
+    second = Publisher(call, CallStatus("Calling", print))
+    publisher = Publisher(
+        lambda given: by_bus.append(given.seq), CallStatus("Putting", print), second
+    )
     publisher.start()
     second.start()
     publisher.offer(dataclasses.replace(report(), seq=1), repeated=True)
@@ -211,11 +213,11 @@ def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() 
 
     def call(given: NodeReport) -> None:
         if is_down.is_set():
-            raise ExchangeError("timeout", "the function's URL")
+            raise AwsError("timeout", "the function's URL")
         by_url.append(given.seq)
 
-    def outcome() -> Outcome:
-        return Outcome("Publishing", lambda *_a, **_k: None)
+    def outcome() -> CallStatus:
+        return CallStatus("Publishing", lambda *_a, **_k: None)
 
     second = Publisher(call, outcome())
     publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)

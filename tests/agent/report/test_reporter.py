@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from agent.conclude.test_view import ME, PEER, status, with_view
-from eip_agent.followup.orders import Orders
+from eip_agent.followup.orders import FailoverRequests
 from eip_agent.observe.metadata import Identity
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import Word
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import LastAction
 from eip_agent.report.reporter import Reporter
 from eip_agent.settings import Settings
 from eip_contract.report import MAX_NODES, MAX_PUBLIC_IPS, NodeReport, parse_report
@@ -46,21 +46,21 @@ class Node:
     def __init__(self, folder: Path) -> None:
         self.sent = Sent()
         self.settings = Settings(cluster_id="classic", node_name="n1", report_seconds=7.0)
-        self.board = Board("n1", ME, Words(str(folder)), self._say)
+        self.board = StateStore("n1", ME, RuntimeFiles(str(folder)), self._say)
         self.reporter = Reporter(
             self.board,
             self.settings,
             identity=Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws"),
             incarnation=1,
             publisher=self.sent,  # type: ignore[arg-type]
-            orders=Orders(lambda _: "", lambda _: "", self._say),
+            orders=FailoverRequests(lambda _: "", lambda _: "", self._say),
             say=self._say,
         )
 
     def report(self, **facts: Any) -> NodeReport:
         """The report of what is known now, as the control plane reads it."""
-        self.board.know(**facts)
-        self.reporter.pulse()
+        self.board.update(**facts)
+        self.reporter.tick()
         return parse_report(self.sent.reports[-1].to_detail())
 
     @staticmethod
@@ -91,7 +91,7 @@ def test_of_many_members_this_node_is_told_first(node: Node) -> None:
 
 
 def test_the_last_report_promises_nothing_sooner_than_a_calm_one(node: Node) -> None:
-    claims = node.report(words={"eip": Word("starting", 1.0)})
+    claims = node.report(last_actions={"eip": LastAction("starting", 1.0)})
     assert claims.next_report_within_ms < 1_000
     node.reporter.shut_down()
     last = node.sent.reports[-1]
@@ -104,8 +104,8 @@ def test_a_claim_is_urgent_again_when_it_meets_another_holder_or_a_loss(
     now = [1_000.0]
     monkeypatch.setattr("time.monotonic", lambda: now[0])
     node = Node(tmp_path)
-    words = {"eip": Word("started", 1_000.0)}
-    claims: dict[str, Any] = {"words": words, "pacemaker": with_view()}
+    words = {"eip": LastAction("started", 1_000.0)}
+    claims: dict[str, Any] = {"last_actions": words, "pacemaker": with_view()}
     promises = []
     for after, facts in (
         (0.0, {}),
@@ -132,6 +132,6 @@ def test_a_start_is_without_a_view_only_since_pacemaker_cannot_be_read(
     for after, state in ((0.0, "online"), (30.0, "online"), (0.5, "unknown"), (2.0, "unknown")):
         now[0] += after
         view = with_view(state=state)
-        report = node.report(words={"eip": Word("starting", 1_000.0)}, pacemaker=view)
+        report = node.report(last_actions={"eip": LastAction("starting", 1_000.0)}, pacemaker=view)
         lasts.append(report.resources["eip"].for_ms)
     assert lasts == [0, 30_000, 0, 2_000]

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 from agent.fakes import ME
-from eip_agent.remember.board import Board
-from eip_agent.remember.memory import Words
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.memory import RuntimeFiles
 
 
-@pytest.mark.parametrize("route", ["publishing", "calling"])
+@pytest.mark.parametrize("route", ["eventbridge_calls", "function_url_calls"])
 def test_waiting_thread_wakes_when_a_report_cannot_be_sent(tmp_path: Path, route: str) -> None:
-    board = Board("n1", ME, Words(str(tmp_path)), lambda *_, **__: None)
+    board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)), lambda *_, **__: None)
     with board.changed:
         threading.Thread(target=getattr(board, route).failed, args=("timeout", "x")).start()
         assert board.changed.wait(15)

@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_agent.calls.aws import FUNCTION_SECONDS, Clock, Credentials, Endpoint
-from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.aws import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials, ServiceClient
+from eip_agent.calls.channel import AwsError
 from eip_agent.calls.errors import ErrorCode
-from eip_agent.calls.exchange import Exchange, status_in
+from eip_agent.calls.exchange import AwsArbiterClient, parse_status_response
 from eip_agent.settings import Settings
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_status
@@ -36,14 +36,14 @@ def settings(cluster: Cluster) -> Settings:
 
 
 def call_url(cluster: Cluster, body: Mapping[str, Any], principal: str) -> dict[str, Any]:
-    endpoint = Endpoint("lambda", "", settings(cluster), Keys(cluster, principal), Clock())
+    endpoint = ServiceClient("lambda", "", settings(cluster), Keys(cluster, principal), AwsClock())
     return endpoint.call("", body)
 
 
 def send_report(cluster: Cluster, report: NodeReport) -> ClusterStatus:
     """Send a report as the agent does, and return the cluster status from the response."""
     node = next(n for n in cluster.world.nodes.values() if n.instance_id == report.instance_id)
-    exchange = Exchange(settings(cluster), Keys(cluster, node.principal), Clock())
+    exchange = AwsArbiterClient(settings(cluster), Keys(cluster, node.principal), AwsClock())
     status = exchange.call_function(report)
     assert status is not None
     return status
@@ -74,7 +74,7 @@ def test_agent_waits_for_the_response_as_long_as_the_function_may_run(
 ) -> None:
     assert (
         int(cluster.aws.stack.resources["ArbitrationUrgent"].properties["Timeout"])
-        == FUNCTION_SECONDS
+        == FUNCTION_TIMEOUT_SECONDS
     )
     cluster.settle_on_n1()
     cluster.aws.faults.set("slow", operation="AssociateAddress", seconds=2)
@@ -99,7 +99,7 @@ def test_report_is_rejected_if_the_caller_is_not_the_node(cluster: Cluster, prin
     cluster.settle_on_n1()
     before = cluster.table()
     forged = cluster.claims("n2", for_ms=60_000)
-    with pytest.raises(ExchangeError, match="identity") as raised:
+    with pytest.raises(AwsError, match="identity") as raised:
         call_url(cluster, forged.to_detail(), principal)
     assert raised.value.kind == "refused"
     assert cluster.table() == before
@@ -119,7 +119,7 @@ def test_report_is_rejected_if_the_caller_is_not_the_node(cluster: Cluster, prin
 def test_invalid_report_is_rejected_with_the_reason(cluster: Cluster, body: dict[str, Any]) -> None:
     cluster.settle_on_n1()
     before = cluster.table()
-    with pytest.raises(ExchangeError, match=r"malformed|schema_version"):
+    with pytest.raises(AwsError, match=r"malformed|schema_version"):
         call_url(cluster, body, "n1")
     assert cluster.table() == before
 
@@ -127,13 +127,13 @@ def test_invalid_report_is_rejected_with_the_reason(cluster: Cluster, body: dict
 def test_stale_report_is_rejected_as_superseded(cluster: Cluster) -> None:
     cluster.settle_on_n1()
     cluster.send(cluster.stands_by("n2", incarnation=3, seq=7))
-    with pytest.raises(ExchangeError, match=r"stale .* is not newer than 3\.7") as raised:
+    with pytest.raises(AwsError, match=r"stale .* is not newer than 3\.7") as raised:
         call_url(cluster, cluster.claims("n2", incarnation=2, seq=99).to_detail(), "n2")
     assert raised.value.code is ErrorCode.REPORT_SUPERSEDED
 
 
 def test_agent_reads_no_status_from_an_empty_response() -> None:
-    assert status_in({}) is None
+    assert parse_status_response({}) is None
 
 
 def test_caller_from_another_account_is_rejected(cluster: Cluster) -> None:

@@ -18,7 +18,7 @@ _MOST_BYTES = 1024 * 1024
 _COUNTERS = ("incarnation", "seq", "observed_at_ms")
 
 
-class NoAnswerError(Exception):
+class AgentUnavailableError(Exception):
     """Nothing usable came from the agent; `refused` tells that we may not ask."""
 
     def __init__(self, *lines: str, refused: bool = False) -> None:
@@ -27,7 +27,7 @@ class NoAnswerError(Exception):
 
 
 @contextlib.contextmanager
-def answer_to(operation: str, path: str) -> Iterator[dict[str, Any]]:
+def query_agent(operation: str, path: str) -> Iterator[dict[str, Any]]:
     """The answer of the agent behind this socket, for a block that reads it.
 
     Raises:
@@ -37,12 +37,14 @@ def answer_to(operation: str, path: str) -> Iterator[dict[str, Any]]:
         answer = parse_json_object(_ask(operation, path))
     except (OSError, ValueError) as error:
         refused = isinstance(error, PermissionError)
-        raise NoAnswerError(f"no agent answers on {path} ({error})", refused=refused) from error
+        raise AgentUnavailableError(
+            f"no agent answers on {path} ({error})", refused=refused
+        ) from error
     if answer.get("outcome") != "ok":
         message = f"the agent on {path} says: {answer.get('reason')!s:.200}"
         refused = answer.get("error_code") == RequestError.PERMISSION_DENIED
-        raise NoAnswerError(message, refused=refused)
-    unreadable = NoAnswerError(f"the answer on {path} cannot be read")
+        raise AgentUnavailableError(message, refused=refused)
+    unreadable = AgentUnavailableError(f"the answer on {path} cannot be read")
     try:
         report = answer.get("report")
         if report and not all(0 <= report[name] <= MAX_COUNTER for name in _COUNTERS):

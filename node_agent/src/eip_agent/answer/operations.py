@@ -11,12 +11,12 @@ from eip_contract.state import AddressStatus
 
 from eip_agent import __version__
 from eip_agent.answer.errors import RequestError, build_error_response
-from eip_agent.answer.server import Alive
-from eip_agent.conclude.verdicts import Verdict, monitor_verdict, start_verdict
-from eip_agent.followup.clean_up import CleanUp
-from eip_agent.observe.health import Health
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, Sight, Sighting, Word
+from eip_agent.answer.server import ConnectionCheck
+from eip_agent.conclude.verdicts import Decision, decide_monitor, decide_start
+from eip_agent.followup.clean_up import FailureCleanup
+from eip_agent.observe.health import HealthMonitor
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import NEVER, ImdsObservation, LastAction, NodeState
 from eip_agent.report.publisher import Publisher
 from eip_agent.report.reporter import Reporter
 from eip_agent.settings import Settings
@@ -24,35 +24,35 @@ from eip_agent.settings import Settings
 _RELEASE_SECONDS = 0.3
 _LOOK_AGAIN_SECONDS = 1.0
 _DEFAULT_START_SECONDS, _LONGEST_START_SECONDS = 18.0, 600.0
-_OVERTAKEN = Verdict("refused", "another operation took this start's place")
+_OVERTAKEN = Decision("refused", "another operation took this start's place")
 """A stop came in meanwhile, or another start: its word is the last one."""
 
 
-class Operations:
+class RequestHandler:
     """Answers requests; each runs in a thread of its own."""
 
     def __init__(
         self,
-        board: Board,
+        store: StateStore,
         settings: Settings,
         *,
         reporter: Reporter,
         publisher: Publisher,
-        clean_up: CleanUp,
-        health: Health,
+        clean_up: FailureCleanup,
+        health: HealthMonitor,
         say: Callable[..., None],
     ) -> None:
-        self._board, self._settings, self._say = board, settings, say
-        self._system = board.system
+        self._store, self._settings, self._say = store, settings, say
+        self._system = store.system
         self._health = health
         self._made_way: dict[str, float] = {}
         self._reporter, self._publisher, self._clean_up = reporter, publisher, clean_up
 
-    def handle(self, request: Mapping[str, Any], alive: Alive) -> Mapping[str, Any]:
+    def handle(self, request: Mapping[str, Any], alive: ConnectionCheck) -> Mapping[str, Any]:
         """Answers one request; `alive` tells whether the asker still waits."""
         operation, resource = request.get("op"), request.get("resource")
         if operation == "alert":
-            self._board.observer_wake.set()
+            self._store.cluster_wake.set()
             return {"outcome": "ok"}
         if operation in ("status", "moved"):
             return self._describe() if operation == "status" else self._moved()
@@ -72,33 +72,33 @@ class Operations:
             else self._monitor(resource, marked=marked, expected=expected)
         )
 
-    def _start(self, resource: str, seconds: float, alive: Alive) -> Mapping[str, Any]:
-        with self._board.changed:
+    def _start(self, resource: str, seconds: float, alive: ConnectionCheck) -> Mapping[str, Any]:
+        with self._store.changed:
             began = self._system.monotonic()
-            self._board.words.drop_note("released", resource)
-            word = Word("starting", began, claim=self._reporter.next_order)
-            self._board.set_word(resource, word)
-            self._reporter.pulse()
-        self._board.status_wake.set()
-        self._board.observer_wake.set()
-        self._board.metadata_wake.set()
+            self._store.runtime_files.clear_flag("released", resource)
+            word = LastAction("starting", began, claim=self._reporter.next_report_number)
+            self._store.set_last_action(resource, word)
+            self._reporter.tick()
+        self._store.status_wake.set()
+        self._store.cluster_wake.set()
+        self._store.metadata_wake.set()
         verdict = self._await_grant(resource, word, began + seconds, alive)
-        with self._board.changed:
+        with self._store.changed:
             now = self._system.monotonic()
-            if self._board.sight().words.get(resource) is not word:
+            if self._store.snapshot().last_actions.get(resource) is not word:
                 verdict = _OVERTAKEN
             granted = verdict.outcome == "granted"
             if granted:
                 grant = verdict.term, verdict.public_ip, verdict.table_id
-                word = Word("started", now, word.claim, *grant, unread=verdict.unread)
-                self._board.set_word(resource, word)
+                word = LastAction("started", now, word.claim, *grant, unread=verdict.unread)
+                self._store.set_last_action(resource, word)
             else:
                 # Pacemaker remembers it as failed in either case, by our answer or by its time-out.
                 self._ban(resource)
                 if verdict is not _OVERTAKEN:
-                    self._board.set_word(resource, Word("stopped", now))
-            self._reporter.pulse()
-        self._board.metadata_wake.set()
+                    self._store.set_last_action(resource, LastAction("stopped", now))
+            self._reporter.tick()
+        self._store.metadata_wake.set()
         self._say(
             "The start is granted" if granted else "The start is refused",
             priority=LOG_NOTICE if granted else LOG_WARNING,
@@ -111,66 +111,80 @@ class Operations:
 
     def _ban(self, resource: str) -> None:
         """Pacemaker bans this node for what it is told now: the next report must go on asking."""
-        with self._board.changed:
+        with self._store.changed:
             self._clean_up.note(resource, self._system.monotonic())
-            self._board.know(owed=frozenset(self._clean_up.resources))
+            self._store.update(pending_cleanups=frozenset(self._clean_up.resources))
 
-    def _await_grant(self, resource: str, word: Word, deadline: float, alive: Alive) -> Verdict:
+    def _await_grant(
+        self, resource: str, word: LastAction, deadline: float, alive: ConnectionCheck
+    ) -> Decision:
         """Waits for a final verdict; a refusal must outlive one more look at the state."""
         refused_at = NEVER
         while True:
-            with self._board.changed:
-                s = self._board.sight()
-                if s.words.get(resource) is not word:
+            with self._store.changed:
+                snapshot = self._store.snapshot()
+                if snapshot.last_actions.get(resource) is not word:
                     return _OVERTAKEN
-                verdict = start_verdict(s, resource, self._settings.metadata_lag_seconds)
+                verdict = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
                 # Only once: a start that comes back unheard is that of a person who breaks glass.
-                heard_at = s.advanced_at.get(s.instance_id, NEVER)
+                heard_at = snapshot.advanced_at.get(snapshot.instance_id, NEVER)
                 if verdict.outcome == "unheard" and self._made_way.get(resource) != heard_at:
                     self._made_way[resource] = heard_at
                     return verdict
-                if verdict.outcome == "granted" or s.now >= deadline:
+                if verdict.outcome == "granted" or snapshot.now >= deadline:
                     return verdict
                 if verdict.outcome != "refused":
                     refused_at = NEVER
                 elif refused_at == NEVER:
-                    refused_at = s.status_at
-                elif s.status_at > refused_at:
+                    refused_at = snapshot.status_at
+                elif snapshot.status_at > refused_at:
                     return verdict
-                self._board.changed.wait(min(0.25, deadline - s.now))
+                self._store.changed.wait(min(0.25, deadline - snapshot.now))
             if not alive():
-                return Verdict("refused", f"the resource agent went away; {verdict.reason}")
+                return Decision("refused", f"the resource agent went away; {verdict.reason}")
 
     def _moved(self) -> Mapping[str, Any]:
         """A person says that routes lead here, of which no node can tell.
 
         It is for the starts that wait now, and counts only while the state cannot be read.
         """
-        with self._board.changed:
-            s = self._board.sight()
-            shown = {name: address.metadata_ip for name in s.words if (address := s.address(name))}
+        with self._store.changed:
+            snapshot = self._store.snapshot()
+            shown = {
+                name: address.metadata_ip
+                for name in snapshot.last_actions
+                if (address := snapshot.address(name))
+            }
             told = [
-                name for name, ip in shown.items() if not ip and s.words[name].state == "starting"
+                name
+                for name, ip in shown.items()
+                if not ip and snapshot.last_actions[name].state == "starting"
             ]
-            came = Sighting(is_here=True, since=s.now, at=s.now, is_change=True)
-            self._board.know(sightings={**s.sightings, **dict.fromkeys(told, came)})
+            came = ImdsObservation(
+                is_here=True, since=snapshot.now, at=snapshot.now, is_change=True
+            )
+            self._store.update(
+                imds_observations={**snapshot.imds_observations, **dict.fromkeys(told, came)}
+            )
         self._say("A person says that EC2 has moved the routes", resources=",".join(told))
         return {"outcome": "ok", "resources": told}
 
     def _stop(self, resource: str) -> Mapping[str, Any]:
-        self._board.words.drop_note("released", resource)
-        self._board.set_word(resource, Word("stopped", self._system.monotonic()))
+        self._store.runtime_files.clear_flag("released", resource)
+        self._store.set_last_action(resource, LastAction("stopped", self._system.monotonic()))
         self._reporter.flush(_RELEASE_SECONDS)
         return {"outcome": "released"}
 
     def _monitor(self, resource: str, *, marked: bool, expected: bool) -> Mapping[str, Any]:
         """The last word says whether it runs; without one, the mark or what Pacemaker expects."""
-        with self._board.changed:
-            if self._board.words.drop_note("released", resource):
+        with self._store.changed:
+            if self._store.runtime_files.clear_flag("released", resource):
                 self._say("The resource was stopped while the agent was away", resource=resource)
-                self._board.set_word(resource, Word("stopped", self._system.monotonic()))
-            s = self._board.sight()
-            word = s.words.get(resource)
+                self._store.set_last_action(
+                    resource, LastAction("stopped", self._system.monotonic())
+                )
+            snapshot = self._store.snapshot()
+            word = snapshot.last_actions.get(resource)
             if word is None:
                 runs = marked or expected
             else:
@@ -178,12 +192,14 @@ class Operations:
                 runs = word.state == "started" or (marked and bool(word.lost))
             if not runs:
                 return {"outcome": "stopped"}
-            lost = "" if word is None or _is_back(s, resource, word) else word.lost
+            lost = "" if word is None or _is_back(snapshot, resource, word) else word.lost
             if not lost and (word is None or word.state == "stopped"):
                 self._say("The resource agent says that it runs here", resource=resource)
-                self._board.set_word(resource, Word("started", self._system.monotonic()))
-            s = self._board.sight()
-        verdict = self._judge(s, resource)
+                self._store.set_last_action(
+                    resource, LastAction("started", self._system.monotonic())
+                )
+            snapshot = self._store.snapshot()
+        verdict = self._judge(snapshot, resource)
         if verdict.outcome == "lost" and not lost:
             # The last read may be older than a grant to this node: nothing is lost by it alone.
             verdict = self._judge_anew(resource)
@@ -193,36 +209,36 @@ class Operations:
             text = "The address is lost"
             self._say(text, priority=LOG_WARNING, resource=resource, reason=verdict.reason)
             self._ban(resource)
-            self._board.set_word(
-                resource, Word("stopped", self._system.monotonic(), lost=verdict.reason)
+            self._store.set_last_action(
+                resource, LastAction("stopped", self._system.monotonic(), lost=verdict.reason)
             )
         return self._told(verdict)
 
-    def _told(self, verdict: Verdict) -> dict[str, Any]:
+    def _told(self, verdict: Decision) -> dict[str, Any]:
         """A verdict, and what the resource agent needs to judge for itself while this is away."""
         lag_seconds = self._settings.metadata_lag_seconds
         return {**dataclasses.asdict(verdict), "metadata_lag_seconds": lag_seconds}
 
-    def _judge(self, s: Sight, resource: str) -> Verdict:
+    def _judge(self, snapshot: NodeState, resource: str) -> Decision:
         # A monitor that Pacemaker has ended may have found the loss while this one waited.
-        lost, lag = s.words[resource].lost, self._settings.metadata_lag_seconds
-        return Verdict("lost", lost) if lost else monitor_verdict(s, resource, lag)
+        lost, lag = snapshot.last_actions[resource].lost, self._settings.metadata_lag_seconds
+        return Decision("lost", lost) if lost else decide_monitor(snapshot, resource, lag)
 
-    def _judge_anew(self, resource: str) -> Verdict:
+    def _judge_anew(self, resource: str) -> Decision:
         """The verdict once the table was read again; what it said before does not count here.
 
         If that takes longer than a second, the metadata service alone can tell.
         """
         began = self._system.monotonic()
-        self._board.status_wake.set()
-        with self._board.changed:
-            while self._board.sight().status_at < began:
+        self._store.status_wake.set()
+        with self._store.changed:
+            while self._store.snapshot().status_at < began:
                 left = began + _LOOK_AGAIN_SECONDS - self._system.monotonic()
                 if left <= 0:
-                    s = dataclasses.replace(self._board.sight(), status=None)
-                    return self._judge(s, resource)
-                self._board.changed.wait(left)
-            return self._judge(self._board.sight(), resource)
+                    snapshot = dataclasses.replace(self._store.snapshot(), status=None)
+                    return self._judge(snapshot, resource)
+                self._store.changed.wait(left)
+            return self._judge(self._store.snapshot(), resource)
 
     def _taken(self, now: float) -> Mapping[str, Any] | None:
         """What AWS took last: that is what this node has said."""
@@ -238,19 +254,19 @@ class Operations:
 
     def _describe(self) -> Mapping[str, Any]:
         """Everything that an operator may want to see."""
-        s = self._board.sight()
-        last, board = self._reporter.last, self._board
-        status = s.status
-        second = (board.calling.trouble or "ok") if self._publisher.second else "none"
+        snapshot = self._store.snapshot()
+        last, store = self._reporter.last, self._store
+        status = snapshot.status
+        second = (store.function_url_calls.error or "ok") if self._publisher.second else "none"
         calls = {
-            "eventbridge": board.publishing,
-            "function_url": board.calling,
-            "looking": board.looking,
-            "reading": board.reading,
-            "metadata": board.asking_metadata,
-            "credentials": board.refreshing_credentials,
-            "keeping": board.keeping,
-            **({"publishing": board.publishing} if s.publish_trouble else {}),
+            "eventbridge": store.eventbridge_calls,
+            "function_url": store.function_url_calls,
+            "looking": store.cluster_polls,
+            "reading": store.status_reads,
+            "metadata": store.imds_reads,
+            "credentials": store.credential_refreshes,
+            "keeping": store.cache_writes,
+            **({"publishing": store.eventbridge_calls} if snapshot.publish_error else {}),
         }
         return {
             "outcome": "ok",
@@ -258,25 +274,25 @@ class Operations:
             "report": None if last is None else last.to_detail(),
             "reports_sent": self._publisher.sent_count,
             "passed_over": self._reporter.passed_over,
-            "taken": self._taken(s.now),
+            "taken": self._taken(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
-            "publishing": s.publish_trouble or "ok",
-            "ways": {"eventbridge": board.publishing.trouble or "ok", "function_url": second},
-            "looking": s.pacemaker_trouble or "ok",
-            "reading": s.status_trouble or "ok",
-            "metadata": board.asking_metadata.trouble or "ok",
-            "credentials": board.refreshing_credentials.trouble or "ok",
-            "keeping": board.keeping.trouble or "ok",
+            "publishing": snapshot.publish_error or "ok",
+            "ways": {"eventbridge": store.eventbridge_calls.error or "ok", "function_url": second},
+            "looking": snapshot.cluster_error or "ok",
+            "reading": snapshot.status_error or "ok",
+            "metadata": store.imds_reads.error or "ok",
+            "credentials": store.credential_refreshes.error or "ok",
+            "keeping": store.cache_writes.error or "ok",
             "lasts_seconds": {
                 **self._reporter.lasts_seconds(),
-                "publishing": board.publishing.lasts_seconds,
-                "looking": board.looking.lasts_seconds,
-                "reading": board.reading.lasts_seconds,
-                "metadata": board.asking_metadata.lasts_seconds,
-                "credentials": board.refreshing_credentials.lasts_seconds,
-                "unregistered": _lasts(s, s.unregistered_since),
+                "publishing": store.eventbridge_calls.lasts_seconds,
+                "looking": store.cluster_polls.lasts_seconds,
+                "reading": store.status_reads.lasts_seconds,
+                "metadata": store.imds_reads.lasts_seconds,
+                "credentials": store.credential_refreshes.lasts_seconds,
+                "unregistered": _lasts(snapshot, snapshot.unregistered_since),
             },
-            "status_age_seconds": _lasts(s, s.status_at),
+            "status_age_seconds": _lasts(snapshot, snapshot.status_at),
             "addresses": {
                 name: _format_address(address)
                 for name, address in (status.addresses if status else {}).items()
@@ -285,24 +301,30 @@ class Operations:
             "lacks_place": {
                 name: lacks
                 for name in self._settings.resources
-                if status and (lacks := status.interface_problem(s.instance_id, name))
+                if status and (lacks := status.interface_problem(snapshot.instance_id, name))
             },
-            "endangered": status.node(s.instance_id).endangered_ip if status else "",
-            "links": s.links,
-            "words": {name: _format_last_action(word) for name, word in s.words.items()},
+            "endangered": status.node(snapshot.instance_id).endangered_ip if status else "",
+            "links": snapshot.links,
+            "words": {
+                name: _format_last_action(word) for name, word in snapshot.last_actions.items()
+            },
             "refused_starts": self._clean_up.resources,
             "failing_checks": self._health.failing,
         }
 
 
-def _is_back(s: Sight, resource: str, word: Word) -> bool:
+def _is_back(snapshot: NodeState, resource: str, word: LastAction) -> bool:
     """Whether the address was given to this node after the resource agent's last word."""
-    address = s.address(resource)
-    return address is not None and address.holder == s.instance_id and s.status_at > word.at
+    address = snapshot.address(resource)
+    return (
+        address is not None
+        and address.holder == snapshot.instance_id
+        and snapshot.status_at > word.at
+    )
 
 
-def _lasts(s: Sight, since: float | None) -> float | None:
-    return None if since is None or since == NEVER else round(s.now - since, 1)
+def _lasts(snapshot: NodeState, since: float | None) -> float | None:
+    return None if since is None or since == NEVER else round(snapshot.now - since, 1)
 
 
 def _seconds(timeout_ms: Any) -> float:
@@ -311,7 +333,7 @@ def _seconds(timeout_ms: Any) -> float:
     return _DEFAULT_START_SECONDS
 
 
-def _format_last_action(word: Word) -> dict[str, Any]:
+def _format_last_action(word: LastAction) -> dict[str, Any]:
     """Return the resource agent's last action for `status --json`."""
     fields = dataclasses.asdict(word)
     return {"address": fields.pop("public_ip"), **fields}

@@ -22,8 +22,8 @@ from typing import Any, Callable
 from eip_contract.validation import parse_json_object
 
 from eip_agent.answer.errors import RequestError, build_error_response
-from eip_agent.calls.outcome import Outcome
-from eip_agent.calls.sockets import peer_of, read_until
+from eip_agent.calls.outcome import CallStatus
+from eip_agent.calls.sockets import get_peer_credentials, read_until
 
 _MAX_LINE = 4096
 _ASK_SECONDS = 2.0  # for the whole question, and as long for the answer to be taken
@@ -33,11 +33,11 @@ _LISTEN_AGAIN_SECONDS = 1.0
 _SO_PEERGROUPS = 59  # Linux 4.13 and later; Python has no name for it
 _MAX_GROUPS = 256  # as many as Python reads at once
 
-Alive = Callable[[], bool]
-Handler = Callable[[Mapping[str, Any], Alive], Mapping[str, Any]]
+ConnectionCheck = Callable[[], bool]
+Handler = Callable[[Mapping[str, Any], ConnectionCheck], Mapping[str, Any]]
 
 
-class LocalServer(threading.Thread):
+class ControlServer(threading.Thread):
     """Listens on a unix socket and answers each connection in a thread of its own."""
 
     def __init__(self, path: str, handle: Handler, say: Callable[..., None]) -> None:
@@ -46,7 +46,7 @@ class LocalServer(threading.Thread):
         self._slots = threading.BoundedSemaphore(_MAX_CONNECTIONS)
         self._asking: dict[socket.socket, None] = {}
         self._uids, self._gids = _allowed()
-        self.listening = Outcome(f"Listening on {path}", say)
+        self.listening = CallStatus(f"Listening on {path}", say)
         self._path = path
         self._listener = self._listen()
 
@@ -63,9 +63,9 @@ class LocalServer(threading.Thread):
             listener.listen(_MAX_CONNECTIONS)
         except OSError as error:
             listener.close()
-            self.listening.failed("listen", error.strerror or str(error))
+            self.listening.record_failure("listen", error.strerror or str(error))
             return None
-        self.listening.succeeded()
+        self.listening.record_success()
         return listener
 
     def run(self) -> None:
@@ -121,7 +121,7 @@ class LocalServer(threading.Thread):
             return build_error_response(RequestError.INTERNAL_ERROR, reason)
 
     def _may_ask(self, connection: socket.socket) -> bool:
-        _, uid, gid = peer_of(connection)
+        _, uid, gid = get_peer_credentials(connection)
         return uid in self._uids or not self._gids.isdisjoint({gid, *_groups(connection)})
 
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from eip_contract.state import SETTLED
 
-from eip_agent.answer.client import answer_to
-from eip_agent.answer.troubles import troubles
+from eip_agent.answer.client import query_agent
+from eip_agent.answer.troubles import list_problems
 
 _INDENT = " " * 13
 _REPORT = "report {incarnation}.{seq}, {cause}"
@@ -18,20 +18,20 @@ _REPORT = "report {incarnation}.{seq}, {cause}"
 
 def status(path: str, *, as_json: bool) -> str:
     """What the agent behind this socket says of itself."""
-    with answer_to("status", path) as answer:
+    with query_agent("status", path) as answer:
         return json.dumps(answer, indent=2) if as_json else status_page(answer, time.time() * 1000)
 
 
 def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
     """The lines of `eip-agent status`; text of other machines loses what a terminal would obey."""
     report = answer["report"]
-    worst, *others = troubles(answer) or ["none that this agent can see"]
+    worst, *others = list_problems(answer) or ["none that this agent can see"]
     lines = [f"agent        version {answer['version']}", f"problems     {worst}"]
     lines += [_INDENT + text for text in others]
     if report:
         lines += _sees(report) + _said(report, answer, now_epoch_ms)
     lines += _answered(answer)
-    return "\n".join(map(printable, lines))
+    return "\n".join(map(sanitize, lines))
 
 
 def _sees(report: Mapping[str, Any]) -> list[str]:
@@ -69,6 +69,6 @@ def _answered(answer: Mapping[str, Any]) -> list[str]:
     return lines
 
 
-def printable(text: str) -> str:
+def sanitize(text: str) -> str:
     """Text as a terminal may see it: some of it comes from other machines."""
     return "".join(c if c.isprintable() else "?" for c in text)

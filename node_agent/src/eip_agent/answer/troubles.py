@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
+from eip_agent.conclude.verdicts import REGISTRATION_GRACE_SECONDS
 
 _SENTENCES = {
     "publishing": "EventBridge accepts no reports{since}: {}",
@@ -27,13 +27,13 @@ def has_error(answer: Mapping[str, Any], call: str) -> bool:
     return call in answer.get("error_codes", ())
 
 
-def wrong_with(answer: Mapping[str, Any], *keys: str) -> list[str]:
+def describe_problems(answer: Mapping[str, Any], *keys: str) -> list[str]:
     """A sentence for each of these fields that tells of a trouble; `doctor` says the same."""
     wrong = [key for key in keys if (answer.get(key) if key in _FACTS else has_error(answer, key))]
     return [_SENTENCES[key].format(answer[key], since=_for(answer, key)) for key in wrong]
 
 
-def troubles(answer: Mapping[str, Any]) -> list[str]:
+def list_problems(answer: Mapping[str, Any]) -> list[str]:
     """One sentence for each: first what keeps this node from being heard, then what it would say.
 
     Args:
@@ -51,7 +51,7 @@ def troubles(answer: Mapping[str, Any]) -> list[str]:
 
 
 def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
-    if (answer.get("lasts_seconds", {}).get("unregistered") or 0) >= UNREGISTERED_SECONDS:
+    if (answer.get("lasts_seconds", {}).get("unregistered") or 0) >= REGISTRATION_GRACE_SECONDS:
         yield (
             "the control plane does not have this instance, so that its reports count for nothing:"
             f" look at the instance's tag eip-arbiter:cluster{_for(answer, 'unregistered')}"
@@ -59,12 +59,12 @@ def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
     ways = answer.get("ways", {})
     if has_error(answer, "eventbridge") and not has_error(answer, "publishing"):
         yield f"EventBridge accepts no reports: {ways['eventbridge']}; the function URL does"
-    yield from wrong_with(answer, "publishing", "reading")
+    yield from describe_problems(answer, "publishing", "reading")
 
 
 def _of_pacemaker(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
     pacemaker, is_unreadable = report["pacemaker"], has_error(answer, "looking")
-    yield from wrong_with(answer, "looking")
+    yield from describe_problems(answer, "looking")
     if pacemaker["state"] != "online" and not (is_unreadable and pacemaker["state"] == "unknown"):
         since = _for(answer, "pacemaker")
         yield f"this node is {pacemaker['state']} in Pacemaker{since}: it takes nothing over"
@@ -95,7 +95,7 @@ def _of_resources(
 def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
     for name, lacks in answer.get("lacks_place", {}).items():
         yield f"the address of {name} cannot come here: this instance {lacks}, says EC2"
-    yield from wrong_with(answer, "endangered", "metadata", "credentials", "keeping")
+    yield from describe_problems(answer, "endangered", "metadata", "credentials", "keeping")
     failing = set(answer["failing_checks"]) - set(report["health"]["failing"])
     for name in sorted(failing):
         yield f"failing check: {name}"
@@ -104,15 +104,15 @@ def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterat
     if has_error(answer, "function_url"):
         message = answer["ways"]["function_url"]
         yield f"the function's URL did not take the last urgent report: {message}"
-    yield from wrong_with(answer, "passed_over")
+    yield from describe_problems(answer, "passed_over")
 
 
 def _for(answer: Mapping[str, Any], key: str) -> str:
     seconds = answer.get("lasts_seconds", {}).get(key)
-    return "" if seconds is None else f" (for {span(round(seconds))})"
+    return "" if seconds is None else f" (for {format_duration(round(seconds))})"
 
 
-def span(seconds: int) -> str:
+def format_duration(seconds: int) -> str:
     """A duration, in the largest unit of which it has three."""
     for size, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
         if seconds >= 3 * size:

@@ -19,18 +19,18 @@ from typing import Any, Protocol
 
 from eip_contract.validation import parse_json_object
 
-from eip_agent.calls.channel import NO_WAY, Channel, ExchangeError
+from eip_agent.calls.channel import UNREACHABLE_KINDS, AwsError, HttpConnection
 from eip_agent.calls.errors import ErrorCode, classify_aws_error, classify_function_error
 from eip_agent.calls.system import REAL_SYSTEM, System
-from eip_agent.calls.ways import Way, Ways
+from eip_agent.calls.ways import Endpoint, EndpointSelector
 from eip_agent.settings import Settings
 
-FUNCTION_SECONDS = 9
+FUNCTION_TIMEOUT_SECONDS = 9
 """The function behind the URL answers once EC2 has moved the address; Lambda ends it after this."""
 _OK, _SERVER_ERROR = 200, 500
 
 
-class Clock:
+class AwsClock:
     """AWS's time, by the dates of its answers; this machine's own until there is one.
 
     Orders end by AWS's time, and a signature is taken from a machine that is minutes off.
@@ -41,11 +41,11 @@ class Clock:
         self._epoch_at_0: float | None = None
 
     @property
-    def is_heard(self) -> bool:
+    def is_synchronized(self) -> bool:
         """Whether an answer has told the time so far."""
         return self._epoch_at_0 is not None
 
-    def heard(self, date: str) -> None:
+    def synchronize(self, date: str) -> None:
         """Takes an answer's `Date` in; one that cannot be read changes nothing."""
         try:
             self._epoch_at_0 = parsedate_to_datetime(date).timestamp() - self._system.monotonic()
@@ -69,14 +69,14 @@ class Credentials:
     expires_at: int | None = None
 
 
-class Keys(Protocol):
+class CredentialProvider(Protocol):
     """Where the credentials come from."""
 
     def current(self) -> Credentials:
         """Credentials to sign with now."""
 
 
-class Endpoint:
+class ServiceClient:
     """One AWS service in one region, spoken to in AWS's JSON protocol; for one thread.
 
     `version` is the protocol's; "" for a function's URL, which takes any JSON.
@@ -87,12 +87,12 @@ class Endpoint:
         service: str,
         version: str,
         settings: Settings,
-        keyring: Keys,
-        clock: Clock,
+        keyring: CredentialProvider,
+        clock: AwsClock,
     ) -> None:
-        self._ways = Ways(service, settings)
-        self._channels: dict[Way, Channel] = {}
-        read_seconds = settings.read_seconds + (0 if version else FUNCTION_SECONDS)
+        self._ways = EndpointSelector(service, settings)
+        self._channels: dict[Endpoint, HttpConnection] = {}
+        read_seconds = settings.read_seconds + (0 if version else FUNCTION_TIMEOUT_SECONDS)
         self._seconds = settings.connect_seconds, read_seconds
         self._service, self._version, self._region = service, version, settings.region
         self._keyring, self._clock = keyring, clock
@@ -108,65 +108,67 @@ class Endpoint:
         first, *others = self._ways.order()
         try:
             return self._call_by(first, keys, target, body)
-        except ExchangeError as error:
+        except AwsError as error:
             # AWS's guide says in one place that PutEvents fails by the dual-stack name.
             is_doubted = first.family == socket.AF_INET6 and self._service == "events"
             by_name = is_doubted and error.kind in ("refused", "http")
-            if not others or not (by_name or error.kind in NO_WAY):
+            if not others or not (by_name or error.kind in UNREACHABLE_KINDS):
                 raise
             refusal = error if by_name else None
         try:
             answer = self._call_by(others[0], keys, target, body)
-        except ExchangeError as error:
+        except AwsError as error:
             raise (refusal or error) from error.__cause__
         # One error of a server is no reason to give up the way that outlives a move.
         if refusal and refusal.kind == "refused":
             self._ways.failed(first)
         return answer
 
-    def _call_by(self, way: Way, keys: Credentials, target: str, body: bytes) -> dict[str, Any]:
+    def _call_by(
+        self, way: Endpoint, keys: Credentials, target: str, body: bytes
+    ) -> dict[str, Any]:
         channel = self._channel(way)
         try:
             status, answer = self._ask(channel, keys, target, body)
-        except ExchangeError:
+        except AwsError:
             self._ways.failed(way)
             raise
         # A refusal tells the time as well: a request that is signed minutes off is refused.
-        self._clock.heard(channel.server_date)
+        self._clock.synchronize(channel.server_date)
         try:
             decoded = parse_json_object(answer)
         except ValueError as error:
             if status == _OK:
                 message = f"the answer cannot be read: {error}"
-                raise ExchangeError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
+                raise AwsError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
             decoded = {}
         if status == _OK:
             return decoded
         raise _refusal(self._service, status, decoded)
 
-    def drop_ipv4(self) -> None:
+    def close_ipv4_connections(self) -> None:
         """Has no kept connection over IPv4 used again; from any thread."""
         for channel in list(self._channels.values()):
-            channel.drop_ipv4()
+            channel.close_ipv4_connections()
 
-    def _channel(self, way: Way) -> Channel:
+    def _channel(self, way: Endpoint) -> HttpConnection:
         if way not in self._channels:
-            self._channels[way] = Channel(way.url, *self._seconds, way.family, way.proxy)
+            self._channels[way] = HttpConnection(way.url, *self._seconds, way.family, way.proxy)
         return self._channels[way]
 
     def _ask(
-        self, channel: Channel, keys: Credentials, target: str, body: bytes
+        self, channel: HttpConnection, keys: Credentials, target: str, body: bytes
     ) -> tuple[int, bytes]:
         headers = {"content-type": "application/json", "host": channel.host}
         if self._version:
             headers["content-type"] = f"application/x-amz-json-{self._version}"
             headers["x-amz-target"] = target
         scope = (self._region, self._service)
-        headers = sign(keys, scope, headers, body, self._clock.now_ms() / 1000)
+        headers = sign_request(keys, scope, headers, body, self._clock.now_ms() / 1000)
         return channel.request("POST", "/", body, headers)
 
 
-def sign(
+def sign_request(
     credentials: Credentials,
     scope: tuple[str, str],
     headers: Mapping[str, str],
@@ -199,7 +201,7 @@ def sign(
     return signed
 
 
-def _refusal(service: str, status: int, answer: Mapping[str, Any]) -> ExchangeError:
+def _refusal(service: str, status: int, answer: Mapping[str, Any]) -> AwsError:
     error_type = str(answer.get("__type", "")).rpartition("#")[2]
     message = str(answer.get("message") or answer.get("Message") or "")
     classify = classify_function_error if service == "lambda" else classify_aws_error
@@ -208,4 +210,4 @@ def _refusal(service: str, status: int, answer: Mapping[str, Any]) -> ExchangeEr
         kind = "throttled"
     else:
         kind = "http" if status >= _SERVER_ERROR else "refused"
-    return ExchangeError(kind, f"{error_type or f'HTTP {status}'} {message}".strip(), code)
+    return AwsError(kind, f"{error_type or f'HTTP {status}'} {message}".strip(), code)

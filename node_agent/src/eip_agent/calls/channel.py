@@ -19,10 +19,10 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from eip_agent.calls.errors import ErrorCode, classify_connect_error, classify_tls_error
-from eip_agent.calls.http_head import HeadReader
-from eip_agent.calls.ways import source_towards
+from eip_agent.calls.http_head import HttpHeadReader
+from eip_agent.calls.ways import find_source_address
 
-NO_WAY = ("dns", "connect", "tls")
+UNREACHABLE_KINDS = ("dns", "connect", "tls")
 """Kinds of failure by which a server was not reached at all."""
 
 _ADDRESSES_PER_FAMILY = 2
@@ -30,7 +30,7 @@ _MOST_BYTES = 1024 * 1024  # the state of a cluster is an item of DynamoDB, at m
 _MOST_GREETING_BYTES = 8192
 
 
-class ExchangeError(Exception):
+class AwsError(Exception):
     """A call to AWS or IMDS that returned no usable response. The message is only for display.
 
     Attributes:
@@ -54,7 +54,7 @@ class _TunnelError(OSError):
         self.code = ErrorCode.PROXY_AUTHENTICATION if needs_password else ErrorCode.PROXY_REJECTED
 
 
-class Channel:
+class HttpConnection:
     """Requests to one server over one connection that is kept; for one thread at a time.
 
     Establishing a connection takes at most `connect_seconds` per address; a request and its whole
@@ -63,7 +63,7 @@ class Channel:
     from.
 
     A kept connection may be dead without a word: EC2 takes the public address away that it was
-    made from. So one is not used again after that is known (`drop_ipv4`), nor from an address
+    made from. So one is not used again after that is known (`close_ipv4_connections`), nor from an address
     that this machine no longer has; and where the other side's kernel does not acknowledge what
     was sent for `connect_seconds`, the request is sent again over a new one. A server that is only
     slow does acknowledge.
@@ -95,7 +95,7 @@ class Channel:
         self._connection.response_class = self._answer  # type: ignore[assignment]
         self._deadline = 0.0
 
-    def drop_ipv4(self) -> None:
+    def close_ipv4_connections(self) -> None:
         """Ends a connection over IPv4, from any thread; a request that waits is sent again."""
         self._ipv4_left, sock = True, self._connection.sock
         if sock is not None and sock.family == socket.AF_INET:
@@ -117,7 +117,7 @@ class Channel:
         except OSError as error:
             self._connection.close()
             if not (kept or self._ipv4_left):
-                raise ExchangeError("connection", _told(error)) from error
+                raise AwsError("connection", _told(error)) from error
         # A connection that we kept had ended meanwhile: try once more, over a new one.
         return self.request(method, path, body, headers)
 
@@ -139,11 +139,11 @@ class Channel:
                 raise
             self._connection.close()
             text = f"{self.host} did not answer within {self._read_seconds:g} s"
-            raise ExchangeError("timeout", text) from error
+            raise AwsError("timeout", text) from error
         except (http.client.HTTPException, ValueError) as error:
             # ValueError: of what an earlier answer gave us, something can be no header.
             self._connection.close()
-            raise ExchangeError("connection", _told(error)) from error
+            raise AwsError("connection", _told(error)) from error
 
     def _answer(
         self, sock: socket.socket, *arguments: Any, **options: Any
@@ -164,7 +164,7 @@ class Channel:
             self._connection.close()
             return
         family = sock.family
-        if (left and family == socket.AF_INET) or source_towards(family, peer) != own:
+        if (left and family == socket.AF_INET) or find_source_address(family, peer) != own:
             self._connection.close()
 
     def _connect(self) -> None:
@@ -174,19 +174,19 @@ class Channel:
             self._connection.sock = self._open()
             self.peer = str(self._connection.sock.getpeername()[0])
         except socket.gaierror as error:
-            raise ExchangeError("dns", f"{host}: {error.strerror}", proxy_code) from error
+            raise AwsError("dns", f"{host}: {error.strerror}", proxy_code) from error
         except socket.timeout as error:
             text = f"{host} took no connection within {self._connect_seconds:g} s"
-            raise ExchangeError("connect", text, proxy_code) from error
+            raise AwsError("connect", text, proxy_code) from error
         except ssl.SSLError as error:
             self._connection.close()
             code = classify_tls_error(error)
-            raise ExchangeError("tls", f"{self.host}: {_told(error)}", code) from error
+            raise AwsError("tls", f"{self.host}: {_told(error)}", code) from error
         except _TunnelError as error:
-            raise ExchangeError("connect", f"{host}: {error}", error.code) from error
+            raise AwsError("connect", f"{host}: {error}", error.code) from error
         except OSError as error:
             code = proxy_code or classify_connect_error(error)
-            raise ExchangeError("connect", f"{host}: {_told(error)}", code) from error
+            raise AwsError("connect", f"{host}: {_told(error)}", code) from error
 
     def _open(self) -> socket.socket:
         """A new connection, to the first of a few addresses that takes one.
@@ -228,7 +228,7 @@ class Channel:
         """
         place = f"{self._name}:{self._connection.port}"
         sock.sendall(f"CONNECT {place} HTTP/1.1\r\nHost: {place}\r\n\r\n".encode())
-        reader = HeadReader(sock, self._read_seconds, _MOST_GREETING_BYTES)
+        reader = HttpHeadReader(sock, self._read_seconds, _MOST_GREETING_BYTES)
         status = reader.read_status()
         if status is None or not http.HTTPStatus.OK <= status < http.HTTPStatus.MULTIPLE_CHOICES:
             raise _TunnelError(status, reader.read_line())

@@ -14,23 +14,23 @@ from dataclasses import dataclass
 from typing import Any, Callable
 
 Say = Callable[..., None]
-Run = Callable[[list[str]], str]
-"""`System.attempt` for one command."""
+ToolRunner = Callable[[list[str]], str]
+"""`System.try_command` for one command."""
 
-ATTEMPT_SECONDS = 10.0
+CHANGE_TIMEOUT_SECONDS = 10.0
 """A tool that changes something waits for the answers of Pacemaker's daemons."""
-COMMAND_SECONDS = 5.0
+QUERY_TIMEOUT_SECONDS = 5.0
 _LONGEST_TROUBLE = 200
 _LONGEST_ANSWER = 8 * 2**20  # parsed, it takes many times as much memory
 _ERROR = re.compile(r"<error>([^<]*)</error>")
 
 
-class NoAnswerError(Exception):
+class CommandError(Exception):
     """A command gave no answer; the message says which one, and why."""
 
 
 @dataclass(frozen=True)
-class Ended:
+class CommandResult:
     """How a command ended.
 
     Without a `status` it could not be run or was too slow, and `errors` says so; otherwise that is
@@ -43,11 +43,11 @@ class Ended:
     errors: str = ""
 
     @property
-    def said(self) -> str:
+    def combined_output(self) -> str:
         """All that it wrote, errors last."""
         return self.output + self.errors
 
-    def trouble(self, reason: str = "") -> str:
+    def describe_error(self, reason: str = "") -> str:
         """One line on why this is no answer: the command, how it ended, and what it said.
 
         Args:
@@ -61,12 +61,12 @@ class Ended:
         return f"{self.command}: exit status {self.status}: {text or 'without a word'}"
 
 
-def ended(
+def run_command(
     command: Sequence[str],
     timeout_seconds: float,
     environment: Mapping[str, str] | None = None,
     **user: Any,
-) -> Ended:
+) -> CommandResult:
     """Runs a command to its end; `environment` is added to our own, `user` says as whom."""
     name = os.path.basename(command[0])
     try:
@@ -80,24 +80,24 @@ def ended(
             **user,
         )
     except subprocess.TimeoutExpired:
-        return Ended(name, None, "", f"no answer within {timeout_seconds:g} s")
+        return CommandResult(name, None, "", f"no answer within {timeout_seconds:g} s")
     except OSError as error:
-        return Ended(name, None, "", f"cannot be run: {error.strerror}")
+        return CommandResult(name, None, "", f"cannot be run: {error.strerror}")
     texts = (text.decode("utf-8", "replace") for text in (done.stdout, done.stderr))
-    return Ended(name, done.returncode, *texts)
+    return CommandResult(name, done.returncode, *texts)
 
 
-def ask(
+def check_command(
     program: str,
     *arguments: str,
     good: Collection[int] = (0,),
-    seconds: float = COMMAND_SECONDS,
+    seconds: float = QUERY_TIMEOUT_SECONDS,
     environment: Mapping[str, str] | None = None,
-) -> Ended:
-    """Runs a program as the settings name it; raises `NoAnswerError` unless its status is good."""
-    done = ended([*shlex.split(program), *arguments], seconds, environment)
+) -> CommandResult:
+    """Runs a program as the settings name it; raises `CommandError` unless its status is good."""
+    done = run_command([*shlex.split(program), *arguments], seconds, environment)
     if done.status not in good:
-        raise NoAnswerError(done.trouble(" ".join(_ERROR.findall(done.output))))
+        raise CommandError(done.describe_error(" ".join(_ERROR.findall(done.output))))
     if len(done.output) > _LONGEST_ANSWER:
-        raise NoAnswerError(f"{done.command} printed more than {_LONGEST_ANSWER // 2**20} MiB")
+        raise CommandError(f"{done.command} printed more than {_LONGEST_ANSWER // 2**20} MiB")
     return done

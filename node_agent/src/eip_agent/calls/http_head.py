@@ -15,7 +15,7 @@ from http import HTTPStatus
 _STATUS_LINE = re.compile(rb"[ \t]*HTTP/[0-9](?:\.[0-9]+)?[ \t]+([1-9][0-9][0-9])\s")
 
 
-class HeadReader:
+class HttpHeadReader:
     """Reads the head of one message.
 
     Each method raises `OSError` if the connection fails or a limit is reached.

@@ -10,12 +10,12 @@ from eip_agent.calls.system import REAL_SYSTEM, System
 _SAY_AGAIN_SECONDS = 300.0
 
 
-class Outcome:
+class CallStatus:
     """Whether calls of one kind succeed; says a sentence when that changes."""
 
     def __init__(self, what: str, say: Callable[..., None], system: System = REAL_SYSTEM) -> None:
         self._what, self._say, self._system = what, say, system
-        self.code, self.trouble = "", ""
+        self.code, self.error = "", ""
         """The code and the message of the last call's error. Both are empty after a success."""
         self.on_failure: Callable[[], None] = lambda: None
         """Called when the calls start to fail."""
@@ -26,9 +26,9 @@ class Outcome:
     @property
     def lasts_seconds(self) -> float | None:
         """For how long the calls have failed, None while they succeed."""
-        return round(self._system.monotonic() - self.since, 1) if self.trouble else None
+        return round(self._system.monotonic() - self.since, 1) if self.error else None
 
-    def failed(self, kind: str, message: str) -> None:
+    def record_failure(self, kind: str, message: str) -> None:
         """Notes a failure; the first is said, and another kind of it now and then.
 
         The kinds of one outage may alternate for a day.
@@ -40,14 +40,14 @@ class Outcome:
         if is_first or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
             self._say(f"{self._what} fails", priority=LOG_WARNING, reason=message)
             self._kind, self._said_at = kind, now
-        self.code, self.trouble = kind, message or "unknown error"
+        self.code, self.error = kind, message or "unknown error"
         if is_first:
             self.on_failure()
 
-    def succeeded(self) -> None:
+    def record_success(self) -> None:
         """Notes a success."""
-        if self.trouble:
+        if self.error:
             seconds = f"{self._system.monotonic() - self.since:.1f}"
             self._say(f"{self._what} succeeds again", after_seconds=seconds)
         self.code = ""
-        self._kind, self.trouble, self.succeeded_at = "", "", self._system.monotonic()
+        self._kind, self.error, self.succeeded_at = "", "", self._system.monotonic()

@@ -6,13 +6,13 @@ import socket
 import struct
 import time
 
-ADDRESS_BYTES = 108
+SOCKET_ADDRESS_BYTES = 108
 """libqb fills an abstract name up to this length."""
 
 _CONNECT_SECONDS = 1.0
 
 
-def listener(address: bytes) -> tuple[int, int]:
+def identify_listener(address: bytes) -> tuple[int, int]:
     """The process and the user who listen there.
 
     Raises:
@@ -22,10 +22,10 @@ def listener(address: bytes) -> tuple[int, int]:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as channel:
         channel.settimeout(_CONNECT_SECONDS)
         channel.connect(address)
-        return peer_of(channel)[:2]
+        return get_peer_credentials(channel)[:2]
 
 
-def peer_of(connection: socket.socket) -> tuple[int, int, int]:
+def get_peer_credentials(connection: socket.socket) -> tuple[int, int, int]:
     """The process, user and group at the other end of a local socket, by the kernel's word."""
     raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     return struct.unpack("3i", raw)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Callable
 
-from eip_agent.calls.commands import ATTEMPT_SECONDS, Ended, ended
+from eip_agent.calls.commands import CHANGE_TIMEOUT_SECONDS, CommandResult, run_command
 
 
 class System:
@@ -42,14 +42,14 @@ class System:
         command: Sequence[str],
         timeout_seconds: float,
         environment: Mapping[str, str] | None = None,
-    ) -> Ended:
+    ) -> CommandResult:
         """Run a command until it exits or times out; `environment` adds to the agent's own."""
-        return ended(command, timeout_seconds, environment)
+        return run_command(command, timeout_seconds, environment)
 
-    def attempt(self, command: Sequence[str], arguments: Sequence[str]) -> str:
+    def try_command(self, command: Sequence[str], arguments: Sequence[str]) -> str:
         """Run a Pacemaker tool that changes something; return its error, or "" on success."""
-        done = self.run([*command, *arguments], ATTEMPT_SECONDS)
-        return "" if done.status == 0 else done.trouble(done.said)
+        done = self.run([*command, *arguments], CHANGE_TIMEOUT_SECONDS)
+        return "" if done.status == 0 else done.describe_error(done.combined_output)
 
 
 REAL_SYSTEM = System()

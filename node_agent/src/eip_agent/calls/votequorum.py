@@ -16,7 +16,7 @@ class _Ring(c.Structure):
     _fields_ = (("nodeid", c.c_uint32), ("seq", c.c_uint64))
 
 
-class Device:
+class Votequorum:
     """A quorum device, for one thread; each method raises `OSError`."""
 
     def __init__(self, name: str) -> None:

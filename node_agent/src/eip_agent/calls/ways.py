@@ -34,7 +34,7 @@ _ANY_IPV6 = ("2600::", 443)
 
 
 @dataclass(frozen=True)
-class Way:
+class Endpoint:
     """One URL of a service, the address family to connect by, and a proxy's URL, "" for none.
 
     The family is `AF_UNSPEC` for both.
@@ -45,7 +45,7 @@ class Way:
     proxy: str = ""
 
 
-class Ways:
+class EndpointSelector:
     """The ways to one service, the best one first; for one thread.
 
     By itself (`endpoints = auto`) a node with a route for IPv6 takes the dual-stack name over IPv6,
@@ -55,67 +55,69 @@ class Ways:
     """
 
     def __init__(self, service: str, settings: Settings) -> None:
-        self._classic, self._dualstack = classic_url(service, settings), ""
-        given = settings.endpoint_of(service)
+        self._classic, self._dualstack = build_ipv4_url(service, settings), ""
+        given = settings.get_endpoint_url(service)
         self._proxy = settings.proxy
         self._is_free_to_choose = settings.endpoints == "auto" and not given and not self._proxy
         if not given and settings.endpoints != "ipv4":
-            self._dualstack = dualstack_url(service, settings)
+            self._dualstack = build_dualstack_url(service, settings)
             if settings.endpoints == "dualstack":
                 self._classic = self._dualstack or self._classic
-        self._order: tuple[Way, ...] = ()
+        self._order: tuple[Endpoint, ...] = ()
         self._had_ipv6, self._decided_at = False, 0.0
 
-    def order(self) -> tuple[Way, ...]:
+    def order(self) -> tuple[Endpoint, ...]:
         """All ways that this node has now."""
         has_ipv6 = self._is_free_to_choose and bool(self._dualstack) and has_ipv6_route()
         is_old = time.monotonic() - self._decided_at >= _DECIDE_AGAIN_SECONDS
         if not self._order or has_ipv6 != self._had_ipv6 or is_old:
-            classic = Way(self._classic, proxy=self._proxy)
-            dualstack = Way(self._dualstack, socket.AF_INET6)
+            classic = Endpoint(self._classic, proxy=self._proxy)
+            dualstack = Endpoint(self._dualstack, socket.AF_INET6)
             if not has_ipv6:
                 self._decide((classic,))
-            elif is_private(self._classic):
+            elif is_vpc_endpoint(self._classic):
                 self._decide((classic, dualstack))
             else:
                 self._decide((dualstack, classic))
             self._had_ipv6 = has_ipv6
         return self._order
 
-    def failed(self, way: Way) -> None:
+    def failed(self, way: Endpoint) -> None:
         """Puts a way behind the others, and has the order stand for ten minutes from now."""
         others = tuple(other for other in self._order if other != way)
         if others:
             self._decide((*others, way))
 
-    def _decide(self, order: tuple[Way, ...]) -> None:
+    def _decide(self, order: tuple[Endpoint, ...]) -> None:
         self._order, self._decided_at = order, time.monotonic()
 
 
-def domain_of(region: str) -> str:
+def get_partition_domain(region: str) -> str:
     """The domain of a region's names, where neither settings nor metadata service tell it."""
     return next(domain for begin, (domain, _) in _PARTITIONS.items() if region.startswith(begin))
 
 
-def classic_url(service: str, settings: Settings) -> str:
+def build_ipv4_url(service: str, settings: Settings) -> str:
     """The name that every region has, for IPv4 only; the region must be known by now."""
-    domain = settings.domain or domain_of(settings.region)
-    return settings.endpoint_of(service) or f"https://{service}.{settings.region}.{domain}"
+    domain = settings.domain or get_partition_domain(settings.region)
+    return settings.get_endpoint_url(service) or f"https://{service}.{settings.region}.{domain}"
 
 
-def dualstack_url(service: str, settings: Settings) -> str:
+def build_dualstack_url(service: str, settings: Settings) -> str:
     """The name for IPv4 and IPv6, "" where none is known for this partition."""
-    domain = dict(_PARTITIONS.values()).get(settings.domain or domain_of(settings.region))
+    domain = dict(_PARTITIONS.values()).get(
+        settings.domain or get_partition_domain(settings.region)
+    )
     return f"https://{service}.{settings.region}.{domain}" if domain else ""
 
 
 def has_ipv6_route() -> bool:
     """Whether this node would speak to the internet from a global IPv6 address."""
-    source = source_towards(socket.AF_INET6, _ANY_IPV6)
+    source = find_source_address(socket.AF_INET6, _ANY_IPV6)
     return source is not None and ipaddress.ip_address(source).is_global
 
 
-def source_towards(family: int, peer: tuple[Any, ...]) -> str | None:
+def find_source_address(family: int, peer: tuple[Any, ...]) -> str | None:
     """The own address that a packet to `peer` would leave from now, None without a route."""
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -125,18 +127,18 @@ def source_towards(family: int, peer: tuple[Any, ...]) -> str | None:
         return None
 
 
-def is_inside(ip: str) -> bool:
+def is_vpc_address(ip: str) -> bool:
     """Whether an address is in the VPC: one that the internet does not carry.
 
-    Python's `is_private` is not enough: a VPC may be 100.64.0.0/10, which is shared, not private.
+    Python's `is_vpc_endpoint` is not enough: a VPC may be 100.64.0.0/10, which is shared, not private.
     """
     return not ipaddress.ip_address(ip).is_global
 
 
-def is_private(url: str) -> bool:
+def is_vpc_endpoint(url: str) -> bool:
     """Whether a URL's host resolves to addresses in the VPC only, as an interface endpoint does."""
     try:
         found = socket.getaddrinfo(urlsplit(url).hostname, None, socket.AF_INET)
     except OSError:
         return False
-    return all(is_inside(str(entry[4][0])) for entry in found)
+    return all(is_vpc_address(str(entry[4][0])) for entry in found)

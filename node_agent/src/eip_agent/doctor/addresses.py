@@ -11,9 +11,9 @@ from pathlib import Path
 
 from eip_contract.state import ClusterStatus
 
-from eip_agent.answer.troubles import wrong_with
-from eip_agent.calls.commands import COMMAND_SECONDS, ended
-from eip_agent.calls.ways import source_towards
+from eip_agent.answer.troubles import describe_problems
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS, run_command
+from eip_agent.calls.ways import find_source_address
 from eip_agent.doctor.finding import Finding, failure, ok, warning
 from eip_agent.settings import Settings
 
@@ -57,7 +57,7 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
             yield _overlay(ip, resource, holder, is_holder=address.holder == here)
     if not all(address.metadata_ip for address in status.addresses.values()):
         yield from judge_network_services(settings.systemctl)
-    for text in wrong_with({"endangered": status.node(here).endangered_ip}, "endangered"):
+    for text in describe_problems({"endangered": status.node(here).endangered_ip}, "endangered"):
         yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
 
 
@@ -71,7 +71,10 @@ def judge_network_services(systemctl: str, etc: str = "/etc") -> Iterator[Findin
                 todo = f"sed -i 's/^{switch}=.*/{switch}=no/' {path}"
                 yield warning(check, f"{name} {does}", todo)
     for name, timer in _BY_TIMER.items():
-        if ended([*shlex.split(systemctl), "is-active", timer], COMMAND_SECONDS).status == 0:
+        if (
+            run_command([*shlex.split(systemctl), "is-active", timer], QUERY_TIMEOUT_SECONDS).status
+            == 0
+        ):
             units = timer.replace("*", ""), timer.replace("*", "").replace(".timer", ".service")
             todo = f"systemctl stop '{timer}'; systemctl mask {' '.join(units)}"
             yield warning(check, f"{name} {does}", todo)
@@ -80,7 +83,7 @@ def judge_network_services(systemctl: str, etc: str = "/etc") -> Iterator[Findin
 def _overlay(ip: str, resource: str, holder: str, *, is_holder: bool) -> Finding:
     """Only the active node has it on an interface; packets to it start from itself there."""
     check, family = "Overlay address", socket.AF_INET6 if ":" in ip else socket.AF_INET
-    is_local = source_towards(family, (ip, _ANY_PORT)) == ip
+    is_local = find_source_address(family, (ip, _ANY_PORT)) == ip
     if is_holder and not is_local:
         text = f"{ip} is routed to this node, but no interface here has it: nobody answers"
         todo = f"put an ocf:heartbeat:IPaddr2 with ip={ip} into the group of {resource}"

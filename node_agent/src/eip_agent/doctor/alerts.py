@@ -14,7 +14,7 @@ from eip_agent.settings import Settings
 
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
 _NAME, _DEFAULT_SOCKET = "/eip-agent-alert", Settings.socket
-_CHECK = "Pacemaker alert"
+_ALERT_CHECK = "Pacemaker alert"
 _WANTED = ("nodes", "resources")
 _FALSE = ("false", "no", "off", "0", "n")
 
@@ -28,18 +28,20 @@ def judge_alerts(alerts: ET.Element | None, socket: str) -> Finding:
     found = [_judge(alert, socket) for alert in ours]
     if not found:
         text = "no alert tells the agent of changes: it sees them seconds later, when it looks"
-        return warning(_CHECK, text, f"pcs alert create id=eip-agent path={ALERT_AGENT}")
+        return warning(_ALERT_CHECK, text, f"pcs alert create id=eip-agent path={ALERT_AGENT}")
     return min(found, key=lambda finding: finding.level == "warning")
 
 
 def _judge(alert: ET.Element, socket: str) -> Finding:
     name = alert.get("id", "?")
     for text, todo in _faults(alert, name, socket):
-        return warning(_CHECK, f"{text}: the agent sees changes seconds later, when it looks", todo)
+        return warning(
+            _ALERT_CHECK, f"{text}: the agent sees changes seconds later, when it looks", todo
+        )
     if not alert.findall("recipient") and socket != _DEFAULT_SOCKET:
         text = f"{name} tells {_DEFAULT_SOCKET}, but the agent's socket is {socket}"
-        return note(_CHECK, text, f"pcs alert recipient add {name} value={socket}")
-    return ok(_CHECK, f"{name} tells the agent of each change at once")
+        return note(_ALERT_CHECK, text, f"pcs alert recipient add {name} value={socket}")
+    return ok(_ALERT_CHECK, f"{name} tells the agent of each change at once")
 
 
 def _faults(alert: ET.Element, name: str, socket: str) -> Iterator[tuple[str, str]]:

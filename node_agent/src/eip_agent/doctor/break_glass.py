@@ -16,16 +16,16 @@ from collections.abc import Collection, Mapping
 from eip_contract.state import NO_PRIVATE_IP
 from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN
 
-from eip_agent.answer.client import NoAnswerError, answer_to
-from eip_agent.answer.shown import printable
-from eip_agent.answer.troubles import span
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.observe.corosync import CommandLinks, NoReadingError
-from eip_agent.observe.looking import Looking
-from eip_agent.observe.metadata import Interface, MetadataService
-from eip_agent.remember.last_known import LastKnown, path_of, read_last_known
-from eip_agent.remember.sight import PacemakerView
-from eip_agent.settings import REGION, Settings
+from eip_agent.answer.client import AgentUnavailableError, query_agent
+from eip_agent.answer.shown import sanitize
+from eip_agent.answer.troubles import format_duration
+from eip_agent.calls.channel import AwsError
+from eip_agent.observe.corosync import CommandLinks, LinkQueryError
+from eip_agent.observe.looking import CrmMonCommand
+from eip_agent.observe.metadata import ImdsClient, Interface
+from eip_agent.remember.last_known import CachedStatus, get_cache_path, read_cached_status
+from eip_agent.remember.sight import ClusterView
+from eip_agent.settings import REGION_PATTERN, Settings
 
 _NO_IDS = """this node knows no ids of cluster {cluster}: {why}.
 EC2 knows them:
@@ -53,19 +53,21 @@ class Advice:
 
 
 def break_glass(settings: Settings, as_json: bool) -> str:
-    """The page; raises `NoAnswerError` where this node knows nothing that it can print."""
-    path = path_of(settings.state_dir)
-    known = read_last_known(path, settings.cluster_id)
+    """The page; raises `AgentUnavailableError` where this node knows nothing that it can print."""
+    path = get_cache_path(settings.state_dir)
+    known = read_cached_status(path, settings.cluster_id)
     try:
-        interfaces = MetadataService(settings.metadata_endpoint).interfaces()
-    except ExchangeError:
+        interfaces = ImdsClient(settings.metadata_endpoint).interfaces()
+    except AwsError:
         interfaces = None
     is_here = known is not None and _has_only_ids(known) and _leads_here(known, interfaces)
     if known is None or is_here is False:
         why = f"{path} is missing, damaged, or not this instance's"
-        raise NoAnswerError(*_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines())
+        raise AgentUnavailableError(
+            *_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines()
+        )
     name = known.status.node(known.instance_id).name or settings.node_name
-    view, _ = Looking(settings, lambda *_, **__: None).look(name)
+    view, _ = CrmMonCommand(settings, lambda *_, **__: None).poll(name)
     view = dataclasses.replace(view, node_name=view.node_name or name)
     links = _links(settings, view)
     here = {ip for each in interfaces or () for ip in each.public}
@@ -84,11 +86,11 @@ def break_glass(settings: Settings, as_json: bool) -> str:
     return page if is_here else f"{_UNCHECKED}\n{page}"
 
 
-def _has_only_ids(known: LastKnown) -> bool:
+def _has_only_ids(known: CachedStatus) -> bool:
     """Whether all that may be printed has its form. Quoting is not enough: `aws` reads file://."""
     status, addresses = known.status, known.status.addresses.values()
     forms = {
-        REGION.pattern: [known.region],
+        REGION_PATTERN.pattern: [known.region],
         NAME_PATTERN.pattern: [
             *(node.name for node in status.nodes.values() if node.last_report),
             *(a.holder for a in addresses if a.holder),
@@ -102,7 +104,7 @@ def _has_only_ids(known: LastKnown) -> bool:
     return fits and all(a.private_ip_index >= NO_PRIVATE_IP for a in addresses)
 
 
-def _leads_here(known: LastKnown, interfaces: tuple[Interface, ...] | None) -> bool | None:
+def _leads_here(known: CachedStatus, interfaces: tuple[Interface, ...] | None) -> bool | None:
     """Whether the file's interface is this instance's; None without the metadata service."""
     kept = known.status.node(known.instance_id).interface_id
     return None if interfaces is None else kept in ("", *(i.interface_id for i in interfaces))
@@ -110,25 +112,25 @@ def _leads_here(known: LastKnown, interfaces: tuple[Interface, ...] | None) -> b
 
 def moved(settings: Settings) -> str:
     """Tells the agent here that EC2 has moved the routes; a start that waits for them goes on."""
-    with answer_to("moved", settings.socket) as answer:
+    with query_agent("moved", settings.socket) as answer:
         told = [name for name in settings.resources if name in answer["resources"]]
     if not told:
-        raise NoAnswerError("no start waits here for routes: begin with the first command")
+        raise AgentUnavailableError("no start waits here for routes: begin with the first command")
     return f"The start of {', '.join(told)} goes on, unless the state can be read again."
 
 
-def _links(settings: Settings, view: PacemakerView) -> Mapping[int, bool]:
+def _links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
     """Which nodes Corosync reaches, by their ids; none while nobody can say."""
     command = shlex.split(settings.corosync_cfgtool or "corosync-cfgtool")
     try:
         return CommandLinks(command).read(view.node_ids.values()) or {}
-    except NoReadingError:
+    except LinkQueryError:
         return {}
 
 
 def advise(
-    known: LastKnown,
-    view: PacemakerView,
+    known: CachedStatus,
+    view: ClusterView,
     links: Mapping[int, bool],
     resource: str,
     ips: Collection[str] = (),
@@ -160,7 +162,7 @@ def advise(
     if view.roles.get(resource) == "started" and not address.metadata_ip:
         about = f"{resource} runs here. If you have changed the routes, there is nothing to do."
     begins = view.roles.get(resource) in ("starting", "started")
-    moved = view.tops.get(resource, resource) if runs_on else resource
+    moved = view.top_level.get(resource, resource) if runs_on else resource
     return Advice(
         resource,
         address.ip,
@@ -223,7 +225,7 @@ def clear_command(resource: str, moved_from: str) -> str:
     return shlex.join(["crm_resource", "--clear", "--resource", resource, "--node", moved_from])
 
 
-def _warning(view: PacemakerView) -> str:
+def _warning(view: ClusterView) -> str:
     """Why Pacemaker here may start nothing at all."""
     if view.state != "online":
         return f"Pacemaker here is {view.state}, and starts nothing before that changes. "
@@ -240,7 +242,7 @@ _ABOUT: Mapping[bool | None, str] = {
 
 
 def _page(cluster: str, node: str, age: int, advice: list[Advice]) -> str:
-    lines = [f"What {node} knows of cluster {cluster} is {span(age)} old."]
+    lines = [f"What {node} knows of cluster {cluster} is {format_duration(age)} old."]
     for each in advice:
         lines += ["", f"{each.address or 'No address'} ({each.resource}): {each.known}"]
         lines += [f"  {each.details}"] if each.details else []
@@ -256,4 +258,4 @@ def _page(cluster: str, node: str, age: int, advice: list[Advice]) -> str:
         }
         for number, when in enumerate(filter(steps.get, steps), 1):
             lines += [f"  {number}. {when}:", f"     {steps[when]}"]
-    return "\n".join(map(printable, [*lines, "", _END]))
+    return "\n".join(map(sanitize, [*lines, "", _END]))

@@ -5,18 +5,23 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from eip_agent.calls.commands import NoAnswerError
+from eip_agent.calls.commands import CommandError
 from eip_agent.doctor.alerts import judge_alerts
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.resources import chances_of, judge_chance, judge_resource
 from eip_agent.doctor.sight import judge_acls
 from eip_agent.observe.cib import Cib, ClusterTooLargeError
-from eip_agent.observe.fencing import Fencers
-from eip_agent.observe.health import ATTRIBUTE
-from eip_agent.observe.pacemaker import options_of, other_movers
-from eip_agent.observe.quorum import MODEL, members, quorate_without
-from eip_agent.observe.simulating import Case, Simulation, check_whole, fencing_option
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.observe.fencing import FencingForecast
+from eip_agent.observe.health import HEALTH_ATTRIBUTE
+from eip_agent.observe.pacemaker import find_other_ip_agents, get_cluster_options
+from eip_agent.observe.quorum import QDEVICE_MODEL, is_quorate_without, parse_member_ids
+from eip_agent.observe.simulating import (
+    Scenario,
+    Simulation,
+    check_cib_complete,
+    get_fencing_option_name,
+)
+from eip_agent.remember.sight import ClusterView
 
 _SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
 _ELECTION_MS = 1000
@@ -45,7 +50,7 @@ def check_corosync(
         return
     yield _token(token_ms, consensus_ms)
     nodes = sum(bool(re.match(r"nodelist\.node\.\d+\.nodeid\Z", name)) for name in values)
-    if has_vote := values.get("quorum.device.model") == MODEL:
+    if has_vote := values.get("quorum.device.model") == QDEVICE_MODEL:
         is_set_up = values.get("quorum.device.sync_timeout") == SYNC_TIMEOUT and policy != "ignore"
         yield from _third_vote(nodes, quorum, is_set_up and has_parts)
     if not has_vote or "Quorate:          Yes" not in quorum:
@@ -67,7 +72,7 @@ def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
     elif not is_set_up:
         text = f"it lacks its constraint, {UNIT} or sync_timeout: {SYNC_TIMEOUT}"
         yield failure(check, f"{text}, or no-quorum-policy is ignore", command)
-    elif members(quorum) and not away:
+    elif parse_member_ids(quorum) and not away:
         yield ok(check, "each node that runs casts it")
 
 
@@ -103,7 +108,7 @@ def _quorum(nodes: int, two_node: bool, quorum: str, policy: str) -> Finding:
 
 def _lasting(text: str, quorum: str, policy: str) -> Finding:
     """Whether the rest stays quorate when a node fails, counted in Corosync's votes."""
-    without = {node: quorate_without(quorum, [node]) for node in members(quorum)}
+    without = {node: is_quorate_without(quorum, [node]) for node in parse_member_ids(quorum)}
     needed = [f"{node}" for node, quorate in without.items() if quorate is False]
     if None in without.values():
         text += "; which of them are without the others is for Corosync to say then"
@@ -119,7 +124,7 @@ def _lasting(text: str, quorum: str, policy: str) -> Finding:
     return (failure if len(needed) == len(without) else warning)(_QUORUM, text, todo)
 
 
-def check_pacemaker(cib: Cib, view: PacemakerView, holders: Mapping[str, str]) -> Iterator[Finding]:
+def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> Iterator[Finding]:
     """Judges the CIB as Pacemaker's own tools resolve it; `holders` are nodes, by resource."""
     yield from _said_of("Pacemaker", _properties(cib, view))
     yield from _said_of("Node health", _health(cib))
@@ -135,33 +140,33 @@ def _said_of(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
     """The findings, and that there are no more where one of Pacemaker's tools gave no answer."""
     try:
         yield from findings
-    except (NoAnswerError, OSError) as error:
+    except (CommandError, OSError) as error:
         is_too_large = isinstance(error, ClusterTooLargeError)
         todo = "" if is_too_large else "install pacemaker-cli-utils; run doctor as root"
         yield warning(check, f"not all of it could be checked: {error}", todo)
 
 
-def _properties(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
+def _properties(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     yield from _fencing(cib, view)
     for option, found in (
         ("maintenance-mode", "Pacemaker starts and stops nothing"),
         ("stop-all-resources", "Pacemaker runs nothing"),
     ):
-        if options_of(cib.shown).get(option) == "true":
+        if get_cluster_options(cib.shown).get(option) == "true":
             text = f"{option} is on: {found}"
             yield failure("Pacemaker mode", text, f"pcs property set {option}=false")
     if next(cib.transitions()).graph().get("failed-start-offset") != "INFINITY":
         text = "start-failure-is-fatal is false: a start that was refused is tried for ever"
         yield warning("Pacemaker mode", text, "pcs property unset start-failure-is-fatal")
-    policy = options_of(cib.shown).get("no-quorum-policy", "unknown to crm_mon")
+    policy = get_cluster_options(cib.shown).get("no-quorum-policy", "unknown to crm_mon")
     yield ok("Pacemaker quorum policy", f"no-quorum-policy is {policy}")
 
 
-def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
+def _fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     """Fencing may be by devices or by the watchdog alone: Pacemaker itself tells if it has any."""
     complaints = _complaints(cib)
-    name = fencing_option(cib.shown)
-    enabled = options_of(cib.shown).get(name)
+    name = get_fencing_option_name(cib.shown)
+    enabled = get_cluster_options(cib.shown).get(name)
     about_fencing = [text for text in complaints if _FENCING.search(text)]
     if enabled == "true" and about_fencing:
         text = f"Pacemaker starts nothing: {about_fencing[0]}"
@@ -185,14 +190,20 @@ def _fencing(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
 def _complaints(cib: Cib) -> list[str]:
     """What `crm_verify` calls an error; none where the configuration is valid."""
     done = cib.ask("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _INVALID))
-    return (_LOGGED.findall(done.said) or [" ".join(done.said.split())]) if done.status else []
+    return (
+        (_LOGGED.findall(done.combined_output) or [" ".join(done.combined_output.split())])
+        if done.status
+        else []
+    )
 
 
-def _fencers(cib: Cib, view: PacemakerView) -> Iterator[Finding]:
+def _fencers(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     """Pacemaker has no complaint even of a device that fences nobody."""
-    check_whole(cib.root)
-    fencers = Fencers(Simulation(cib, cib.shown, cib.settings.resources))
-    verdicts = {node: fencers.fence(Case(frozenset({node}), True), node) for node in view.members}
+    check_cib_complete(cib.root)
+    fencers = FencingForecast(Simulation(cib, cib.shown, cib.settings.resources))
+    verdicts = {
+        node: fencers.fence(Scenario(frozenset({node}), True), node) for node in view.members
+    }
     todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
     for level, verdict in ((failure, False), (warning, None)):
         whys = sorted({why.message for able, why in verdicts.values() if why and able is verdict})
@@ -206,7 +217,7 @@ def _health(cib: Cib) -> Iterator[Finding]:
     settings = cib.settings
     if not settings.health_units + settings.health_tcp + settings.health_http:
         return
-    red = cib.with_attributes("red", {settings.node_name: {ATTRIBUTE: "red"}})
+    red = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
     if red.shown.find(f"nodes/node[@name='{settings.node_name}'][@health='red']") is None:
         text = "the agent checks this node's health, but Pacemaker takes no notice"
         todo = "pcs property set node-health-strategy=migrate-on-red"
@@ -214,6 +225,6 @@ def _health(cib: Cib) -> Iterator[Finding]:
 
 
 def _rivals(cib: Cib) -> Iterator[Finding]:
-    for name, agent in sorted(other_movers(cib.shown).items()):
+    for name, agent in sorted(find_other_ip_agents(cib.shown).items()):
         text = f"{name} is a {agent}: it moves an address behind the arbiter's back"
         yield failure("Other agents", text, f"pcs resource delete {name}, once ours is tried")

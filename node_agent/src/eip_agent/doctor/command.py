@@ -12,16 +12,16 @@ import tempfile
 from collections.abc import Mapping
 from typing import Any
 
-from eip_agent.answer.client import NoAnswerError, answer_to
-from eip_agent.answer.shown import printable
+from eip_agent.answer.client import AgentUnavailableError, query_agent
+from eip_agent.answer.shown import sanitize
 from eip_agent.calls import commands
 from eip_agent.calls.aws import Credentials
 from eip_agent.doctor import cluster, local, region, sight
 from eip_agent.doctor.finding import Finding, exit_status, failure, ok, worst
 from eip_agent.observe.cib import Cib
-from eip_agent.observe.looking import Looking
-from eip_agent.observe.pacemaker import OUTVOTED, options_of
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.observe.looking import CrmMonCommand
+from eip_agent.observe.pacemaker import OUTVOTED_CONSTRAINT, get_cluster_options
+from eip_agent.remember.sight import ClusterView
 from eip_agent.settings import Settings, SettingsError, load_settings
 
 _COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
@@ -53,18 +53,18 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
         settings, usable = Settings(node_name=os.uname().nodename), False
     versions = _ask(settings.crm_mon, "--version"), _ask("corosync", "-v")
     findings += local.check_versions(*versions)
-    looking = Looking(settings, lambda *_, **__: None)
-    view, _ = looking.look(settings.node_name)
+    looking = CrmMonCommand(settings, lambda *_, **__: None)
+    view, _ = looking.poll(settings.node_name)
     try:
-        with answer_to("status", settings.socket) as answer:
+        with query_agent("status", settings.socket) as answer:
             holders = _holders(answer)
             findings += [*local.check_agent(answer), *sight.judge_agents_sight(answer, view)]
-    except NoAnswerError as error:
+    except AgentUnavailableError as error:
         answer, holders = {}, {}
         findings.append(local.no_agent(str(error), refused=error.refused))
     findings += _about_the_socket(settings.socket)
     findings += local.check_service(_ask("systemctl", "is-enabled", "eip-agent.service").strip())
-    findings += sight.judge_names(view, looking.naming.trouble, settings.node_name)
+    findings += sight.judge_names(view, looking.naming.error, settings.node_name)
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
     findings += _about_the_cluster(settings, view, holders)
     findings += local.check_here(view)
@@ -73,17 +73,17 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
 
 
 def _about_the_cluster(
-    settings: Settings, view: PacemakerView, holders: Mapping[str, str]
+    settings: Settings, view: ClusterView, holders: Mapping[str, str]
 ) -> list[Finding]:
     """What Corosync's and Pacemaker's tools say."""
     policy, has_parts = "", os.path.exists(cluster.UNIT)
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
         try:
             cib = Cib.live(settings, folder)
-            policy = options_of(cib.shown).get("no-quorum-policy", "")
-            has_parts &= cib.root.find(f".//rsc_location[@id='{OUTVOTED}']") is not None
+            policy = get_cluster_options(cib.shown).get("no-quorum-policy", "")
+            has_parts &= cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is not None
             found = list(cluster.check_pacemaker(cib, view, holders))
-        except (commands.NoAnswerError, OSError) as error:
+        except (commands.CommandError, OSError) as error:
             todo = "systemctl start pacemaker; run doctor as root"
             found = [failure("Pacemaker", f"its configuration cannot be read: {error}", todo)]
     cmap, quorum = _ask("corosync-cmapctl"), _ask(settings.corosync_quorumtool, "-s")
@@ -97,7 +97,9 @@ def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _ask(program: str, *arguments: str) -> str:
-    return commands.ended([*shlex.split(program), *arguments], commands.COMMAND_SECONDS).output
+    return commands.run_command(
+        [*shlex.split(program), *arguments], commands.QUERY_TIMEOUT_SECONDS
+    ).output
 
 
 def _about_the_socket(path: str) -> list[Finding]:
@@ -117,9 +119,9 @@ def page(findings: list[Finding], *, colours: bool) -> str:
         level = finding.level.ljust(7)
         if colours:
             level = f"\x1b[{_COLOURS[finding.level]}m{level}\x1b[0m"
-        lines.append(f"{level}  {finding.check.ljust(width)}  {printable(finding.found)}")
+        lines.append(f"{level}  {finding.check.ljust(width)}  {sanitize(finding.found)}")
         if finding.todo:
-            lines.append(f"{'':7}  {'':{width}}  -> {printable(finding.todo)}")
+            lines.append(f"{'':7}  {'':{width}}  -> {sanitize(finding.todo)}")
     verdicts = {
         "failure": f"{sum(f.level == 'failure' for f in findings)} of these break a failover",
         "warning": f"{_SET_UP}, but see the warnings",

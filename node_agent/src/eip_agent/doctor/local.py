@@ -8,10 +8,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from eip_agent import __version__
-from eip_agent.answer.troubles import wrong_with
+from eip_agent.answer.troubles import describe_problems
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.remedies import DYNAMODB, EVENTS, remedy
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.remember.sight import ClusterView
 
 _RESTARTS = "after Corosync dies, what runs beside the address is restarted on the good node too"
 _VERSIONS = {
@@ -54,11 +54,11 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
         yield warning("Agent", text, "systemctl restart eip-agent")
     else:
         yield ok("Agent", f"version {running} runs")
-    for text in wrong_with(answer, "passed_over"):
+    for text in describe_problems(answer, "passed_over"):
         todo = "look at the clock, and whether another agent reports as this instance"
         yield warning("Agent", text, todo)
     yield from _check_aws_calls(answer, codes)
-    for text in wrong_with(answer, "keeping"):
+    for text in describe_problems(answer, "keeping"):
         yield warning("Agent", text, "look at the disk, and at `state_dir`: break-glass needs it")
     down = sorted(node for node, up in (answer.get("links") or {}).items() if not up)
     if down:
@@ -71,9 +71,9 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _check_aws_calls(answer: Mapping[str, Any], codes: Mapping[str, str]) -> Iterator[Finding]:
     """Check the results of the running agent's calls to EventBridge and DynamoDB."""
-    for text in wrong_with(answer, "publishing"):
+    for text in describe_problems(answer, "publishing"):
         yield failure("Publishing", text, remedy(codes["publishing"], EVENTS))
-    for text in wrong_with(answer, "reading"):
+    for text in describe_problems(answer, "reading"):
         yield failure("Reading the state", text, remedy(codes["reading"], DYNAMODB))
     if "publishing" not in codes and answer["reports_sent"]:
         yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
@@ -110,7 +110,7 @@ def check_service(state: str) -> Iterator[Finding]:
         yield ok("Service", f"eip-agent.service is {state}")
 
 
-def check_here(view: PacemakerView) -> Iterator[Finding]:
+def check_here(view: ClusterView) -> Iterator[Finding]:
     """Judges this node in Pacemaker's eyes."""
     if view.state == "offline":
         text = "Pacemaker does not answer on this node"

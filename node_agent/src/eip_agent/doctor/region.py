@@ -20,17 +20,17 @@ from urllib.parse import urlsplit
 
 from eip_contract.state import ClusterStatus
 
-from eip_agent.calls.aws import Clock, Credentials, Endpoint, Keys
-from eip_agent.calls.channel import Channel, ExchangeError
-from eip_agent.calls.commands import COMMAND_SECONDS, ended
+from eip_agent.calls.aws import AwsClock, CredentialProvider, Credentials, ServiceClient
+from eip_agent.calls.channel import AwsError, HttpConnection
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS, run_command
 from eip_agent.calls.errors import ErrorCode
-from eip_agent.calls.exchange import Exchange
-from eip_agent.calls.ways import Ways, source_towards
+from eip_agent.calls.exchange import AwsArbiterClient
+from eip_agent.calls.ways import EndpointSelector, find_source_address
 from eip_agent.doctor.addresses import CLUSTER_TAG, judge_addresses
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.doctor.remedies import CLOCK, DYNAMODB, METADATA, remedy
 from eip_agent.doctor.way import Facts, independent_of, judge_way
-from eip_agent.observe.metadata import Identity, Keyring, MetadataService
+from eip_agent.observe.metadata import CredentialCache, Identity, ImdsClient
 from eip_agent.settings import Settings
 
 CLUSTER_CHECK = "Cluster"
@@ -52,11 +52,11 @@ def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> li
     Bounded: each question by the settings' own time-outs, and there are about ten of them.
     """
     findings = judge_proxies(os.environ, settings.proxy)
-    service = MetadataService(settings.metadata_endpoint)
-    keyring = Keyring(service, fixed)
+    service = ImdsClient(settings.metadata_endpoint)
+    keyring = CredentialCache(service, fixed)
     identity = _ask_metadata(findings, service, keyring, settings)
     region = settings.region or (identity.region if identity else "")
-    if not region and not all(map(settings.endpoint_of, SERVICES)):
+    if not region and not all(map(settings.get_endpoint_url, SERVICES)):
         return findings
     domain = settings.domain or (identity.domain if identity else "")
     settings = dataclasses.replace(settings, region=region, domain=domain)
@@ -79,23 +79,23 @@ def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> li
             own=status.node(identity.instance_id).own_elastic_ips,
             endangered=status.node(identity.instance_id).endangered_ip,
         )
-    with contextlib.suppress(ExchangeError):  # said already
+    with contextlib.suppress(AwsError):  # said already
         findings.append(judge_way(dataclasses.replace(facts, interfaces=service.interfaces())))
     return findings
 
 
-def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, Channel]:
+def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, HttpConnection]:
     """Tries both services by all their ways; the channel of the first that answers for each."""
-    reached: dict[str, Channel] = {}
+    reached: dict[str, HttpConnection] = {}
     for service, name in SERVICES.items():
         failed: list[tuple[str, str]] = []
-        for way in Ways(service, settings).order():
+        for way in EndpointSelector(service, settings).order():
             seconds = settings.connect_seconds, settings.read_seconds
-            channel = Channel(way.url, *seconds, way.family, way.proxy)
+            channel = HttpConnection(way.url, *seconds, way.family, way.proxy)
             began = time.monotonic()
             try:
                 channel.request("GET", "/", None, {})
-            except ExchangeError as error:
+            except AwsError as error:
                 failed.append((str(error), remedy(error.code, service)))
                 continue
             milliseconds = (time.monotonic() - began) * 1000
@@ -108,7 +108,7 @@ def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, Chan
     return reached
 
 
-def try_second_way(settings: Settings, keyring: Keys, answer: Answer) -> Finding:
+def try_second_way(settings: Settings, keyring: CredentialProvider, answer: Answer) -> Finding:
     """Sends the agent's last report once more: it changes nothing, and the state comes back."""
     check, report = "Function URL", answer.get("report")
     if not settings.function_url:
@@ -117,14 +117,14 @@ def try_second_way(settings: Settings, keyring: Keys, answer: Answer) -> Finding
     if not report:
         return note(check, "it is tried with the agent's last report, and there is none")
     try:
-        Endpoint("lambda", "", settings, keyring, Clock()).call("", report)
-    except ExchangeError as error:
+        ServiceClient("lambda", "", settings, keyring, AwsClock()).call("", report)
+    except AwsError as error:
         if error.code is not ErrorCode.REPORT_SUPERSEDED:
             return _diagnose_function_url(check, error)
     return ok(check, "the function's URL takes reports and answers with the state")
 
 
-def _diagnose_function_url(check: str, error: ExchangeError) -> Finding:
+def _diagnose_function_url(check: str, error: AwsError) -> Finding:
     """Blame the URL only if the error is evidence against the URL."""
     if error.code is ErrorCode.CREDENTIALS:
         return note(check, "not checked, because the doctor has no credentials")
@@ -153,27 +153,29 @@ def judge_proxies(environ: Mapping[str, str], proxy: str) -> list[Finding]:
 
 def source_of(peers: Iterable[str]) -> str:
     """The private address that packets to public IPv4 addresses of AWS leave from, "" for none."""
-    found = [source_towards(socket.AF_INET, (ip, 443)) for ip in peers if not independent_of(ip)]
+    found = [
+        find_source_address(socket.AF_INET, (ip, 443)) for ip in peers if not independent_of(ip)
+    ]
     return (found and found[0]) or ""
 
 
 def _ask_metadata(
-    findings: list[Finding], service: MetadataService, keyring: Keyring, settings: Settings
+    findings: list[Finding], service: ImdsClient, keyring: CredentialCache, settings: Settings
 ) -> Identity | None:
     """Check the identity, the tag and the credentials. One failure does not skip the others."""
     check = "Metadata service"
     try:
         identity = service.identity()
-    except ExchangeError as error:
+    except AwsError as error:
         findings.append(failure(check, str(error), remedy(error.code, METADATA)))
-        with contextlib.suppress(ExchangeError):  # The checks of AWS report missing credentials.
+        with contextlib.suppress(AwsError):  # The checks of AWS report missing credentials.
             keyring.refresh()
         return None
     text = f"{identity.instance_id} in {identity.availability_zone}, by version 2"
     findings.append(ok(check, text))
     try:
         tag = service.tag(CLUSTER_TAG)
-    except ExchangeError:
+    except AwsError:
         tag = None  # The agent does not read tags, so a failover does not depend on them.
     findings.append(_tag(tag, settings.cluster_id))
     findings.append(_credentials(keyring))
@@ -185,7 +187,7 @@ def _judge_boundary(endpoint: str) -> Iterator[Finding]:
     """Tries, as a user who may nothing, whether the role's keys are closed to other processes."""
     parts = urlsplit(endpoint)
     command = [sys.executable, "-IS", "-c", _CONNECT, parts.hostname or "", str(parts.port or 80)]
-    done = ended(command, COMMAND_SECONDS, user=_NOBODY, group=_NOBODY, extra_groups=[])
+    done = run_command(command, QUERY_TIMEOUT_SECONDS, user=_NOBODY, group=_NOBODY, extra_groups=[])
     if done.status is None:
         return  # only root can try as somebody else
     check = "Metadata service"
@@ -196,12 +198,12 @@ def _judge_boundary(endpoint: str) -> Iterator[Finding]:
         yield ok(check, "closed to a user who is nobody")
 
 
-def _credentials(keyring: Keyring) -> Finding:
+def _credentials(keyring: CredentialCache) -> Finding:
     check = "Credentials"
     try:
         keyring.refresh()
         expires_at = keyring.current().expires_at
-    except ExchangeError as error:
+    except AwsError as error:
         return failure(check, str(error), remedy(error.code, METADATA))
     if expires_at is None:
         return note(check, "from the environment, not from the instance's role")
@@ -238,13 +240,13 @@ def judge_clock(server_date: str, now: float) -> Finding:
 
 
 def _read_table(
-    findings: list[Finding], settings: Settings, keyring: Keyring
+    findings: list[Finding], settings: Settings, keyring: CredentialCache
 ) -> ClusterStatus | None:
     """Reads the state, which also proves that the role may."""
-    exchange = Exchange(settings, keyring, Clock())
+    exchange = AwsArbiterClient(settings, keyring, AwsClock())
     try:
         status = exchange.get_status(consistent=True)
-    except ExchangeError as error:
+    except AwsError as error:
         findings.append(failure("Table", str(error), remedy(error.code, DYNAMODB)))
         return None
     findings.append(ok("Table", f"{settings.table} can be read"))
@@ -253,7 +255,7 @@ def _read_table(
         for each in exchange.get_problems():
             text = f"{each['message']} {each['details']}".rstrip()
             findings.append(note(CLUSTER_CHECK, text, each["command"]))
-    except ExchangeError as error:  # no failover needs the list
+    except AwsError as error:  # no failover needs the list
         findings.append(
             note(CLUSTER_CHECK, str(error), f"eip-arbiter status {settings.cluster_id}")
         )

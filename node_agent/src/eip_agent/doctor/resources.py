@@ -8,31 +8,37 @@ from collections.abc import Collection, Iterator, Mapping
 
 from eip_contract.report import ReasonCode
 
-from eip_agent.calls.commands import NoAnswerError
+from eip_agent.calls.commands import CommandError
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.observe.cib import Cib
-from eip_agent.observe.pacemaker import OUTVOTED
-from eip_agent.observe.roles import base_name, copies_of, placed_on, top_of, whole_of
-from eip_agent.observe.scheduler import answers, unanswered
-from eip_agent.remember.sight import Chance
+from eip_agent.observe.pacemaker import OUTVOTED_CONSTRAINT
+from eip_agent.observe.roles import (
+    find_assigned_nodes,
+    find_group_or_self,
+    find_primitives,
+    find_top_level,
+    get_base_name,
+)
+from eip_agent.observe.scheduler import build_unknown_placements, predict_placements
+from eip_agent.remember.sight import Placement
 
 START_TIMEOUT_SECONDS, LEAST_START_TIMEOUT_SECONDS = 60.0, 20.0
 """What a start should have, and what the arbiter's times need: see docs/timing.md."""
 
 RESOURCE_AGENT = "ocf:eip-arbiter:eip"
 _LONGEST_INTERVAL_SECONDS = 60.0
-TRUE = ("true", "yes", "on", "1", "y")
+TRUE_VALUES = ("true", "yes", "on", "1", "y")
 
 
-def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Chance]:
+def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
     """What Pacemaker's scheduler says of the watched resources; unknown where it does not."""
     try:
-        return answers(cib, holders)
-    except (NoAnswerError, OSError) as error:
-        return unanswered(cib.settings.resources, error)
+        return predict_placements(cib, holders)
+    except (CommandError, OSError) as error:
+        return build_unknown_placements(cib.settings.resources, error)
 
 
-def judge_chance(name: str, chance: Chance, node: str, members: Collection[str]) -> Finding:
+def judge_chance(name: str, chance: Placement, node: str, members: Collection[str]) -> Finding:
     """Judges what the scheduler says of a resource on this node; what it does not say is no yes."""
     check = f"Failover of {name}"
     todo = f"crm_resource --why --resource {name}; pcs constraint"
@@ -60,14 +66,14 @@ def judge_chance(name: str, chance: Chance, node: str, members: Collection[str])
 def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Finding]:
     """Judges one watched resource; `failed` is what has failed on this node."""
     check = f"Resource {name}"
-    top = top_of(cib.shown, name)
+    top = find_top_level(cib.shown, name)
     if top is None:
         todo = f"pcs resource create {name} {RESOURCE_AGENT} op start timeout=60s monitor"
         todo += " interval=10s meta multiple-active=block; or correct `resources`"
         yield failure(check, "the agent watches it, but Pacemaker does not know it", todo)
         return
-    copies = copies_of(top, whole_of(cib.shown, name))
-    members = list(dict.fromkeys(map(base_name, copies)))
+    copies = find_primitives(top, find_group_or_self(cib.shown, name))
+    members = list(dict.fromkeys(map(get_base_name, copies)))
     # Whether that keeps it from running here is the scheduler's answer.
     for member in sorted(set(members).intersection(failed)):
         todo = f"find the reason (crm_mon -1), then crm_resource --cleanup --resource {member}"
@@ -81,7 +87,7 @@ def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Fin
         yield warning(check, text, f"{todo} resource-stickiness=INFINITY")
     yield from _kept_from_running(cib, name, copies)
     yield from _misplaced(cib, name, top)
-    ours = {base_name(e) for e in copies if e.get("resource_agent") == RESOURCE_AGENT}
+    ours = {get_base_name(e) for e in copies if e.get("resource_agent") == RESOURCE_AGENT}
     if not ours:
         yield note(check, f"watched as it is, without {RESOURCE_AGENT}")
     for member in sorted(ours):
@@ -89,21 +95,21 @@ def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Fin
     for member in members:
         if member not in ours and top.tag in ("resource", "group"):
             yield from _restarted_twice(cib, member)
-    yield from _bans(cib, {name, base_name(top), *members})
+    yield from _bans(cib, {name, get_base_name(top), *members})
 
 
 def _kept_from_running(cib: Cib, name: str, copies: list[ET.Element]) -> Iterator[Finding]:
     """Parts that are disabled, blocked or not managed."""
     check = f"Resource {name}"
-    disabled = {base_name(e) for e in copies if e.get("target_role", "").lower() == "stopped"}
-    parts = list(dict.fromkeys(map(base_name, copies)))
+    disabled = {get_base_name(e) for e in copies if e.get("target_role", "").lower() == "stopped"}
+    parts = list(dict.fromkeys(map(get_base_name, copies)))
     if disabled and parts[0] in disabled:
         yield failure(check, "its target-role is Stopped", _enable(cib, parts[0]))
     elif disabled:
         text = f"{', '.join(sorted(disabled))} is disabled, and what follows it does not run"
         yield note(check, text, f"{_enable(cib, min(disabled))}, unless that is meant")
     for part in parts:
-        its = [e for e in copies if base_name(e) == part]
+        its = [e for e in copies if get_base_name(e) == part]
         if any(e.get("blocked") == "true" for e in its):
             text = f"Pacemaker has blocked {part}: it could not be stopped, or runs more than once"
             todo = f"look at crm_mon -1, then crm_resource --cleanup --resource {part}"
@@ -120,9 +126,9 @@ def _enable(cib: Cib, part: str) -> str:
 
 
 def _manage(cib: Cib, part: str) -> str:
-    if cib.meta(part, "maintenance").lower() in TRUE:
+    if cib.meta(part, "maintenance").lower() in TRUE_VALUES:
         name = "maintenance"
-    elif cib.meta(part, "is-managed").lower() not in ("", *TRUE):
+    elif cib.meta(part, "is-managed").lower() not in ("", *TRUE_VALUES):
         name = "is-managed"
     else:
         return "end the maintenance of the cluster or of the node that it runs on"
@@ -142,7 +148,7 @@ def _carrier(cib: Cib, resource: str, name: str) -> str:
 
 def _missing_limits(cib: Cib, name: str, top: ET.Element) -> Iterator[str]:
     """What would keep a clone or a bundle to one node, as arguments of `pcs resource`."""
-    outer = base_name(top)
+    outer = get_base_name(top)
     if top.tag == "clone" and _instances(top) > 1:
         promoted = cib.meta(outer, "promoted-max") or cib.meta(outer, "master-max")
         if top.get("multi_state") != "true":
@@ -172,7 +178,7 @@ def _misplaced(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
         text = "it runs on several nodes at once: no node is the one that its address belongs to"
         yield warning(f"Resource {name}", text, f"pcs resource {limit}; or watch another")
     nodes = {n.get("name", "") for n in cib.shown.iterfind("nodes/node[@type='remote']")}
-    found = sorted(nodes & placed_on(cib.shown, name))
+    found = sorted(nodes & find_assigned_nodes(cib.shown, name))
     if found and top.tag != "bundle":
         text = f"it runs on {', '.join(found)}, a remote node: no agent reports from there"
         todo = f"pcs constraint location {name} avoids {found[0]}; or watch another"
@@ -208,11 +214,11 @@ def _our_resource(cib: Cib, check: str, name: str) -> Iterator[Finding]:
 
 def _operations(cib: Cib, name: str) -> dict[str, Mapping[str, str]]:
     """What the scheduler gives to each operation if a resource moves; empty if it could not."""
-    for after in cib.transitions(placed_on(cib.shown, name)):
+    for after in cib.transitions(find_assigned_nodes(cib.shown, name)):
         found: dict[str, Mapping[str, str]] = {}
         for action in after.graph().iter("rsc_op"):
             task, values = action.get("operation", ""), action.find("attributes")
-            if values is None or name not in map(base_name, action.iterfind("primitive")):
+            if values is None or name not in map(get_base_name, action.iterfind("primitive")):
                 continue
             # A probe is a monitor without an interval.
             if task != "monitor" or _seconds(values.attrib, "interval"):
@@ -245,7 +251,7 @@ def _bans(cib: Cib, names: set[str]) -> Iterator[Finding]:
     for ban in cib.shown.iterfind("bans/ban"):
         name, node = ban.get("resource", "?"), ban.get("node", "?")
         constraint = _constraint_of(cib, ban.get("id", "?"))
-        if name in names and constraint != OUTVOTED:  # which nobody should delete
+        if name in names and constraint != OUTVOTED_CONSTRAINT:  # which nobody should delete
             role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
             text = f"{constraint} keeps {role}{name} off {node}"
             if constraint.startswith("cli-ban"):

@@ -6,11 +6,11 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from eip_agent.answer.troubles import wrong_with
+from eip_agent.answer.troubles import describe_problems
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
-from eip_agent.doctor.resources import TRUE
-from eip_agent.observe.cib import Cib, parsed
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.doctor.resources import TRUE_VALUES
+from eip_agent.observe.cib import Cib, parse_xml
+from eip_agent.remember.sight import ClusterView
 
 USER = "eip-agent"
 RIGHTS = "read xpath /cib write xpath /cib/configuration/constraints write xpath /cib/status"
@@ -19,12 +19,12 @@ _WRITTEN = ("configuration/constraints", "status")
 """What the agent has Pacemaker change: it follows an order, and forgets a refused start."""
 
 
-def judge_agents_sight(answer: Mapping[str, Any], view: PacemakerView) -> Iterator[Finding]:
+def judge_agents_sight(answer: Mapping[str, Any], view: ClusterView) -> Iterator[Finding]:
     """Compares the running agent's own word with what the doctor was just shown."""
     check = "The agent's view"
     report = answer.get("report") or {}
     theirs = report.get("pacemaker", {}).get("state", "unknown")
-    if blind := wrong_with(answer, "looking"):
+    if blind := describe_problems(answer, "looking"):
         todo = "if Pacemaker's ACLs are on, let the agent read the CIB; journalctl -u eip-agent"
         yield failure(check, blind[0], todo)
     elif report and theirs in ("unknown", "offline") and view.state not in ("unknown", "offline"):
@@ -40,10 +40,10 @@ def judge_agents_sight(answer: Mapping[str, Any], view: PacemakerView) -> Iterat
 def judge_acls(cib: Cib) -> Iterator[Finding]:
     """Judges what Pacemaker's ACLs let the agent do, by Pacemaker's own evaluation of them."""
     check = "Pacemaker ACLs"
-    if not cib.option("enable-acl").lower().startswith(TRUE):
+    if not cib.option("enable-acl").lower().startswith(TRUE_VALUES):
         return
     access = cib.ask(cib.settings.cibadmin, "--query", "--user", USER, "--show-access=namespace")
-    marked = parsed(access.output, "cibadmin")
+    marked = parse_xml(access.output, "cibadmin")
     hidden = (e.tag for e in marked.iter() if e.tag.startswith(f"{{{_NAMESPACE}denied}}"))
     denied = next(hidden, "").rpartition("}")[2]
     refused = " and ".join(path for path in _WRITTEN if not _writable(marked, path))
@@ -67,16 +67,16 @@ def _permit(cib: Cib) -> str:
     return f"{create}; pcs acl user create {USER} eip-agent-role"
 
 
-def judge_names(view: PacemakerView, trouble: str, settings_name: str) -> Iterator[Finding]:
-    """Judges the nodes' names; `trouble` is why Pacemaker does not say this one's."""
+def judge_names(view: ClusterView, trouble: str, settings_name: str) -> Iterator[Finding]:
+    """Judges the nodes' names; `error` is why Pacemaker does not say this one's."""
     check = "Node name"
     if trouble:
         text = f"Pacemaker does not say what it calls this node: {trouble}"
         yield note(check, f"{text}; taken for {settings_name}")
     elif view.node_name.lower() not in ("", settings_name.lower()):
         yield note(check, f"Pacemaker calls this node {view.node_name}, not {settings_name}")
-    if view.strange:
-        text = f"a report cannot carry the names of {', '.join(map(ascii, view.strange))}"
+    if view.invalid_names:
+        text = f"a report cannot carry the names of {', '.join(map(ascii, view.invalid_names))}"
         todo = "give each node a name of at most 64 letters, digits, dots, dashes and underscores"
         yield warning("Node names", text, todo)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from eip_agent.calls.ways import is_inside
+from eip_agent.calls.ways import is_vpc_address
 from eip_agent.doctor.finding import Finding, failure, note, ok, warning
 from eip_agent.observe.metadata import Interface
 
@@ -117,4 +117,4 @@ def independent_of(peer: str) -> str:
     """How a peer is reached without a public IPv4 address of this node; "" if not."""
     if ":" in peer:
         return "by IPv6"
-    return "by endpoints in the VPC" if is_inside(peer) else ""
+    return "by endpoints in the VPC" if is_vpc_address(peer) else ""

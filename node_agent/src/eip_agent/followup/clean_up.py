@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from syslog import LOG_WARNING
 
-from eip_agent.calls.commands import Run, Say
+from eip_agent.calls.commands import Say, ToolRunner
 from eip_agent.conclude.verdicts import (
-    failure_came_back,
-    failure_is_gone,
-    is_seen_now,
-    may_start_again,
+    can_retry_start,
+    has_stale_failure,
+    is_failure_cleared,
+    is_view_current,
 )
-from eip_agent.conclude.view import holder_runs_it, resource_state
-from eip_agent.remember.memory import Words
-from eip_agent.remember.sight import NEVER, Sight
+from eip_agent.conclude.view import get_resource_state, is_running_on_holder
+from eip_agent.remember.memory import RuntimeFiles
+from eip_agent.remember.sight import NEVER, NodeState
 
 _STABLE_SECONDS = 2.0
 """After a join, Pacemaker needs so long to learn what runs on the holder. After an outage of AWS,
@@ -26,7 +26,7 @@ _RETURN_SECONDS = 60.0
 
 
 @dataclass
-class _Debt:
+class _PendingCleanup:
     """A failure that we caused; times are monotonic."""
 
     noted_at: float
@@ -34,14 +34,16 @@ class _Debt:
     cleaned: bool = False
 
 
-class CleanUp:
+class FailureCleanup:
     """Remembers refused starts, and has Pacemaker forget each one when the arbiter says so."""
 
     def __init__(
-        self, words: Words, watched: tuple[str, ...], run: Run, say: Say, now: float
+        self, words: RuntimeFiles, watched: tuple[str, ...], run: ToolRunner, say: Say, now: float
     ) -> None:
         self._words, self._watched, self._run, self._say = words, watched, run, say
-        self._debts = {name: _Debt(now) for name in watched if words.has_note("failed", name)}
+        self._debts = {
+            name: _PendingCleanup(now) for name in watched if words.has_flag("failed", name)
+        }
         self._tried_at: dict[str, float] = {}
         self._pauses: dict[str, float] = {}
         self._gone_at: dict[str, float] = {}
@@ -53,59 +55,65 @@ class CleanUp:
 
     def note(self, resource: str, now: float) -> None:
         """Remembers that the resource failed here since it was not granted."""
-        self._debts[resource] = _Debt(now)
-        self._words.leave_note("failed", resource)
+        self._debts[resource] = _PendingCleanup(now)
+        self._words.set_flag("failed", resource)
 
-    def step(self, s: Sight) -> None:
+    def step(self, snapshot: NodeState) -> None:
         """Cleans up what may be cleaned up now."""
         for resource in self._watched:
             if resource in self._debts:
-                self._words.leave_note("failed", resource)  # there may have been no room for it
-            elif self._words.has_note("failed", resource) or self._came_back(s, resource):
-                self.note(resource, s.now)
+                self._words.set_flag("failed", resource)  # there may have been no room for it
+            elif self._words.has_flag("failed", resource) or self._came_back(snapshot, resource):
+                self.note(resource, snapshot.now)
         for resource, debt in list(self._debts.items()):
-            if failure_is_gone(s, resource, debt.noted_at):
+            if is_failure_cleared(snapshot, resource, debt.noted_at):
                 # Another thread may have noted a new one, of which this look knows nothing.
                 if self._debts.get(resource) is debt:
                     del self._debts[resource]
-                    self._gone_at[resource] = s.now
+                    self._gone_at[resource] = snapshot.now
                     self._pauses.pop(resource, None)
-                    self._words.drop_note("failed", resource)
-            elif self._is_due(s, resource, debt):
-                self._clean_up(s, resource, debt)
+                    self._words.clear_flag("failed", resource)
+            elif self._is_due(snapshot, resource, debt):
+                self._clean_up(snapshot, resource, debt)
 
-    def _is_due(self, s: Sight, resource: str, debt: _Debt) -> bool:
-        address = s.address(resource)
-        if resource not in self._pauses or not (address and holder_runs_it(s, resource, address)):
+    def _is_due(self, snapshot: NodeState, resource: str, debt: _PendingCleanup) -> bool:
+        address = snapshot.address(resource)
+        if resource not in self._pauses or not (
+            address and is_running_on_holder(snapshot, resource, address)
+        ):
             self._pauses[resource] = _PAUSE_SECONDS
         # A failed copy that Pacemaker does not stop is blocked, since another one runs.
-        over = resource_state(s, resource) in ("stopped", "failed")
-        if not may_start_again(s, resource) or not (over or failure_came_back(s, resource)):
+        over = get_resource_state(snapshot, resource) in ("stopped", "failed")
+        if not can_retry_start(snapshot, resource) or not (
+            over or has_stale_failure(snapshot, resource)
+        ):
             debt.ready_since = None
             return False
         if debt.ready_since is None:
-            debt.ready_since = s.now
-        is_stable = s.now - debt.ready_since >= _STABLE_SECONDS
-        is_left = not debt.cleaned or resource in s.pacemaker.failed_here
-        paused = s.now - self._tried_at.get(resource, NEVER) < self._pauses[resource]
+            debt.ready_since = snapshot.now
+        is_stable = snapshot.now - debt.ready_since >= _STABLE_SECONDS
+        is_left = not debt.cleaned or resource in snapshot.pacemaker.failed_here
+        paused = snapshot.now - self._tried_at.get(resource, NEVER) < self._pauses[resource]
         return is_stable and is_left and not paused
 
-    def _came_back(self, s: Sight, resource: str) -> bool:
+    def _came_back(self, snapshot: NodeState, resource: str) -> bool:
         """Whether Pacemaker shows a failure of ours again, which it had seemed to have forgotten.
 
         While nodes join, what one of them remembers is missing for some seconds.
         """
-        is_shown = is_seen_now(s) and resource in s.pacemaker.failed_here
-        just_gone = s.now - self._gone_at.get(resource, NEVER) < _RETURN_SECONDS
-        return (is_shown and just_gone) or failure_came_back(s, resource)
+        is_shown = is_view_current(snapshot) and resource in snapshot.pacemaker.failed_here
+        just_gone = snapshot.now - self._gone_at.get(resource, NEVER) < _RETURN_SECONDS
+        return (is_shown and just_gone) or has_stale_failure(snapshot, resource)
 
-    def _clean_up(self, s: Sight, resource: str, debt: _Debt) -> None:
-        self._tried_at[resource] = s.now
-        if trouble := self._run(["--cleanup", "--resource", resource, "--node", s.node_name]):
+    def _clean_up(self, snapshot: NodeState, resource: str, debt: _PendingCleanup) -> None:
+        self._tried_at[resource] = snapshot.now
+        if trouble := self._run(
+            ["--cleanup", "--resource", resource, "--node", snapshot.node_name]
+        ):
             text = "Pacemaker did not forget the refused start"
             self._say(text, priority=LOG_WARNING, resource=resource, why=trouble)
         else:
-            debt.noted_at, debt.cleaned = s.now, True
+            debt.noted_at, debt.cleaned = snapshot.now, True
             # Pacemaker may start it beside the holder's copy each time, as it does with a clone.
             self._pauses[resource] = min(2 * self._pauses[resource], _LONGEST_PAUSE_SECONDS)
             self._say("Pacemaker forgets the refused start", resource=resource)

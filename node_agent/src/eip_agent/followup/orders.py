@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from eip_contract.report import RequestProgress
 from eip_contract.state import AddressStatus
 
-from eip_agent.calls.commands import Run, Say
-from eip_agent.conclude.verdicts import is_seen_now
-from eip_agent.conclude.view import resource_state
-from eip_agent.remember.sight import NEVER, Chance, Sight
+from eip_agent.calls.commands import Say, ToolRunner
+from eip_agent.conclude.verdicts import is_view_current
+from eip_agent.conclude.view import get_resource_state
+from eip_agent.remember.sight import NEVER, NodeState, Placement
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
 _IDLE_SECONDS = 15.0
@@ -42,96 +42,104 @@ class _Followed:
     banned: frozenset[str] = frozenset()
 
 
-class Orders:
+class FailoverRequests:
     """Follows the orders to this node; the arbiter alone says when one is over."""
 
-    def __init__(self, crm_resource: Run, crm_attribute: Run, say: Say) -> None:
+    def __init__(self, crm_resource: ToolRunner, crm_attribute: ToolRunner, say: Say) -> None:
         self._run, self._attribute, self._say = crm_resource, crm_attribute, say
         self._followed: dict[str, _Followed] = {}
         self.progress: RequestProgress | None = None
 
-    def step(self, s: Sight, now_epoch_ms: int) -> bool:
+    def step(self, snapshot: NodeState, now_epoch_ms: int) -> bool:
         """Does the next thing for each order; tells whether the progress changed."""
         for resource, followed in list(self._followed.items()):
-            if resource not in s.orders or s.orders[resource].request_id != followed.progress.id:
-                self._take_back(s, self._followed.pop(resource))
-        for resource, address in s.orders.items():
-            new = _Followed(RequestProgress(address.request_id or "", "seen"), s.status_at, s.now)
+            if (
+                resource not in snapshot.orders
+                or snapshot.orders[resource].request_id != followed.progress.id
+            ):
+                self._take_back(snapshot, self._followed.pop(resource))
+        for resource, address in snapshot.orders.items():
+            new = _Followed(
+                RequestProgress(address.request_id or "", "seen"), snapshot.status_at, snapshot.now
+            )
             followed = self._followed.setdefault(resource, new)
             stands = followed.progress.state != "failed" and now_epoch_ms < address.request_until_ms
-            if stands and (why := self._follow(s, address, followed)):
-                self._take_back(s, followed)
+            if stands and (why := self._follow(snapshot, address, followed)):
+                self._take_back(snapshot, followed)
                 self._tell(followed, "failed", why)
         # A report has room for one. A failure ends its order, which makes room for the next.
         before, known = self.progress, (each.progress for each in self._followed.values())
         self.progress = min(known, key=lambda each: _FIRST.index(each.state), default=None)
         return self.progress != before
 
-    def _follow(self, s: Sight, address: AddressStatus, followed: _Followed) -> str:
+    def _follow(self, snapshot: NodeState, address: AddressStatus, followed: _Followed) -> str:
         """One step; gives the reason if the order cannot be carried out."""
-        resource, state = address.resource, resource_state(s, address.resource)
+        resource, state = address.resource, get_resource_state(snapshot, address.resource)
         is_done = (
-            state == "started" and s.pacemaker.tops.get(resource) not in s.pacemaker.unfinished
+            state == "started"
+            and snapshot.pacemaker.top_level.get(resource) not in snapshot.pacemaker.unfinished
         )
-        if s.pacemaker.under_way or state == "starting" or is_done:
-            followed.busy_at = s.now
+        if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
+            followed.busy_at = snapshot.now
         if is_done:
             self._tell(followed, "done", "it runs here")
             return ""
-        why_not = _why_not_now(s, followed.seen_at)
+        why_not = _why_not_now(snapshot, followed.seen_at)
         if not why_not and not followed.top:
-            followed.top = s.pacemaker.tops.get(resource, resource)
+            followed.top = snapshot.pacemaker.top_level.get(resource, resource)
             if address.request_force:
-                return self._lift(s, followed.top)
-        chance = s.chances.get(resource, Chance())
+                return self._lift(snapshot, followed.top)
+        chance = snapshot.placements.get(resource, Placement())
         if followed.asked_at == NEVER:
             # An answer that still holds is confirmed at each look: an older one is being replaced.
-            is_awaited = not why_not and s.now - s.chances_at > _KNOWN_SECONDS
-            if is_awaited and s.now - followed.seen_at <= _ANSWER_SECONDS:
-                followed.busy_at = s.now
-            why_not = why_not or _why_not_here(s, address, followed.seen_at)
-        elif chance.could_run is False and not s.pacemaker.under_way:
+            is_awaited = not why_not and snapshot.now - snapshot.placements_at > _KNOWN_SECONDS
+            if is_awaited and snapshot.now - followed.seen_at <= _ANSWER_SECONDS:
+                followed.busy_at = snapshot.now
+            why_not = why_not or _why_not_here(snapshot, address, followed.seen_at)
+        elif chance.could_run is False and not snapshot.pacemaker.is_in_transition:
             # Its start failed, and the lease keeps the old node from serving.
             return chance.why_not or _NO
-        if s.now - followed.busy_at >= _IDLE_SECONDS:
-            quorum = "" if s.pacemaker.quorate else ", and has no quorum"
+        if snapshot.now - followed.busy_at >= _IDLE_SECONDS:
+            quorum = "" if snapshot.pacemaker.quorate else ", and has no quorum"
             return why_not or f"Pacemaker has done nothing for {_IDLE_SECONDS:.0f} s{quorum}"
-        is_due = s.now - followed.asked_at >= _RENEW_SECONDS
-        return self._move(s, resource, followed) if is_due and not why_not else ""
+        is_due = snapshot.now - followed.asked_at >= _RENEW_SECONDS
+        return self._move(snapshot, resource, followed) if is_due and not why_not else ""
 
-    def _lift(self, s: Sight, top: str) -> str:
+    def _lift(self, snapshot: NodeState, top: str) -> str:
         """Lifts this node's failures, bans and standby; gives what went wrong."""
-        here = ["--node", s.node_name]
+        here = ["--node", snapshot.node_name]
         said = [self._run(["--cleanup", "--resource", top, *here])]
-        banned = sorted(s.pacemaker.banned_here.get(top, ()))
+        banned = sorted(snapshot.pacemaker.banned_here.get(top, ()))
         said += [self._run(["--clear", "--resource", part, *here]) for part in banned]
-        for lifetime in ("forever", "reboot") if s.pacemaker.state == "standby" else ():
+        for lifetime in ("forever", "reboot") if snapshot.pacemaker.state == "standby" else ():
             standby = ["--name", "standby", "--lifetime", lifetime]
             said.append(self._attribute(["--delete", *standby, *here]))
         return next(filter(None, said), "")
 
-    def _move(self, s: Sight, resource: str, followed: _Followed) -> str:
+    def _move(self, snapshot: NodeState, resource: str, followed: _Followed) -> str:
         """Prefers this node and bans the old one: infinite stickiness beats any preference."""
         if followed.asked_at == NEVER:
-            followed.busy_at = s.now
-        followed.asked_at = s.now
+            followed.busy_at = snapshot.now
+        followed.asked_at = snapshot.now
         self._tell(followed, "moving", "Pacemaker is asked to move it")
         lease = ["--resource", followed.top, "--lifetime", f"PT{LEASE_SECONDS}S", "--node"]
         # A ban that lapses stops a clone's copy, even with `--promoted`: try without one first.
-        is_in_vain = followed.banned or s.now - followed.busy_at >= _PREFER_SECONDS
-        only_prefer = followed.top in s.pacemaker.promotable and not is_in_vain
-        if only_prefer and not self._run(["--move", *lease, s.node_name]):
+        is_in_vain = followed.banned or snapshot.now - followed.busy_at >= _PREFER_SECONDS
+        only_prefer = followed.top in snapshot.pacemaker.promotable and not is_in_vain
+        if only_prefer and not self._run(["--move", *lease, snapshot.node_name]):
             return ""
         # `--move` bans only where it still runs, and what it depends on may be stopping there.
         for node in sorted(followed.banned):
             self._run(["--ban", *lease, node])
-        followed.banned |= s.pacemaker.running_on.get(resource, frozenset()) - {s.node_name}
-        return self._run(["--move", *lease, s.node_name, "--force"])
+        followed.banned |= snapshot.pacemaker.running_on.get(resource, frozenset()) - {
+            snapshot.node_name
+        }
+        return self._run(["--move", *lease, snapshot.node_name, "--force"])
 
-    def _take_back(self, s: Sight, followed: _Followed) -> None:
+    def _take_back(self, snapshot: NodeState, followed: _Followed) -> None:
         """Ends the lease early. By node, or Pacemaker would drop an operator's bans as well."""
         if followed.asked_at > NEVER and followed.progress.state != "failed":
-            for node in (*sorted(followed.banned), s.node_name):
+            for node in (*sorted(followed.banned), snapshot.node_name):
                 self._run(["--clear", "--resource", followed.top, "--node", node])
 
     def _tell(self, followed: _Followed, state: str, detail: str) -> None:
@@ -142,16 +150,20 @@ class Orders:
         self._say("The operator's order goes on", order=order, state=state, detail=printable)
 
 
-def _why_not_now(s: Sight, since: float) -> str:
-    if s.now - s.status_at > _KNOWN_SECONDS or s.publish_trouble:
+def _why_not_now(snapshot: NodeState, since: float) -> str:
+    if snapshot.now - snapshot.status_at > _KNOWN_SECONDS or snapshot.publish_error:
         return "it has lost its way to AWS"
-    return "" if is_seen_now(s) and s.pacemaker_at >= since else "it cannot read its Pacemaker"
+    return (
+        ""
+        if is_view_current(snapshot) and snapshot.pacemaker_at >= since
+        else "it cannot read its Pacemaker"
+    )
 
 
-def _why_not_here(s: Sight, address: AddressStatus, since: float) -> str:
+def _why_not_here(snapshot: NodeState, address: AddressStatus, since: float) -> str:
     """What the scheduler has said against it since; unknown is no yes, unless it is forced."""
-    chance = s.chances.get(address.resource)
-    if chance is None or s.chances_at < since:
+    chance = snapshot.placements.get(address.resource)
+    if chance is None or snapshot.placements_at < since:
         return "Pacemaker's scheduler has not answered"
     if chance.could_run is None:
         return (

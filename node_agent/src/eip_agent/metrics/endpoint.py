@@ -11,8 +11,8 @@ import socket
 import time
 from typing import Callable
 
-from eip_agent.calls.http_head import HeadReader
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.http_head import HttpHeadReader
+from eip_agent.calls.outcome import CallStatus
 
 LOOPBACK = "127.0.0.1"
 REQUEST_SECONDS, REQUEST_BYTES = 2.0, 8192
@@ -25,19 +25,19 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 def serve(port: int, text: Callable[[], bytes], say: Callable[..., None]) -> None:
     """The thread; while something else has the port, it tries again and the agent works on."""
-    listening = Outcome(f"Listening on {LOOPBACK}:{port}", say)
+    listening = CallStatus(f"Listening on {LOOPBACK}:{port}", say)
     while True:
         try:
             server = socket.create_server((LOOPBACK, port))
         except OSError as error:
-            listening.failed(str(error.errno), str(error))
+            listening.record_failure(str(error.errno), str(error))
             time.sleep(_LISTEN_AGAIN_SECONDS)
             continue
-        listening.succeeded()
+        listening.record_success()
         while True:
             # A client that hung up, or was too slow, is no news.
             with contextlib.suppress(OSError), server.accept()[0] as connection:
-                reader = HeadReader(connection, REQUEST_SECONDS, REQUEST_BYTES)
+                reader = HttpHeadReader(connection, REQUEST_SECONDS, REQUEST_BYTES)
                 request_line = reader.read_line()
                 reader.skip_head()
                 connection.settimeout(REQUEST_SECONDS)

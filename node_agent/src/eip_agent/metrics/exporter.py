@@ -14,11 +14,11 @@ from itertools import chain
 from typing import Callable
 
 from eip_agent import __version__
-from eip_agent.calls.aws import Clock
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.aws import AwsClock
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.metrics import figures
 from eip_agent.metrics.endpoint import serve
-from eip_agent.remember.board import Board
+from eip_agent.remember.board import StateStore
 from eip_agent.settings import Settings
 
 FILE_SECONDS = 15.0
@@ -31,13 +31,13 @@ class Exporter:
     """Serves what `metrics_file` and `metrics_port` ask for, in one thread for each."""
 
     def __init__(
-        self, board: Board, settings: Settings, clock: Clock, say: Callable[..., None]
+        self, store: StateStore, settings: Settings, clock: AwsClock, say: Callable[..., None]
     ) -> None:
-        self._board, self._settings, self._clock, self._say = board, settings, clock, say
+        self._store, self._settings, self._clock, self._say = store, settings, clock, say
         self._path, self._started_at = settings.metrics_file, clock.now_ms() / 1000
-        self._node_name = board.glance().node_name
-        self._composing = Outcome("Composing the metrics", say)
-        self._writing = Outcome(f"Writing {self._path}", say)
+        self._node_name = store.peek().node_name
+        self._composing = CallStatus("Composing the metrics", say)
+        self._writing = CallStatus(f"Writing {self._path}", say)
         self._stopping = threading.Event()
         self._writer = threading.Thread(target=self._write_on, name="metrics", daemon=True)
 
@@ -47,9 +47,9 @@ class Exporter:
         After a boot, Pacemaker does not answer yet. The settings may have another name for this
         node, which to Prometheus would be another node, and soon one that is gone.
         """
-        s = self._board.glance()
-        if s.status is not None and not s.pacemaker.node_name:
-            self._node_name = s.own_node.name or s.node_name
+        snapshot = self._store.peek()
+        if snapshot.status is not None and not snapshot.pacemaker.node_name:
+            self._node_name = snapshot.own_node.name or snapshot.node_name
         if self._path:
             self._writer.start()
         if self._settings.metrics_port:
@@ -69,23 +69,23 @@ class Exporter:
         try:
             text = self._compose().encode()
         except Exception as error:  # noqa: BLE001 - the agent does not end by what only watches it
-            self._composing.failed(type(error).__name__, f"{type(error).__name__}: {error}")
+            self._composing.record_failure(type(error).__name__, f"{type(error).__name__}: {error}")
             return figures.exposition({}, ()).encode()
-        self._composing.succeeded()
+        self._composing.record_success()
         return text
 
     def _compose(self) -> str:
-        board, s, epoch = self._board, self._board.sight(), self._clock.now_ms() / 1000
+        store, snapshot, epoch = self._store, self._store.snapshot(), self._clock.now_ms() / 1000
         calls = {
-            "eventbridge": board.publishing,
-            "function_url": board.calling,
-            "dynamodb": board.reading,
-            "pacemaker": board.looking,
-            "metadata": board.asking_metadata,
-            "credentials": board.refreshing_credentials,
+            "eventbridge": store.eventbridge_calls,
+            "function_url": store.function_url_calls,
+            "dynamodb": store.status_reads,
+            "pacemaker": store.cluster_polls,
+            "metadata": store.imds_reads,
+            "credentials": store.credential_refreshes,
         }
-        about = {"instance_id": s.instance_id, "version": __version__}
-        ahead = time.time() - epoch if self._clock.is_heard else None
+        about = {"instance_id": snapshot.instance_id, "version": __version__}
+        ahead = time.time() - epoch if self._clock.is_synchronized else None
         own: tuple[figures.Sample, ...] = (
             ("info", about, 1),
             ("start_time_seconds", {}, self._started_at),
@@ -94,12 +94,12 @@ class Exporter:
         )
         seen = chain(
             own,
-            figures.of_calls(calls, s.now, epoch),
-            figures.of_record(s),
-            figures.of_cluster(s),
-            figures.of_resources(s, self._settings.resources),
+            figures.of_calls(calls, snapshot.now, epoch),
+            figures.of_record(snapshot),
+            figures.of_cluster(snapshot),
+            figures.of_resources(snapshot, self._settings.resources),
         )
-        self._node_name = s.pacemaker.node_name or self._node_name
+        self._node_name = snapshot.pacemaker.node_name or self._node_name
         common = {"cluster_id": self._settings.cluster_id, "node_name": self._node_name}
         return figures.exposition(common, seen)
 
@@ -108,9 +108,9 @@ class Exporter:
             try:
                 self._write()
             except OSError as error:
-                self._writing.failed(str(error.errno), str(error))
+                self._writing.record_failure(str(error.errno), str(error))
             else:
-                self._writing.succeeded()
+                self._writing.record_success()
             if self._stopping.wait(FILE_SECONDS):
                 return
 

@@ -1,4 +1,4 @@
-"""What this node knows, as metrics. Pure functions of one `Sight` and of how its calls went.
+"""What this node knows, as metrics. Pure functions of one `NodeState` and of how its calls went.
 
 What is unknown has no line: no alert may fire, or stay calm, by a value that nobody measured. The
 text is valid in Prometheus's text format, which node_exporter reads, and in OpenMetrics. The two
@@ -12,10 +12,10 @@ from typing import Optional
 
 from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES, ResourceState
 
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.conclude import view
-from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
-from eip_agent.remember.sight import NEVER, Sight
+from eip_agent.conclude.verdicts import REGISTRATION_GRACE_SECONDS
+from eip_agent.remember.sight import NEVER, NodeState
 from eip_agent.report import contents
 
 PREFIX = "eip_agent_"
@@ -66,65 +66,71 @@ def exposition(common: Mapping[str, str], samples: Iterable[Sample]) -> str:
     return "".join(families) + "# EOF\n"
 
 
-def of_calls(calls: Mapping[str, Outcome], now: float, epoch: float) -> Iterator[Sample]:
+def of_calls(calls: Mapping[str, CallStatus], now: float, epoch: float) -> Iterator[Sample]:
     """How each kind of call does; `now` is monotonic, `epoch` the same moment since 1970."""
     for name, outcome in calls.items():
         at, labels = outcome.succeeded_at, {"call": name}
-        if outcome.trouble or at > NEVER:
-            yield "call_success", labels, not outcome.trouble
+        if outcome.error or at > NEVER:
+            yield "call_success", labels, not outcome.error
         if at > NEVER:
             yield "last_success_timestamp_seconds", labels, epoch - (now - at)
 
 
-def of_cluster(s: Sight) -> Iterator[Sample]:
+def of_cluster(snapshot: NodeState) -> Iterator[Sample]:
     """What Pacemaker and Corosync say of this node and its peers."""
-    yield from _states("pacemaker_state", {}, s.pacemaker.state, PACEMAKER_STATES)
-    if s.pacemaker.state not in view.SETTLED_STATES:
+    yield from _states("pacemaker_state", {}, snapshot.pacemaker.state, PACEMAKER_STATES)
+    if snapshot.pacemaker.state not in view.SETTLED_STATES:
         return
-    lost = view.lost_peers(s)
-    yield "quorate", {}, s.pacemaker.quorate
-    yield "node_healthy", {}, None if s.pacemaker_trouble else not contents.failing(s)
-    for peer in sorted(lost.union(s.pacemaker.members) - {s.node_name})[:MAX_NODES]:
+    lost = view.find_lost_peers(snapshot)
+    yield "quorate", {}, snapshot.pacemaker.quorate
+    yield (
+        "node_healthy",
+        {},
+        None if snapshot.cluster_error else not contents.list_health_failures(snapshot),
+    )
+    for peer in sorted(lost.union(snapshot.pacemaker.members) - {snapshot.node_name})[:MAX_NODES]:
         yield "peer_reachable", {"peer": peer}, peer not in lost
 
 
-def of_resources(s: Sight, resources: Iterable[str]) -> Iterator[Sample]:
+def of_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator[Sample]:
     """What runs here, what could, and whose each address is."""
-    states = {name: view.resource_state(s, name) for name in resources}
-    awaiting = contents.awaiting(s, states)
+    states = {name: view.get_resource_state(snapshot, name) for name in resources}
+    awaiting = contents.list_pending_claims(snapshot, states)
     for name, state in states.items():
         labels = {"resource": name}
         yield from _states("resource_state", labels, state, RESOURCE_STATES)
         yield "address_pending", labels, None if state == "unknown" else name in awaiting
-        chance = contents.with_chance(s, name, ResourceState(state, 0))
+        chance = contents.with_placement(snapshot, name, ResourceState(state, 0))
         yield "resource_could_run", labels, chance.could_run
         to = chance.next_node
         yield "failover_possible", labels, None if to is None else bool(to)
-        yield from _of_address(s, name)
+        yield from _of_address(snapshot, name)
 
 
-def of_record(s: Sight) -> Iterator[Sample]:
+def of_record(snapshot: NodeState) -> Iterator[Sample]:
     """Whether the control plane has this instance; not at once, as it may just have started."""
-    if _is_current(s):
-        since = s.now if s.unregistered_since is None else s.unregistered_since
-        yield "registered", {}, s.now - since < UNREGISTERED_SECONDS
+    if _is_current(snapshot):
+        since = snapshot.now if snapshot.unregistered_since is None else snapshot.unregistered_since
+        yield "registered", {}, snapshot.now - since < REGISTRATION_GRACE_SECONDS
 
 
-def _of_address(s: Sight, resource: str) -> Iterator[Sample]:
-    address = s.address(resource)
+def _of_address(snapshot: NodeState, resource: str) -> Iterator[Sample]:
+    address = snapshot.address(resource)
     if address is None:
         return
     labels = {"resource": resource, "address": address.ip}
-    if _is_current(s):
-        yield "address_held", labels, address.holder == s.instance_id
+    if _is_current(snapshot):
+        yield "address_held", labels, address.holder == snapshot.instance_id
         yield "address_term", {"resource": resource}, address.term
-    if s.public_ips is not None and address.metadata_ip:
-        yield "address_associated", labels, address.ip in s.public_ips
+    if snapshot.public_ips is not None and address.metadata_ip:
+        yield "address_associated", labels, address.ip in snapshot.public_ips
 
 
-def _is_current(s: Sight) -> bool:
+def _is_current(snapshot: NodeState) -> bool:
     """Whether the last reading of the state still tells how things are."""
-    return s.status_at > NEVER and (not s.status_trouble or s.now - s.status_at < OLD_SECONDS)
+    return snapshot.status_at > NEVER and (
+        not snapshot.status_error or snapshot.now - snapshot.status_at < OLD_SECONDS
+    )
 
 
 def _states(

@@ -1,7 +1,7 @@
 """A copy of the CIB, and what Pacemaker's own tools make of it. The live cluster is not touched.
 
 Rules, templates, defaults, several sets of one thing and former names are for Pacemaker to resolve.
-Each question raises `NoAnswerError` if a tool fails, and `OSError` if the folder does.
+Each question raises `CommandError` if a tool fails, and `OSError` if the folder does.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 
-from eip_agent.calls.commands import Ended, NoAnswerError, ask
-from eip_agent.observe.roles import base_name
+from eip_agent.calls.commands import CommandError, CommandResult, check_command
+from eip_agent.observe.roles import get_base_name
 from eip_agent.settings import Settings
 
 _MOST_TRANSITIONS = 4
@@ -32,7 +32,7 @@ _UNSET = (6, 105)
 """How a query ends whose value is not set."""
 
 
-class ClusterTooLargeError(NoAnswerError):
+class ClusterTooLargeError(CommandError):
     """The CIB has too many related resources to simulate it in reasonable time."""
 
 
@@ -51,7 +51,7 @@ class Cib:
     @classmethod
     def live(cls, settings: Settings, folder: str) -> Cib:
         """A copy of what the cluster has now; of a large one, what bears on the resources."""
-        root = parsed(ask(settings.cibadmin, "--query").output, "cibadmin")
+        root = parse_xml(check_command(settings.cibadmin, "--query").output, "cibadmin")
         if _size(root) > _FEW:
             _leave_out_unrelated(root, settings.resources)
         return cls(settings, folder, "cib", root)
@@ -69,12 +69,12 @@ class Cib:
     @cached_property
     def shown(self) -> ET.Element:
         """The same, parsed."""
-        return parsed(self.crm_mon, "crm_mon")
+        return parse_xml(self.crm_mon, "crm_mon")
 
-    def ask(self, program: str, *arguments: str, good: Collection[int] = (0,)) -> Ended:
+    def ask(self, program: str, *arguments: str, good: Collection[int] = (0,)) -> CommandResult:
         """Has one of Pacemaker's tools read this copy."""
         places = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
-        return ask(program, *arguments, good=good, environment=places)
+        return check_command(program, *arguments, good=good, environment=places)
 
     def option(self, name: str) -> str:
         """A cluster option; empty where it is not set."""
@@ -122,12 +122,12 @@ class Cib:
         return done.output.strip() if done.status == 0 else ""
 
 
-def parsed(text: str, command: str) -> ET.Element:
+def parse_xml(text: str, command: str) -> ET.Element:
     """The XML that a command printed; anything else is no answer."""
     try:
         return ET.fromstring(text)  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
-        raise NoAnswerError(f"{command} prints no XML: {' '.join(text.split())[:60]}") from None
+        raise CommandError(f"{command} prints no XML: {' '.join(text.split())[:60]}") from None
 
 
 def _size(cib: ET.Element) -> int:
@@ -155,12 +155,12 @@ def _leave_out_unrelated(cib: ET.Element, watched: Iterable[str]) -> None:
         section[:] = [part for part in section if part not in left]
     gone = set[str]().union(*left.values())
     for known in cib.iter("lrm_resources"):
-        known[:] = [each for each in known if base_name(each) not in gone]
+        known[:] = [each for each in known if get_base_name(each) not in gone]
 
 
 def _simulated(path: str) -> ET.Element:
     with open(path, encoding="utf-8") as file:
-        return parsed(file.read(), "crm_simulate")
+        return parse_xml(file.read(), "crm_simulate")
 
 
 def _set_attributes(cib: ET.Element, node: str, values: Mapping[str, str], identity: str) -> None:

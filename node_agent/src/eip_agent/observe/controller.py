@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import os
 
-from eip_agent.calls.sockets import ADDRESS_BYTES, listener
+from eip_agent.calls.sockets import SOCKET_ADDRESS_BYTES, identify_listener
 
-_SOCKETS = (b"\0crmd".ljust(ADDRESS_BYTES, b"\0"), b"/run/crmd")
+_SOCKETS = (b"\0crmd".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/crmd")
 """Where the controller listens, by libqb's default and with its socket files."""
 
 
@@ -23,7 +23,7 @@ class Controller:
         """Finds out which process it is, once in each of its lives."""
         for address in () if self._pid else _SOCKETS:
             try:
-                self._pid = listener(address)[0]
+                self._pid = identify_listener(address)[0]
             except OSError:
                 continue
             return

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
-from eip_agent.calls.commands import ended
-from eip_agent.calls.sockets import ADDRESS_BYTES, listener
+from eip_agent.calls.commands import run_command
+from eip_agent.calls.sockets import SOCKET_ADDRESS_BYTES, identify_listener
 from eip_agent.calls.worker import Worker
 
 try:
@@ -28,7 +28,7 @@ _CS_NOBODY = (2, 12)
 """CS_ERR_LIBRARY and CS_ERR_NOT_EXIST, to a new connection: nobody may listen. Any other error, as
 CS_ERR_TRY_AGAIN of a Corosync that is busy, says nothing of the kind."""
 
-_SOCKETS = (b"\0cfg".ljust(ADDRESS_BYTES, b"\0"), b"/run/cfg")
+_SOCKETS = (b"\0cfg".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/cfg")
 """Where Corosync listens for the library, by libqb's default and with its socket files."""
 
 _CS_LOST = (2, 5, 9)
@@ -44,11 +44,11 @@ _NOBODY = re.compile(r"error (?:2|CS_ERR_LIBRARY)\b")
 _NODE_LINE = re.compile(r"^nodeid: *([0-9]+):? +(.*)$", re.MULTILINE)
 
 
-class NoReadingError(Exception):
+class LinkQueryError(Exception):
     """Corosync could not be asked, which is no word about its links, nor that it is gone."""
 
 
-def nobody_listens(sockets: Iterable[bytes] = _SOCKETS) -> bool:
+def is_corosync_stopped(sockets: Iterable[bytes] = _SOCKETS) -> bool:
     """Whether no Corosync takes a connection here, and the kernel says so.
 
     The library and the tools give the same error for much else, as for a full /dev/shm, where
@@ -56,7 +56,7 @@ def nobody_listens(sockets: Iterable[bytes] = _SOCKETS) -> bool:
     """
     for address in sockets:
         try:
-            user = listener(address)[1]
+            user = identify_listener(address)[1]
         except (ConnectionRefusedError, FileNotFoundError):
             continue
         except OSError:
@@ -100,7 +100,7 @@ class LibraryLinks:
             return self._worker.call(partial(self._read, tuple(node_ids)), self._timeout_seconds)
         except TimeoutError:
             message = f"Corosync did not respond within {self._timeout_seconds:g} s"
-            raise NoReadingError(message) from None
+            raise LinkQueryError(message) from None
 
     def _read(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
         if self._handle is not None:
@@ -111,18 +111,18 @@ class LibraryLinks:
             self._cfg.corosync_cfg_finalize(self._handle)
             self._handle = None
         # First: the library waits for ever for whoever took Corosync's name and says nothing.
-        if nobody_listens():
+        if is_corosync_stopped():
             return None
         handle = ctypes.c_uint64()
         answer = self._cfg.corosync_cfg_initialize(ctypes.byref(handle), None)
-        if answer in _CS_NOBODY and nobody_listens():
+        if answer in _CS_NOBODY and is_corosync_stopped():
             return None
         if answer != _CS_OK:
-            raise NoReadingError(f"Corosync takes no connection (error {answer})")
+            raise LinkQueryError(f"Corosync takes no connection (error {answer})")
         self._handle = handle
         reachable = self._ask(handle, node_ids)
         if reachable is None:
-            raise NoReadingError("Corosync does not answer over a new connection")
+            raise LinkQueryError("Corosync does not answer over a new connection")
         return reachable
 
     def _ask(self, handle: ctypes.c_uint64, node_ids: Iterable[int]) -> dict[int, bool] | None:
@@ -153,11 +153,15 @@ class CommandLinks:
         Raises:
             NoReadingError: the tool could not be run, was too slow or says something else.
         """
-        done = ended(self._command, self._timeout_seconds)
+        done = run_command(self._command, self._timeout_seconds)
         if done.status is None or "Local node ID" not in done.output:
-            if done.status is not None and _NOBODY.search(done.said) and nobody_listens():
+            if (
+                done.status is not None
+                and _NOBODY.search(done.combined_output)
+                and is_corosync_stopped()
+            ):
                 return None
-            raise NoReadingError(done.trouble())
+            raise LinkQueryError(done.describe_error())
         shown = parse_cfgtool(done.output)
         # The tool leaves out a node that it cannot reach.
         return {node_id: shown.get(node_id, False) for node_id in node_ids}

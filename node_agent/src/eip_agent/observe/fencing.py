@@ -15,12 +15,12 @@ from typing import Optional
 
 from eip_contract.report import ReasonCode
 
-from eip_agent.calls.commands import NoAnswerError, ask
-from eip_agent.observe.cib import parsed
-from eip_agent.observe.simulating import Case, Outcome, Simulation, failed_starts
+from eip_agent.calls.commands import CommandError, check_command
+from eip_agent.observe.cib import parse_xml
+from eip_agent.observe.simulating import Scenario, Simulation, SimulationResult, failed_starts
 from eip_agent.observe.why_not import Reason, failure_of
 
-Verdict = tuple[Optional[bool], Optional[Reason]]
+FenceResult = tuple[Optional[bool], Optional[Reason]]
 """Whether it would be fenced, and why not; None where nobody here knows, and why."""
 
 _FENCER_SECONDS = 15.0
@@ -33,7 +33,7 @@ _OFF = re.compile(r"0*[a-z]*\Z")
 _BETWEEN = re.compile(r"[\s,;]+")
 
 
-class Fencers:
+class FencingForecast:
     """What fences nodes, as seen from one node."""
 
     def __init__(self, simulation: Simulation) -> None:
@@ -41,7 +41,7 @@ class Fencers:
         self._listed: dict[str, frozenset[str]] = {}
         self._trouble = ""
 
-    def fence(self, case: Case, *more: str) -> Verdict:
+    def fence(self, case: Scenario, *more: str) -> FenceResult:
         """Whether all nodes would be fenced that have to be, before anything else starts.
 
         A device that has failed to start, and is tried again, may be of no use.
@@ -56,12 +56,12 @@ class Fencers:
                 return None, failure_of(self._simulation.now, *min(failed))
         return verdict
 
-    def _all(self, targets: Iterable[str], found: Outcome) -> Verdict:
+    def _all(self, targets: Iterable[str], found: SimulationResult) -> FenceResult:
         left = {name: nodes - found.fenced for name, nodes in found.devices.items()}
         verdicts = [self._one(node, left) for node in sorted(targets)]
         return next((v for worst in (False, None) for v in verdicts if v[0] is worst), (True, None))
 
-    def _one(self, target: str, devices: Mapping[str, frozenset[str]]) -> Verdict:
+    def _one(self, target: str, devices: Mapping[str, frozenset[str]]) -> FenceResult:
         """Whether one node would be fenced; `devices` tells on which nodes each would run."""
         running = {name: nodes - {target} for name, nodes in devices.items()}
         running = {name: nodes for name, nodes in running.items() if nodes}
@@ -121,10 +121,12 @@ class Fencers:
         if target not in self._listed and not self._trouble:
             query = "--list", target, f"--timeout={_FENCER_SECONDS - 3:.0f}", "--output-as=xml"
             try:
-                text = ask(self._cib.settings.stonith_admin, *query, seconds=_FENCER_SECONDS).output
-                found = parsed(text, "stonith_admin").iter("item")
+                text = check_command(
+                    self._cib.settings.stonith_admin, *query, seconds=_FENCER_SECONDS
+                ).output
+                found = parse_xml(text, "stonith_admin").iter("item")
                 self._listed[target] = frozenset((item.text or "").strip() for item in found)
-            except NoAnswerError as error:
+            except CommandError as error:
                 self._trouble = str(error)
         return self._listed.get(target, self._trouble)
 

@@ -16,13 +16,13 @@ from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Callable, Optional
 from urllib.parse import urlsplit
 
-from eip_agent.calls.commands import COMMAND_SECONDS, ended
-from eip_agent.calls.http_head import HeadReader
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS, run_command
+from eip_agent.calls.http_head import HttpHeadReader
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.settings import Settings
 
-ATTRIBUTE = "#health-eip-agent"
+HEALTH_ATTRIBUTE = "#health-eip-agent"
 GREEN, RED = "green", "red"
 _SAY_AGAIN_SECONDS, _ASK_AGAIN_SECONDS, _IDLE_SECONDS = 60.0, 5.0, 3600.0
 _NO_VALUE = "attribute does not exist"
@@ -38,7 +38,7 @@ Check = Callable[[float], Optional[bool]]
 """One check: takes the seconds it may last, tells whether all is well; None if it could not ask."""
 
 
-class Judged:
+class Hysteresis:
     """What a check's outcomes amount to: red after so many bad ones in a row, green after good."""
 
     def __init__(self, failures: int, successes: int, *, red: bool) -> None:
@@ -58,20 +58,20 @@ class Judged:
         return True
 
 
-class Health:
+class HealthMonitor:
     """Runs the configured checks one after the other, and tells Pacemaker the outcome."""
 
     def __init__(
         self, settings: Settings, say: Callable[..., None], system: System = REAL_SYSTEM
     ) -> None:
         self._settings, self._say, self._system = settings, say, system
-        self._command = [*shlex.split(settings.attrd_updater), "--name", ATTRIBUTE]
+        self._command = [*shlex.split(settings.attrd_updater), "--name", HEALTH_ATTRIBUTE]
         self._checks = checks(settings)
-        self._judged: dict[str, Judged] = {}
+        self._judged: dict[str, Hysteresis] = {}
         self._begun = self._wanting = False
         self._unasked: set[str] = set()
         self._told, self._told_at = "", float("-inf")
-        self._telling = Outcome("Telling Pacemaker this node's health", say, system)
+        self._telling = CallStatus("Telling Pacemaker this node's health", say, system)
 
     @property
     def failing(self) -> list[str]:
@@ -106,18 +106,18 @@ class Health:
 
         A node that was red must not be called well for want of an answer.
         """
-        done = self._system.run([*self._command, "--query"], COMMAND_SECONDS)
-        known = done.said
+        done = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
+        known = done.combined_output
         if done.status != 0 and _NO_VALUE not in known:
             if not self._wanting:
-                reason = done.trouble()
+                reason = done.describe_error()
                 self._say("Pacemaker does not say yet what this node's health was", reason=reason)
             self._wanting = True
             return False
         self._begun = True
         red = f'value="{RED}"' in known
         needed = self._settings.health_failures, self._settings.health_successes
-        self._judged = {name: Judged(*needed, red=red) for name in self._checks}
+        self._judged = {name: Hysteresis(*needed, red=red) for name in self._checks}
         if not self._checks and (red or f'value="{GREEN}"' in known):
             self._update("--delete")
         return True
@@ -132,11 +132,11 @@ class Health:
 
     def _update(self, *arguments: str) -> bool:
         """Asks Pacemaker to change the attribute; what it answers to that is kept."""
-        done = self._system.run([*self._command, *arguments], COMMAND_SECONDS)
+        done = self._system.run([*self._command, *arguments], QUERY_TIMEOUT_SECONDS)
         if done.status == 0:
-            self._telling.succeeded()
+            self._telling.record_success()
         else:
-            self._telling.failed(str(done.status), done.trouble())
+            self._telling.record_failure(str(done.status), done.describe_error())
         return done.status == 0
 
 
@@ -158,7 +158,7 @@ def checks(settings: Settings) -> dict[str, Check]:
 
 def _is_active(command: Sequence[str], seconds: float) -> bool | None:
     """What systemd says of a unit; None where it said nothing, or could not be asked."""
-    status = ended(command, seconds).status
+    status = run_command(command, seconds).status
     return None if status not in (_ACTIVE, *_NOT_ACTIVE) else status == _ACTIVE
 
 
@@ -189,7 +189,9 @@ def answers(host: str, port: int, request: bytes, seconds: float) -> bool:
     try:
         with socket.create_connection((host, port), seconds) as connection:
             connection.sendall(request)
-            reader = HeadReader(connection, deadline - time.monotonic(), _MAX_RESPONSE_HEAD_BYTES)
+            reader = HttpHeadReader(
+                connection, deadline - time.monotonic(), _MAX_RESPONSE_HEAD_BYTES
+            )
             status = reader.read_status()
     except OSError:
         return False

@@ -1,7 +1,7 @@
 """The instance metadata service, version 2: who this instance is, its addresses, its credentials.
 
 The session token is kept and renewed; every question is answered within a second or given up.
-Each raises `ExchangeError` if the service does not answer, or with something else.
+Each raises `AwsError` if the service does not answer, or with something else.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import Any, Protocol
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, IPV4_PATTERN, parse_json_object
 
-from eip_agent.calls.aws import Clock, Credentials
-from eip_agent.calls.channel import Channel, ExchangeError
+from eip_agent.calls.aws import AwsClock, Credentials
+from eip_agent.calls.channel import AwsError, HttpConnection
 from eip_agent.calls.errors import ErrorCode, classify_imds_status
-from eip_agent.calls.ways import DEFAULT_DOMAIN, domain_of
+from eip_agent.calls.ways import DEFAULT_DOMAIN, get_partition_domain
 
 _TOKEN_SECONDS = 21_600
 _OK, _UNAUTHORIZED, _NOT_FOUND = 200, 401, 404
@@ -74,7 +74,7 @@ class _Session:
     """One connection to IMDS and its session token. Use it from one thread at a time."""
 
     def __init__(self, endpoint: str) -> None:
-        self.channel = Channel(endpoint, connect_seconds=1.0, read_seconds=1.0)
+        self.channel = HttpConnection(endpoint, connect_seconds=1.0, read_seconds=1.0)
         self._token = ""
 
     def get(self, path: str, *, missing: str | None = None) -> str:
@@ -89,7 +89,7 @@ class _Session:
             return missing
         if status != _OK:
             message = f"the metadata service answers {status} to {path}"
-            raise ExchangeError("http", message, classify_imds_status(status))
+            raise AwsError("http", message, classify_imds_status(status))
         return body.decode("utf-8", "replace")
 
     def _read(self, path: str) -> tuple[int, bytes]:
@@ -101,15 +101,15 @@ class _Session:
         status, body = self.channel.request("PUT", "/latest/api/token", None, headers)
         if status != _OK:
             message = f"the metadata service gives no token ({status})"
-            raise ExchangeError("http", message, classify_imds_status(status))
+            raise AwsError("http", message, classify_imds_status(status))
         token = body.decode("ascii", "replace").strip()
         # A token that cannot be sent in a header never gets the 401 that would replace it.
         if not _WORD.match(token):
-            raise ExchangeError("http", "the metadata service returned an invalid token")
+            raise AwsError("http", "the metadata service returned an invalid token")
         self._token = token
 
 
-class MetadataService:
+class ImdsClient:
     """Reads from IMDS at one endpoint.
 
     `credentials` has its own connection, so one thread may call it while another thread calls
@@ -136,12 +136,12 @@ class MetadataService:
                 account=_word(document, "accountId"),
                 partition=self._session.get("meta-data/services/partition"),
                 domain=self._session.get("meta-data/services/domain", missing="").strip()
-                or domain_of(region),
+                or get_partition_domain(region),
             )
         except ValueError as error:
-            raise ExchangeError("http", "the identity document cannot be read") from error
+            raise AwsError("http", "the identity document cannot be read") from error
         if not INSTANCE_ID_PATTERN.match(identity.instance_id):
-            raise ExchangeError("http", f"{identity.instance_id!a} is not an instance id")
+            raise AwsError("http", f"{identity.instance_id!a} is not an instance id")
         return identity
 
     def public_ips(self) -> tuple[str, ...]:
@@ -179,13 +179,13 @@ class MetadataService:
         """Keys of the instance's role; it is an error that it has none."""
         role = self._credential_session.get(_ROLES, missing="").strip()
         if not role:
-            raise ExchangeError("credentials", "this instance has no IAM role", ErrorCode.NO_ROLE)
+            raise AwsError("credentials", "this instance has no IAM role", ErrorCode.NO_ROLE)
         try:
             raw = parse_json_object(self._credential_session.get(_ROLES + role))
             if raw.get("Code", _SUCCESS) != _SUCCESS:
                 said = f"{raw['Code']!s} {raw.get('Message', '')!s}".strip()
                 code = _ROLE_ERRORS.get(str(raw["Code"]))
-                raise ExchangeError("credentials", f"role {role!a} gives no keys: {said}", code)
+                raise AwsError("credentials", f"role {role!a} gives no keys: {said}", code)
             expires = [int(number) for number in re.findall(r"\d+", _word(raw, "Expiration"))[:6]]
             return Credentials(
                 access_key=_word(raw, "AccessKeyId"),
@@ -194,7 +194,7 @@ class MetadataService:
                 expires_at=calendar.timegm((*expires, 0, 0, 0)),
             )
         except (ValueError, TypeError, OverflowError) as error:
-            raise ExchangeError("credentials", f"role {role!a} has no usable keys") from error
+            raise AwsError("credentials", f"role {role!a} has no usable keys") from error
 
 
 def _word(document: Mapping[str, Any], key: str) -> str:
@@ -209,7 +209,7 @@ def _word(document: Mapping[str, Any], key: str) -> str:
     return value
 
 
-class Keyring:
+class CredentialCache:
     """The credentials in force; reading them never waits for the metadata service.
 
     A dedicated thread calls `refresh`, which renews the credentials well before they expire, so
@@ -219,12 +219,12 @@ class Keyring:
     _AHEAD_SECONDS = 900
 
     def __init__(
-        self, service: InstanceMetadata, fixed: Credentials | None, clock: Clock | None = None
+        self, service: InstanceMetadata, fixed: Credentials | None, clock: AwsClock | None = None
     ) -> None:
         self._service = service
         self._credentials = fixed
         # Keys end by AWS's time: this machine's own may be an hour behind.
-        self._clock = clock or Clock()
+        self._clock = clock or AwsClock()
 
     def current(self) -> Credentials:
         """The keys to sign with now.
@@ -233,7 +233,7 @@ class Keyring:
             ExchangeError: there have been none so far.
         """
         if self._credentials is None:
-            raise ExchangeError("credentials", "the metadata service has given none so far")
+            raise AwsError("credentials", "the metadata service has given none so far")
         return self._credentials
 
     def refresh(self) -> None:

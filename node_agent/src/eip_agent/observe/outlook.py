@@ -23,14 +23,14 @@ from typing import Callable
 
 from eip_contract.validation import NAME_PATTERN
 
-from eip_agent.calls.commands import COMMAND_SECONDS, NoAnswerError
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS, CommandError
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.observe.cib import Cib, ClusterTooLargeError
-from eip_agent.observe.quorum import votes
-from eip_agent.observe.scheduler import answers, unanswered
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, Chance, Sight
+from eip_agent.observe.quorum import parse_votes
+from eip_agent.observe.scheduler import build_unknown_placements, predict_placements
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import NEVER, NodeState, Placement
 from eip_agent.settings import Settings
 
 _LOOK_SECONDS, _AGAIN_SECONDS = 1.0, 3.0
@@ -57,11 +57,11 @@ class CibCopy:
     Attributes:
         root: The `cib` element.
         forecast: Takes the active node of each resource, and returns where the scheduler would
-            place each resource. Raises `NoAnswerError` or `OSError` if a tool fails.
+            place each resource. Raises `CommandError` or `OSError` if a tool fails.
     """
 
     root: ET.Element
-    forecast: Callable[[Mapping[str, str]], dict[str, Chance]]
+    forecast: Callable[[Mapping[str, str]], dict[str, Placement]]
 
 
 def copy_cib(settings: Settings) -> CibCopy:
@@ -70,22 +70,22 @@ def copy_cib(settings: Settings) -> CibCopy:
     shutil.rmtree(folder, ignore_errors=True)
     os.makedirs(folder, mode=0o700)
     cib = Cib.live(settings, folder)
-    return CibCopy(cib.root, partial(answers, cib))
+    return CibCopy(cib.root, partial(predict_placements, cib))
 
 
-class Outlook:
+class ReadinessCheck:
     """Keeps on the board what the scheduler would make of the watched resources."""
 
     def __init__(
         self,
-        board: Board,
+        store: StateStore,
         settings: Settings,
         copy: Callable[[Settings], CibCopy],
         say: Callable[..., None],
     ) -> None:
-        self._board, self._settings = board, settings
-        self._system, self._copy_cib = board.system, copy
-        self._asking = Outcome("Asking Pacemaker's scheduler", say, board.system)
+        self._store, self._settings = store, settings
+        self._system, self._copy_cib = store.system, copy
+        self._asking = CallStatus("Asking Pacemaker's scheduler", say, store.system)
         self._quorumtool = [*shlex.split(settings.corosync_quorumtool), "-s"]
         self._text = self._shown = self._asked_in_state = ""
         self._holders: dict[str, str] = {}
@@ -98,36 +98,36 @@ class Outlook:
 
     def step(self) -> float:
         """Asks if there is reason to; returns the seconds until it looks for one again."""
-        s, now = self._board.glance(), self._system.monotonic()
-        if s.crm_mon is not self._text:
-            self._text, shown = s.crm_mon, _CLOCKS.sub("", s.crm_mon)
+        snapshot, now = self._store.peek(), self._system.monotonic()
+        if snapshot.crm_mon is not self._text:
+            self._text, shown = snapshot.crm_mon, _CLOCKS.sub("", snapshot.crm_mon)
             if shown != self._shown:
                 self._shown, self._changed_at, self._is_restless = shown, now, False
-        holders = _holders(s, self._settings.resources)
+        holders = _holders(snapshot, self._settings.resources)
         if holders != self._holders:
             self._holders, self._changed_at = holders, now
-        acts = s.pacemaker.under_way and now - self._changed_at < SETTLING_SECONDS
+        acts = snapshot.pacemaker.is_in_transition and now - self._changed_at < SETTLING_SECONDS
         # An answer from standby mode says that nothing can run here. The start that is under way
         # on another node may be waiting for the arbiter to learn that this is no longer true.
-        if self._asked_in_state == "standby" and s.pacemaker.state == "online":
+        if self._asked_in_state == "standby" and snapshot.pacemaker.state == "online":
             acts = False
         # A claim needs the processor more; it is repeated at that cadence for half a minute only.
-        acts = acts or self._board.cadence_seconds < self._settings.fast_report_seconds
-        if s.pacemaker.state in SETTLED_STATES and not acts:
+        acts = acts or self._store.report_interval_seconds < self._settings.fast_report_seconds
+        if snapshot.pacemaker.state in SETTLED_STATES and not acts:
             self._look_at_votes(now)
             self._look_at_version(now)
             if self._is_due(now):
                 self._ask()
-            elif self._asked_at > self._changed_at and not self._asking.trouble:
-                self._board.know(chances_at=now)
+            elif self._asked_at > self._changed_at and not self._asking.error:
+                self._store.update(placements_at=now)
         return _LOOK_SECONDS if now - self._changed_at < SETTLING_SECONDS else _CALM_SECONDS
 
     def _look_at_votes(self, now: float) -> None:
-        casts = self._board.glance().casts
+        casts = self._store.peek().casts
         if now - self._votes_at < _VOTES_SECONDS and casts == self._casts:
             return
         self._votes_at, self._casts = now, casts
-        found = votes(self._system.run(self._quorumtool, COMMAND_SECONDS).output)
+        found = parse_votes(self._system.run(self._quorumtool, QUERY_TIMEOUT_SECONDS).output)
         if found and found != self._votes:
             self._changed_at = now if self._votes else self._changed_at
             self._votes = found
@@ -136,13 +136,13 @@ class Outlook:
         # The scheduler may have been asked about a state that came and went between two looks.
         # Only its last answer to a new text is checked: a CIB may change unseen all the time.
         is_last = self._asked_at >= self._changed_at + _AGAIN_SECONDS and not self._is_restless
-        is_next_look = self._version_at < self._not_before <= self._board.glance().pacemaker_at
+        is_next_look = self._version_at < self._not_before <= self._store.peek().pacemaker_at
         is_long_ago = now - max(self._version_at, self._asked_at) >= _TIMED_SECONDS
         if not (is_long_ago or (is_last and is_next_look and self._version)):
             return
         self._version_at = now
         command = [*shlex.split(self._settings.cibadmin), "--query", "--no-children"]
-        found = _version_of(self._system.run(command, COMMAND_SECONDS).output)
+        found = _version_of(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
         if found and found != self._version and self._changed_at < now:
             self._changed_at, self._is_restless = now, True
 
@@ -155,23 +155,23 @@ class Outlook:
         return due and now >= self._not_before
 
     def _ask(self) -> None:
-        began, failing = self._system.monotonic(), self._board.glance().pacemaker.failing
-        self._asked_in_state = self._board.glance().pacemaker.state
+        began, failing = self._system.monotonic(), self._store.peek().pacemaker.failing
+        self._asked_in_state = self._store.peek().pacemaker.state
         text = ""
         try:
             # Pacemaker's own name for this node, whatever the machine's is.
-            settings = dataclasses.replace(self._settings, node_name=self._board.glance().node_name)
+            settings = dataclasses.replace(self._settings, node_name=self._store.peek().node_name)
             cib = self._copy_cib(settings)
-            self._board.know(corosync_cluster=_name_of(cib.root))
+            self._store.update(corosync_cluster=_name_of(cib.root))
             text = ET.tostring(cib.root, "unicode")
             chances = cib.forecast(self._holders)
-        except (NoAnswerError, OSError) as error:
-            self._asking.failed("no answer", str(error))
-            chances = unanswered(self._settings.resources, error)
+        except (CommandError, OSError) as error:
+            self._asking.record_failure("no answer", str(error))
+            chances = build_unknown_placements(self._settings.resources, error)
             self._should_retry = not isinstance(error, ClusterTooLargeError)
         else:
             self._should_retry = False
-            self._asking.succeeded()
+            self._asking.record_success()
         over = self._system.monotonic()
         pause = min(_PAUSE_FACTOR * (over - began), _LONGEST_PAUSE_SECONDS)
         self._asked_at, self._not_before = began, over + pause
@@ -181,7 +181,7 @@ class Outlook:
         self._at_least_every = _UNKNOWN_SECONDS if unknown else lasts
         tolerates = any(each.could_run for each in chances.values())
         tolerated = failing if tolerates else ()
-        self._board.know(chances=chances, chances_at=began, tolerated=tolerated)
+        self._store.update(placements=chances, placements_at=began, tolerated=tolerated)
 
 
 def _name_of(cib: ET.Element) -> str:
@@ -196,7 +196,7 @@ def _version_of(cib: str) -> list[str]:
     return sorted(_VERSION.findall(found.group().rstrip("/>"))) if found else []
 
 
-def _holders(s: Sight, resources: Iterable[str]) -> dict[str, str]:
+def _holders(snapshot: NodeState, resources: Iterable[str]) -> dict[str, str]:
     """By resource, the node whose loss would take the address from it."""
-    found = {name: s.address(name) for name in resources}
-    return {name: s.holder_name(address) for name, address in found.items() if address}
+    found = {name: snapshot.address(name) for name in resources}
+    return {name: snapshot.holder_name(address) for name, address in found.items() if address}

@@ -11,14 +11,25 @@ from collections.abc import Iterable, Mapping
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
-from eip_agent.observe.roles import OPERATION, UNDER_WAY, base_name, is_true, state_on, ways_in
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.observe.roles import (
+    OPERATION,
+    UNDER_WAY,
+    find_instance_sets_in,
+    get_base_name,
+    get_state_on_node,
+    is_true,
+)
+from eip_agent.remember.sight import ClusterView
 
 RC_DISCONNECTED = 102
 """`crm_mon`'s exit status and `<status code>` when no Pacemaker runs here."""
 
 INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
-UNHEARD, LOST, OUTVOTED = "-unheard", "outvoted", "eip-arbiter-outvoted"
+UNREACHABLE_SUFFIX, OUTVOTED_VALUE, OUTVOTED_CONSTRAINT = (
+    "-unheard",
+    "outvoted",
+    "eip-arbiter-outvoted",
+)
 
 _MOVERS = ("heartbeat:awseip", "heartbeat:eip", "heartbeat:aws-vpc-move-ip", "suse:aws-vpc-move-ip")
 
@@ -38,26 +49,26 @@ def is_xml(text: str) -> bool:
     return True
 
 
-def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> PacemakerView:
+def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterView:
     """Reads one output of `crm_mon -1 --output-as=xml`; whatever is unreadable is `unknown`."""
     try:
         root = ET.fromstring(text)  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
-        return PacemakerView(unreadable="crm_mon prints no XML")
+        return ClusterView(unreadable="crm_mon prints no XML")
     status = root.find("status")
     if status is not None and status.get("code") == str(RC_DISCONNECTED):
-        return PacemakerView(state="offline")
+        return ClusterView(state="offline")
     listed = _members(root)
     nodes = {name: node for name, node in listed.items() if NAME_PATTERN.match(name)}
     own = _spelled(node_name, nodes)
     if not own:
-        return PacemakerView(unreadable=_why_not_seen(node_name, root, listed))
+        return ClusterView(unreadable=_why_not_seen(node_name, root, listed))
     node_name = own
     dc = root.find("summary/current_dc")
-    view = PacemakerView(
-        state=_own_state(nodes[node_name], options_of(root)),
+    view = ClusterView(
+        state=_own_state(nodes[node_name], get_cluster_options(root)),
         node_name=node_name,
-        strange=tuple(sorted(listed.keys() - nodes.keys())),
+        invalid_names=tuple(sorted(listed.keys() - nodes.keys())),
         dc=dc.get("name") if dc is not None and dc.get("name") in nodes else None,
         quorate=dc is not None and is_true(dc, "with_quorum"),
         members=tuple(sorted(name for name, node in nodes.items() if is_true(node, "online"))),
@@ -88,16 +99,18 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> Pacemake
     }
     view = dataclasses.replace(
         view,
-        under_way=any(map(_is_under_way, root.iter("resource"))),
+        is_in_transition=any(map(_is_under_way, root.iter("resource"))),
         instances=tuple(
             filter(INSTANCE_ID_PATTERN.match, (v.partition("@")[0] for v in said.values()))
         ),
-        heard=frozenset(name for name, value in said.items() if not value.endswith(UNHEARD)),
+        heard=frozenset(
+            name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+        ),
     )
     return _with_resources(view, root, node_name, watched)
 
 
-def own_nodes(text: str) -> tuple[str, ...]:
+def list_cluster_nodes(text: str) -> tuple[str, ...]:
     """The cluster's own nodes that an output of `crm_mon` shows, as Pacemaker spells them."""
     try:
         return tuple(_members(ET.fromstring(text)))  # noqa: S314 - Pacemaker's own
@@ -111,16 +124,16 @@ def _members(root: ET.Element) -> dict[str, ET.Element]:
     return {node.get("name", ""): node for node in nodes if node.get("type", "member") == "member"}
 
 
-def options_of(root: ET.Element) -> Mapping[str, str]:
+def get_cluster_options(root: ET.Element) -> Mapping[str, str]:
     """The cluster options in force, as far as `crm_mon` shows them."""
     options = root.find("summary/cluster_options")
     return {} if options is None else options.attrib
 
 
-def other_movers(root: ET.Element) -> dict[str, str]:
+def find_other_ip_agents(root: ET.Element) -> dict[str, str]:
     """The resources that move an address by another resource agent, each with that agent."""
     return {
-        base_name(each): agent
+        get_base_name(each): agent
         for each in root.iterfind("resources//resource")
         if (agent := each.get("resource_agent", "")).endswith(_MOVERS)
     }
@@ -182,8 +195,8 @@ def _offline(nodes: Mapping[str, ET.Element], *, expected_up: bool) -> frozenset
 
 
 def _with_resources(
-    view: PacemakerView, root: ET.Element, node_name: str, watched: Iterable[str]
-) -> PacemakerView:
+    view: ClusterView, root: ET.Element, node_name: str, watched: Iterable[str]
+) -> ClusterView:
     roles: dict[str, str] = {}
     running_on: dict[str, frozenset[str]] = {}
     tops: dict[str, str] = {}
@@ -193,12 +206,12 @@ def _with_resources(
     for name in watched:
         ways = []
         for top in root.iterfind("resources/*"):
-            found = ways_in(top, name)
+            found = find_instance_sets_in(top, name)
             ways += found
             if found:
                 tops[name] = top.get("id", name)
-                banned[tops[name]] = frozenset(map(base_name, top.iter())) & bans
-        by_node = {node: state_on(node, ways, root) for node in view.node_ids}
+                banned[tops[name]] = frozenset(map(get_base_name, top.iter())) & bans
+        by_node = {node: get_state_on_node(node, ways, root) for node in view.node_ids}
         roles[name] = by_node.get(node_name, "stopped")
         if roles[name] in _LATER:
             roles[name], incomplete[name] = "starting", _LATER[roles[name]]
@@ -207,13 +220,13 @@ def _with_resources(
         name
         for top in root.iterfind("resources/group")
         if (name := top.get("id", "")) in tops.values()
-        and state_on(node_name, ways_in(top, name), root) != "started"
+        and get_state_on_node(node_name, find_instance_sets_in(top, name), root) != "started"
     )
     broken = frozenset(
         top.get("id", "")
         for top in root.iterfind("resources/group")
-        for member in view.failed_here.intersection(map(base_name, top))
-        if state_on(node_name, ways_in(top, member), root) == "stopped"
+        for member in view.failed_here.intersection(map(get_base_name, top))
+        if get_state_on_node(node_name, find_instance_sets_in(top, member), root) == "stopped"
     )
     promotable = root.iterfind("resources/clone[@multi_state='true']")
     return dataclasses.replace(
@@ -221,10 +234,10 @@ def _with_resources(
         broken=broken & unfinished,
         unfinished=unfinished,
         promotable=frozenset(clone.get("id", "") for clone in promotable),
-        followed=tuple(sorted(roles.keys() & other_movers(root))),
+        followed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
         roles=roles,
         running_on=running_on,
-        tops=tops,
+        top_level=tops,
         incomplete=incomplete,
         banned_here=banned,
     )

@@ -13,14 +13,14 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection
 from typing import Callable
 
-from eip_agent.calls.commands import COMMAND_SECONDS
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS
 from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS
-from eip_agent.observe.roles import base_name, ways_of
-from eip_agent.remember.sight import PacemakerView, Sight
+from eip_agent.observe.roles import find_instance_sets, get_base_name
+from eip_agent.remember.sight import ClusterView, NodeState
 from eip_agent.settings import Settings
 
-Look = Callable[[], tuple[PacemakerView, str]]
+Look = Callable[[], tuple[ClusterView, str]]
 
 UNPROBED_SECONDS = 300.0
 """Some clusters probe nothing (`enable-startup-probes`): there Pacemaker is believed in the end."""
@@ -38,7 +38,7 @@ class Probes:
         self._settings, self._system = settings, system
         self._doubted_since: dict[str, float] = {}
 
-    def checked(self, look: Look, before: Sight) -> tuple[PacemakerView, str]:
+    def checked(self, look: Look, before: NodeState) -> tuple[ClusterView, str]:
         """A look, in which what Pacemaker has not looked at here is `unknown`, not `stopped`."""
         seen, crm_mon = look()
         if seen.state not in SETTLED_STATES:
@@ -62,7 +62,7 @@ class Probes:
         """Those that have yet to be probed, None where the CIB cannot be read."""
         xpath = f"//node_state[@uname='{node}']//lrm_resource"
         command = [*shlex.split(self._settings.cibadmin), "--query", "--xpath", xpath]
-        done = self._system.run(command, COMMAND_SECONDS)
+        done = self._system.run(command, QUERY_TIMEOUT_SECONDS)
         if done.status not in (0, _NO_MATCH):
             return None
         try:
@@ -71,12 +71,12 @@ class Probes:
             return None
 
 
-def _is_doubted(before: Sight, name: str, crm_mon: str) -> bool:
+def _is_doubted(before: NodeState, name: str, crm_mon: str) -> bool:
     """Whether the last that was known of a resource is that it runs here, or may.
 
     An agent that has just started knows nothing yet. Our resource agent would have told it.
     """
-    word = before.words.get(name)
+    word = before.last_actions.get(name)
     if word is not None:
         return word.state == "started"
     role = before.last_roles.get(name)
@@ -85,14 +85,14 @@ def _is_doubted(before: Sight, name: str, crm_mon: str) -> bool:
 
 def is_ours(crm_mon: str, name: str) -> bool:
     """Whether a resource, or a part of it, is of our resource agent."""
-    ways = ways_of(ET.fromstring(crm_mon), name)  # noqa: S314 - Pacemaker's own
+    ways = find_instance_sets(ET.fromstring(crm_mon), name)  # noqa: S314 - Pacemaker's own
     copies = (copy for way in ways for found in way.members.values() for copy in found)
     return any(copy.get("resource_agent", "").endswith(_OURS) for copy in copies)
 
 
-def has_left(settings: Settings, s: Sight, system: System = REAL_SYSTEM) -> bool:
+def is_uninstalled(settings: Settings, snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
     """Whether Pacemaker shows now that it has no resource of ours; a stop waits little for that."""
-    if s.pacemaker_trouble or s.pacemaker.state == "offline":
+    if snapshot.cluster_error or snapshot.pacemaker.state == "offline":
         return False
     command = [*shlex.split(settings.crm_mon), "-1", "--inactive", "--output-as=xml"]
     shown = system.run(command, 2.0)
@@ -109,7 +109,7 @@ def unprobed(history: str, crm_mon: str, names: Collection[str]) -> list[str]:
     """
     found = ET.fromstring(history).iter("lrm_resource") if history else ()  # noqa: S314 - Pacemaker's own
     probed = {
-        base_name(each)
+        get_base_name(each)
         for each in found
         if any(op.get("op-status") != _UNDER_WAY for op in each.iterfind("lrm_rsc_op"))
     }
@@ -119,4 +119,6 @@ def unprobed(history: str, crm_mon: str, names: Collection[str]) -> list[str]:
 
 def _parts(root: ET.Element, name: str) -> set[str]:
     """The primitives of a resource; what is in a bundle has its history on a node of its own."""
-    return {part for way in ways_of(root, name) if not way.is_replica for part in way.members}
+    return {
+        part for way in find_instance_sets(root, name) if not way.is_replica for part in way.members
+    }

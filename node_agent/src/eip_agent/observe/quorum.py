@@ -10,15 +10,15 @@ import shlex
 from collections.abc import Collection
 from typing import Callable
 
-from eip_agent.calls.commands import COMMAND_SECONDS
-from eip_agent.calls.outcome import Outcome
+from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS
+from eip_agent.calls.outcome import CallStatus
 from eip_agent.calls.system import REAL_SYSTEM, System
 from eip_agent.observe.pacemaker import parse_quorum_mode
-from eip_agent.remember.sight import NEVER, PacemakerView
+from eip_agent.remember.sight import NEVER, ClusterView
 from eip_agent.settings import Settings
 
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
-MODEL = "eip_arbiter"
+QDEVICE_MODEL = "eip_arbiter"
 _AGAIN_SECONDS = 300.0
 
 _ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
@@ -29,22 +29,22 @@ _FLAGS = re.compile(r"^Flags:.*$", re.MULTILINE)
 _TOLERANT = re.compile(r"^Flags:.*(AutoTieBreaker|LastManStanding)", re.MULTILINE)
 
 
-def third_vote_nodes(conf: str) -> int:
+def count_qdevice_nodes(conf: str) -> int:
     """For how many nodes the text of corosync.conf asks for the third vote; 0 if it does not."""
-    is_on = re.search(rf"^\s*model:\s*{MODEL}\s*$", conf, re.MULTILINE)
+    is_on = re.search(rf"^\s*model:\s*{QDEVICE_MODEL}\s*$", conf, re.MULTILINE)
     return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_on else 0
 
 
-def configured_nodes() -> int:
+def read_qdevice_node_count() -> int:
     """The same of this node's file, which need not be there."""
     try:
         with open(COROSYNC_CONF, encoding="utf-8", errors="replace") as file:
-            return third_vote_nodes(file.read())
+            return count_qdevice_nodes(file.read())
     except OSError:
         return 0
 
 
-def votes(quorumtool: str) -> tuple[object, ...]:
+def parse_votes(quorumtool: str) -> tuple[object, ...]:
     """What of `corosync-quorumtool -s` the quorum depends on; empty where it says nothing.
 
     A quorum device that loses its vote changes nothing that Pacemaker shows.
@@ -53,12 +53,12 @@ def votes(quorumtool: str) -> tuple[object, ...]:
     return (numbers, rows, _FLAGS.findall(quorumtool)) if numbers else ()
 
 
-def members(quorumtool: str) -> list[int]:
+def parse_member_ids(quorumtool: str) -> list[int]:
     """The ids of the nodes that vote now; a quorum device has the number 0."""
     return [int(row["id"]) for row in _ROW.finditer(quorumtool) if int(row["id"])]
 
 
-def quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | None:
+def is_quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | None:
     """Whether the rest would be quorate at once if these nodes failed, None where nobody knows.
 
     Args:
@@ -66,10 +66,10 @@ def quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | None:
         node_ids: Corosync's ids of the nodes; a quorum device goes on to vote as it does now.
     """
     numbers = dict(_NUMBER.findall(quorumtool))
-    votes = {int(row["id"]): int(row["votes"]) for row in _ROW.finditer(quorumtool)}
-    if numbers.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= votes.keys():
+    parse_votes = {int(row["id"]): int(row["votes"]) for row in _ROW.finditer(quorumtool)}
+    if numbers.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= parse_votes.keys():
         return None
-    left = int(numbers["Total votes"]) - sum(votes[node_id] for node_id in node_ids)
+    left = int(numbers["Total votes"]) - sum(parse_votes[node_id] for node_id in node_ids)
     if left >= int(numbers["Quorum"]) or (left and " 2Node " in quorumtool):
         return True  # With two_node, a quorum device raises the quorum only while both are there.
     # Either of these may let the rest go on, at once or after a while.
@@ -84,20 +84,20 @@ class QuorumMode:
     ) -> None:
         self._system = system
         self._command = [*shlex.split(settings.corosync_quorumtool), "-s"]
-        self._asking = Outcome("Asking Corosync for its quorum", say, system)
+        self._asking = CallStatus("Asking Corosync for its quorum", say, system)
         self._asked: tuple[object, float] = (None, NEVER)
 
-    def of(self, seen: PacemakerView, known: str, now: float) -> str:
+    def of(self, seen: ClusterView, known: str, now: float) -> str:
         """The mode now; `known` is the last one, which stands while there is no need to ask."""
         who, (asked_for, at) = (seen.members, seen.node_ids), self._asked
         if known != "unknown" and who == asked_for and now - at < _AGAIN_SECONDS:
             return known
-        done = self._system.run(self._command, COMMAND_SECONDS)
+        done = self._system.run(self._command, QUERY_TIMEOUT_SECONDS)
         mode = parse_quorum_mode(done.output)
         if mode == "unknown":
             # A tool that fails says nothing of the quorum; the next look asks again.
-            self._asking.failed("unreadable", done.trouble())
+            self._asking.record_failure("unreadable", done.describe_error())
             return known
-        self._asking.succeeded()
+        self._asking.record_success()
         self._asked = (who, now)
         return mode

@@ -32,13 +32,13 @@ _STATES = {
     "Promoting": "starting",
 }
 
-REMOTE = "ocf:pacemaker:remote"
+REMOTE_AGENT = "ocf:pacemaker:remote"
 
 _BEST_FIRST = ("started", "starting", "leading", "incomplete", "failed", "stopped")
 
 
 @dataclass(frozen=True)
-class Way:
+class InstanceSet:
     """One way in which a resource can run: each of its primitives, in order, with its instances.
 
     A bundle has one for each replica; everything else has only one. In a replica the primitive runs
@@ -55,18 +55,18 @@ class Way:
         return [self.hosts.get(name, name) for name in names]
 
 
-def runs_on(root: ET.Element, name: str) -> frozenset[str]:
+def find_running_nodes(root: ET.Element, name: str) -> frozenset[str]:
     """The nodes of any kind on which a resource runs unharmed, remote and guest nodes included."""
-    ways = ways_of(root, name)
+    ways = find_instance_sets(root, name)
     nodes = {node.get("name", "") for node in root.iterfind("nodes/node")}
-    return frozenset(node for node in nodes if state_on(node, ways, root) == "started")
+    return frozenset(node for node in nodes if get_state_on_node(node, ways, root) == "started")
 
 
-def placed_on(root: ET.Element, name: str) -> frozenset[str]:
+def find_assigned_nodes(root: ET.Element, name: str) -> frozenset[str]:
     """The nodes on which a resource is in whatever state, but for copies that are not promoted."""
     return frozenset(
         place
-        for way in ways_of(root, name)
+        for way in find_instance_sets(root, name)
         for instances in way.members.values()
         for instance in instances
         if not is_unpromoted(instance) or instance.get("pending", "") in UNDER_WAY
@@ -74,10 +74,10 @@ def placed_on(root: ET.Element, name: str) -> frozenset[str]:
     )
 
 
-def unpromoted(root: ET.Element) -> frozenset[tuple[str, str]]:
+def find_unpromoted(root: ET.Element) -> frozenset[tuple[str, str]]:
     """The copies that run without being promoted, each by its name and its node."""
     return frozenset(
-        (base_name(copy), place.get("name", ""))
+        (get_base_name(copy), place.get("name", ""))
         for copy in root.iterfind("resources//resource")
         if is_unpromoted(copy)
         for place in copy.iterfind("node")
@@ -89,61 +89,65 @@ def is_unpromoted(instance: ET.Element) -> bool:
     return instance.get("role") in ("Unpromoted", "Slave")
 
 
-def ways_of(root: ET.Element, name: str) -> list[Way]:
+def find_instance_sets(root: ET.Element, name: str) -> list[InstanceSet]:
     """The ways in which a resource can run."""
-    return [way for top in root.iterfind("resources/*") for way in ways_in(top, name)]
+    return [way for top in root.iterfind("resources/*") for way in find_instance_sets_in(top, name)]
 
 
-def ways_in(top: ET.Element, name: str) -> list[Way]:
+def find_instance_sets_in(top: ET.Element, name: str) -> list[InstanceSet]:
     """The ways in which `name` can run, none where this element knows nothing of it."""
     replicas = top.findall("replica")
     if not replicas:
-        copies = copies_of(top, name)
-        return [Way(_by_name(copies))] if copies else []
+        copies = find_primitives(top, name)
+        return [InstanceSet(_by_name(copies))] if copies else []
     ways = []
     for replica in replicas:
         primitives = list(replica.iter("resource"))
         whole = top.get("id") == name
-        copies = [copy for copy in primitives if whole or base_name(copy) == name]
+        copies = [copy for copy in primitives if whole or get_base_name(copy) == name]
         hosts = {
             copy.get("id", ""): place.get("name", "")
             for copy in primitives
-            if copy.get("resource_agent") == REMOTE
+            if copy.get("resource_agent") == REMOTE_AGENT
             for place in copy.iterfind("node")
         }
         if copies:
-            ways.append(Way(_by_name(copies), True, hosts))
+            ways.append(InstanceSet(_by_name(copies), True, hosts))
     return ways
 
 
-def top_of(root: ET.Element, name: str) -> ET.Element | None:
+def find_top_level(root: ET.Element, name: str) -> ET.Element | None:
     """The outermost group, clone, bundle or resource in which a resource is."""
     return next((top for top in root.iterfind("resources/*") if name in _names_in(top)), None)
 
 
-def whole_of(root: ET.Element, name: str) -> str:
+def find_group_or_self(root: ET.Element, name: str) -> str:
     """What a resource starts and stops with: its group, or else itself."""
-    return next((base_name(each) for each in root.iter("group") if name in _names_in(each)), name)
+    return next(
+        (get_base_name(each) for each in root.iter("group") if name in _names_in(each)), name
+    )
 
 
-def family_of(root: ET.Element, name: str) -> frozenset[str]:
+def find_related_names(root: ET.Element, name: str) -> frozenset[str]:
     """The names by which constraints may mean a resource: its group's and its clone's too."""
     families = map(_names_in, root.iterfind("resources/*"))
     return frozenset().union(*(family for family in families if name in family))
 
 
 def _names_in(element: ET.Element) -> set[str]:
-    return {base_name(each) for each in element.iter() if each.tag != "node"}
+    return {get_base_name(each) for each in element.iter() if each.tag != "node"}
 
 
-def copies_of(element: ET.Element, name: str) -> list[ET.Element]:
+def find_primitives(element: ET.Element, name: str) -> list[ET.Element]:
     """The primitives that `name` stands for: itself, its clones' copies, or a group's members."""
-    if base_name(element) == name:
+    if get_base_name(element) == name:
         return list(element.iter("resource"))
-    return [copy for child in element if child.tag != "node" for copy in copies_of(child, name)]
+    return [
+        copy for child in element if child.tag != "node" for copy in find_primitives(child, name)
+    ]
 
 
-def base_name(element: ET.Element) -> str:
+def get_base_name(element: ET.Element) -> str:
     """A resource's name; a clone's instance is `eip:0`."""
     return element.get("id", "").split(":")[0]
 
@@ -151,16 +155,16 @@ def base_name(element: ET.Element) -> str:
 def _by_name(copies: Iterable[ET.Element]) -> dict[str, list[ET.Element]]:
     members: dict[str, list[ET.Element]] = {}
     for copy in copies:
-        members.setdefault(base_name(copy), []).append(copy)
+        members.setdefault(get_base_name(copy), []).append(copy)
     return members
 
 
-def state_on(node: str, ways: Iterable[Way], root: ET.Element) -> str:
+def get_state_on_node(node: str, ways: Iterable[InstanceSet], root: ET.Element) -> str:
     """One state for a resource on one node: the best of the ways in which it can run there."""
     return min((_way_on(node, way, root) for way in ways), key=_BEST_FIRST.index, default="stopped")
 
 
-def _way_on(node: str, way: Way, root: ET.Element) -> str:
+def _way_on(node: str, way: InstanceSet, root: ET.Element) -> str:
     """Started when all is that Pacemaker means to run: the members before the first disabled one.
 
     Where only the first members of a group run, and none starts, the others may follow; or this is
@@ -184,7 +188,9 @@ def _way_on(node: str, way: Way, root: ET.Element) -> str:
     return "leading" if meant[:1] == ["started"] else "stopped"
 
 
-def _member_state(node: str, way: Way, instances: Iterable[ET.Element], root: ET.Element) -> str:
+def _member_state(
+    node: str, way: InstanceSet, instances: Iterable[ET.Element], root: ET.Element
+) -> str:
     for instance in instances:
         places = way.places(instance)
         if node in places and len(places) > 1:

@@ -11,10 +11,16 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from eip_agent.calls.commands import NoAnswerError
+from eip_agent.calls.commands import CommandError
 from eip_agent.observe.cib import Cib
-from eip_agent.observe.pacemaker import options_of
-from eip_agent.observe.roles import REMOTE, base_name, is_true, runs_on, unpromoted
+from eip_agent.observe.pacemaker import get_cluster_options
+from eip_agent.observe.roles import (
+    REMOTE_AGENT,
+    find_running_nodes,
+    find_unpromoted,
+    get_base_name,
+    is_true,
+)
 
 _SECTIONS = ("crm_config", "nodes", "resources", "constraints")
 _FENCING = "stonith:"
@@ -23,7 +29,7 @@ _NOT_FAILED = ("0", "193")
 
 
 @dataclass(frozen=True)
-class Case:
+class Scenario:
     """What is supposed.
 
     `failed` are members that fail, `aside` other nodes that take no part. `banned` are resources,
@@ -37,7 +43,7 @@ class Case:
 
 
 @dataclass(frozen=True)
-class Outcome:
+class SimulationResult:
     """What the cluster comes to; nodes of any kind.
 
     `running` has for each resource where it runs, and `hoped` where it would if the copies that
@@ -57,15 +63,15 @@ class Simulation:
 
     def __init__(self, cib: Cib, now: ET.Element, names: Collection[str]) -> None:
         self.cib, self.now, self._names = cib, now, names
-        self._known: dict[Case, Outcome] = {}
+        self._known: dict[Scenario, SimulationResult] = {}
 
-    def after(self, case: Case) -> Outcome:
+    def after(self, case: Scenario) -> SimulationResult:
         """What the cluster comes to in a case."""
         if case not in self._known:
             self._known[case] = self._play(case)
         return self._known[case]
 
-    def _play(self, case: Case) -> Outcome:
+    def _play(self, case: Scenario) -> SimulationResult:
         values = {node: {"standby": "on"} for node in case.aside}
         for name, node in case.banned:
             values.setdefault(node, {})[f"fail-count-{name}#start_0"] = "INFINITY"
@@ -74,52 +80,58 @@ class Simulation:
         supposed = self.cib.with_attributes("supposed", values) if values else self.cib
         after, fenced = self._converged(supposed, case)
         hoped = self._places(self._promoted(after, case).shown, case)
-        return Outcome(self._places(after.shown, case), hoped, fenced, devices(after.shown))
+        return SimulationResult(
+            self._places(after.shown, case), hoped, fenced, devices(after.shown)
+        )
 
-    def _promoted(self, after: Cib, case: Case) -> Cib:
+    def _promoted(self, after: Cib, case: Scenario) -> Cib:
         """What follows if the copies that only start now get a score for their promotion."""
         scores: dict[str, dict[str, str]] = {}
-        for name, node in unpromoted(after.shown) - unpromoted(self.now):
-            if node not in runs_on(self.now, name):
+        for name, node in find_unpromoted(after.shown) - find_unpromoted(self.now):
+            if node not in find_running_nodes(self.now, name):
                 scores.setdefault(node, {})[f"master-{name}"] = "1"
-        if not scores or all(runs_on(after.shown, name) for name in self._names):
+        if not scores or all(find_running_nodes(after.shown, name) for name in self._names):
             return after
         scored = after.with_attributes("hoped", scores)
-        return self._converged(scored, Case(frozenset(), case.quorate))[0]
+        return self._converged(scored, Scenario(frozenset(), case.quorate))[0]
 
-    def _places(self, shown: ET.Element, case: Case) -> dict[str, frozenset[str]]:
+    def _places(self, shown: ET.Element, case: Scenario) -> dict[str, frozenset[str]]:
         """What cannot be fenced looks as if it ran on where it failed."""
-        return {name: runs_on(shown, name) - case.failed for name in self._names}
+        return {name: find_running_nodes(shown, name) - case.failed for name in self._names}
 
-    def _converged(self, cib: Cib, case: Case) -> tuple[Cib, frozenset[str]]:
+    def _converged(self, cib: Cib, case: Scenario) -> tuple[Cib, frozenset[str]]:
         """The CIB once nothing is left to do, and the nodes that are fenced on the way."""
         before, fenced = None, frozenset[str]()
         for after in cib.transitions(case.failed, case.quorate):
-            if options_of(self.now).get(fencing_option(self.now)) == "true":
+            if get_cluster_options(self.now).get(get_fencing_option_name(self.now)) == "true":
                 fenced |= _fenced(after.graph())
-            places = self._places(after.shown, case), unpromoted(after.shown)
+            places = self._places(after.shown, case), find_unpromoted(after.shown)
             if places == before:
                 return after, fenced
             before = places
-        raise NoAnswerError("crm_simulate comes to no end")
+        raise CommandError("crm_simulate comes to no end")
 
 
-def check_whole(cib: ET.Element) -> None:
+def check_cib_complete(cib: ET.Element) -> None:
     """Refuses a CIB that is not whole: from a part the scheduler would be wrong.
 
     Of an element that ACLs hide and a part of which they show, there is nothing but the name.
     """
     if not cib.get("validate-with"):
-        raise NoAnswerError("cibadmin shows no cib as a whole: ACLs hide a part of it")
+        raise CommandError("cibadmin shows no cib as a whole: ACLs hide a part of it")
     hidden = [name for name in _SECTIONS if cib.find(f"configuration/{name}") is None]
     hidden += [] if cib.find("status") is not None else ["status"]
     if hidden:
-        raise NoAnswerError(f"cibadmin shows no {', '.join(hidden)}: ACLs hide them")
+        raise CommandError(f"cibadmin shows no {', '.join(hidden)}: ACLs hide them")
 
 
-def fencing_option(crm_mon: ET.Element) -> str:
+def get_fencing_option_name(crm_mon: ET.Element) -> str:
     """The option that enables fencing; only versions that know its newer name show that."""
-    return "fencing-enabled" if "fencing-enabled" in options_of(crm_mon) else "stonith-enabled"
+    return (
+        "fencing-enabled"
+        if "fencing-enabled" in get_cluster_options(crm_mon)
+        else "stonith-enabled"
+    )
 
 
 def devices(crm_mon: ET.Element) -> dict[str, frozenset[str]]:
@@ -129,7 +141,7 @@ def devices(crm_mon: ET.Element) -> dict[str, frozenset[str]]:
         if each.get("resource_agent", "").startswith(_FENCING):
             well = each.get("role") == "Started" and not is_true(each, "failed")
             nodes = frozenset(place.get("name", "") for place in each.iterfind("node"))
-            name = base_name(each)
+            name = get_base_name(each)
             found[name] = found.get(name, frozenset()) | (nodes if well else frozenset())
     return found
 
@@ -139,7 +151,7 @@ def remotes(crm_mon: ET.Element) -> frozenset[str]:
     own = {
         each.get("id", "")
         for each in crm_mon.iterfind("resources/bundle/replica/resource")
-        if each.get("resource_agent") == REMOTE
+        if each.get("resource_agent") == REMOTE_AGENT
     }
     nodes = crm_mon.iterfind("nodes/node")
     return frozenset(
@@ -153,7 +165,7 @@ def failed_starts(crm_mon: ET.Element) -> frozenset[tuple[str, str]]:
     One that has expired counts until Pacemaker has forgotten it: it is tried again just then.
     """
     return frozenset(
-        (base_name(history), node.get("name", ""))
+        (get_base_name(history), node.get("name", ""))
         for node in crm_mon.iterfind("node_history/node")
         for history in node.iterfind("resource_history")
         if history.get("fail-count", "0") != "0"

@@ -12,8 +12,8 @@ from typing import Protocol
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
 
-from eip_agent.observe.metadata import InstanceMetadata, Keyring
-from eip_agent.remember.sight import PacemakerView
+from eip_agent.observe.metadata import CredentialCache, InstanceMetadata
+from eip_agent.remember.sight import ClusterView
 
 
 class ArbiterClient(Protocol):
@@ -28,14 +28,14 @@ class ArbiterClient(Protocol):
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
         """Read the cluster's state; return None if the arbiter does not know the cluster."""
 
-    def drop_ipv4(self) -> None:
+    def close_ipv4_connections(self) -> None:
         """Stop reusing the open IPv4 connections."""
 
 
 class CrmMon(Protocol):
     """Polls Pacemaker."""
 
-    def look(self, node_name: str) -> tuple[PacemakerView, str]:
+    def poll(self, node_name: str) -> tuple[ClusterView, str]:
         """Return the parsed output of `crm_mon`, and its XML."""
 
 
@@ -75,7 +75,7 @@ class Sources:
 
     arbiter: ArbiterClient
     metadata: InstanceMetadata
-    keyring: Keyring
+    keyring: CredentialCache
     crm_mon: CrmMon
     controller: ControllerProcess
     links: Links

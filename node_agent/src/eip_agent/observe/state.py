@@ -8,26 +8,26 @@ from typing import Callable
 
 from eip_contract.state import SETTLED, UNKNOWN_NODE, ClusterStatus
 
-from eip_agent.conclude.verdicts import UNREGISTERED_SECONDS
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, Sight
+from eip_agent.conclude.verdicts import REGISTRATION_GRACE_SECONDS
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import NEVER, NodeState
 from eip_agent.settings import Settings
 
 
-class State:
+class StatusTracker:
     """Puts it on the board, with what follows from it; every method from any thread."""
 
-    def __init__(self, board: Board, settings: Settings, say: Callable[..., None]) -> None:
-        self._board, self._settings, self._say = board, settings, say
+    def __init__(self, store: StateStore, settings: Settings, say: Callable[..., None]) -> None:
+        self._store, self._settings, self._say = store, settings, say
         self._unregistered_told = False
 
-    def take_answer(self, status: ClusterStatus, began: float) -> None:
+    def apply_response(self, status: ClusterStatus, began: float) -> None:
         """Takes in the state with which the control plane answered a report; from any thread.
 
         An answer may come late, after the table was read. Its version tells whether it is older.
         """
-        with self._board.changed:
-            known, read_at = self._board.glance().status, self._board.glance().status_at
+        with self._store.changed:
+            known, read_at = self._store.peek().status, self._store.peek().status_at
             same = known is not None and known.table_id == status.table_id
             if known is None or not same or status.version > known.version:
                 self.take(status, max(began, read_at))
@@ -36,16 +36,20 @@ class State:
 
     def take(self, status: ClusterStatus | None, began: float) -> None:
         """Takes in a state that was asked for at that time; None for a cluster that has none."""
-        with self._board.changed:
-            self._take(self._board.sight(), status, began)
+        with self._store.changed:
+            self._take(self._store.snapshot(), status, began)
 
-    def _take(self, s: Sight, status: ClusterStatus | None, began: float) -> None:
-        same = s.status is not None and status is not None and s.status.table_id == status.table_id
-        before = s.status.nodes if s.status is not None and same else {}
+    def _take(self, snapshot: NodeState, status: ClusterStatus | None, began: float) -> None:
+        same = (
+            snapshot.status is not None
+            and status is not None
+            and snapshot.status.table_id == status.table_id
+        )
+        before = snapshot.status.nodes if snapshot.status is not None and same else {}
         advanced = {
             # A word that comes late, as after an outage, may be that of a node that is dead; and
             # this read, which need not be consistent, may be older than the last one.
-            instance: s.advanced_at.get(instance, NEVER if node.is_late else began)
+            instance: snapshot.advanced_at.get(instance, NEVER if node.is_late else began)
             if (before.get(instance, UNKNOWN_NODE).last_report or (0, 0)) >= node.last_report
             or node.is_late
             else began
@@ -53,9 +57,9 @@ class State:
             if node.last_report
         }
         for address in () if status is None else status.addresses.values():
-            old = s.address(address.resource)
+            old = snapshot.address(address.resource)
             if old is None or (old.holder, old.term) != (address.holder, address.term):
-                self._board.metadata_wake.set()
+                self._store.metadata_wake.set()
                 holder = address.holder or "nobody"
                 self._say(
                     "The control plane says who holds the address",
@@ -64,33 +68,33 @@ class State:
                     holder=(status.node(holder).name or holder) if status else holder,
                     term=address.term,
                 )
-        self._board.know(
+        self._store.update(
             status=status,
             status_at=began,
             advanced_at=advanced,
-            unregistered_since=self._unregistered_since(s, status, began),
+            unregistered_since=self._unregistered_since(snapshot, status, began),
         )
-        is_news = self._board.glance().orders.keys() != s.orders.keys()
+        is_news = self._store.peek().orders.keys() != snapshot.orders.keys()
         if is_news:
-            self._board.observer_wake.set()
-        if is_news or s.owed:
-            self._board.order_wake.set()
+            self._store.cluster_wake.set()
+        if is_news or snapshot.pending_cleanups:
+            self._store.action_wake.set()
         self._renew_words()
 
     def _unregistered_since(
-        self, s: Sight, status: ClusterStatus | None, began: float
+        self, snapshot: NodeState, status: ClusterStatus | None, began: float
     ) -> float | None:
         """Since when the state does not have this instance; told once that is no delay any more."""
-        if status and status.node(s.instance_id).last_report:
+        if status and status.node(snapshot.instance_id).last_report:
             self._unregistered_told = False
             return None
-        since = began if s.unregistered_since is None else s.unregistered_since
-        if not self._unregistered_told and began - since >= UNREGISTERED_SECONDS:
+        since = began if snapshot.unregistered_since is None else snapshot.unregistered_since
+        if not self._unregistered_told and began - since >= REGISTRATION_GRACE_SECONDS:
             self._unregistered_told = True
             self._say(
                 "The control plane does not have this instance: what it reports counts for nothing",
                 priority=LOG_WARNING,
-                instance=s.instance_id,
+                instance=snapshot.instance_id,
                 look_at=f"the instance's tag eip-arbiter:cluster = {self._settings.cluster_id}",
             )
         return since
@@ -100,14 +104,14 @@ class State:
 
         Another table counts its terms anew; whoever holds the address there holds it by those.
         """
-        s = self._board.sight()
-        for resource, word in s.words.items():
-            address = s.address(resource)
-            if s.status is None or address is None or address.holder != s.instance_id:
+        snapshot = self._store.snapshot()
+        for resource, word in snapshot.last_actions.items():
+            address = snapshot.address(resource)
+            if snapshot.status is None or address is None or address.holder != snapshot.instance_id:
                 continue
-            table_id, seen = s.status.table_id, s.own_node.last_report or (0, 0)
+            table_id, seen = snapshot.status.table_id, snapshot.own_node.last_report or (0, 0)
             # A read may be older than the last one: nothing from before the start renews its word.
-            counts = word.state == "started" and s.status_at > word.at and seen >= word.claim
+            counts = word.state == "started" and snapshot.status_at > word.at and seen >= word.claim
             came = address.phase == SETTLED and not word.public_ip and address.metadata_ip
             first = word.unread or came
             if counts and (first or (word.term, word.table_id) != (address.term, table_id)):
@@ -116,7 +120,7 @@ class State:
                     term=address.term,
                     table_id=table_id,
                     public_ip=address.metadata_ip if address.phase == SETTLED else word.public_ip,
-                    granted_at=s.status_at,
+                    granted_at=snapshot.status_at,
                     unread=False,
                 )
-                self._board.set_word(resource, new)
+                self._store.set_last_action(resource, new)

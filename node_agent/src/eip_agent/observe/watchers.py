@@ -11,17 +11,22 @@ from typing import Any, Callable
 
 from eip_contract.report import MAX_NODES
 
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.calls.outcome import Outcome
-from eip_agent.conclude.unheard import sighting
-from eip_agent.conclude.view import SETTLED_STATES, SETTLING_SECONDS, lost_peers, resource_state
-from eip_agent.observe.corosync import NoReadingError
+from eip_agent.calls.channel import AwsError
+from eip_agent.calls.outcome import CallStatus
+from eip_agent.conclude.unheard import update_imds_observation
+from eip_agent.conclude.view import (
+    SETTLED_STATES,
+    SETTLING_SECONDS,
+    find_lost_peers,
+    get_resource_state,
+)
+from eip_agent.observe.corosync import LinkQueryError
 from eip_agent.observe.probes import Probes
 from eip_agent.observe.quorum import QuorumMode
 from eip_agent.observe.sources import Sources
-from eip_agent.observe.state import State
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, OPEN, PacemakerView, Sight, Word
+from eip_agent.observe.state import StatusTracker
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import NEVER, VOTE_PENDING, ClusterView, LastAction, NodeState
 from eip_agent.settings import Settings
 
 _STARTING_SECONDS, _TROUBLED_SECONDS, _HALF_SECONDS = 0.5, 2.0, 5.0
@@ -33,52 +38,52 @@ that bring nothing: a look that fails is the absence of a reading, and no word o
 _UNREADABLE, _NOT_RUNNING = ("offline", "unknown"), ("stopped", "unknown")
 
 
-class Watchers:
+class ClusterMonitor:
     """The steps of all watching threads; each step runs in one thread only."""
 
     def __init__(
         self,
-        board: Board,
+        store: StateStore,
         settings: Settings,
         sources: Sources,
         say: Callable[..., None],
     ) -> None:
-        self._board, self._settings, self._say = board, settings, say
-        self._sources, self._system = sources, board.system
-        self._asking_corosync = Outcome("Asking Corosync for its links", say, board.system)
-        self._quorum = QuorumMode(settings, say, board.system)
-        self._probes = Probes(settings, board.system)
+        self._store, self._settings, self._say = store, settings, say
+        self._sources, self._system = sources, store.system
+        self._asking_corosync = CallStatus("Asking Corosync for its links", say, store.system)
+        self._quorum = QuorumMode(settings, say, store.system)
+        self._probes = Probes(settings, store.system)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
         self._first_look_at: float | None = None
         self._links_at = self._joined_at = NEVER
-        self.state = State(board, settings, say)
+        self.state = StatusTracker(store, settings, say)
 
     def observe(self) -> float:
         """Asks Pacemaker, and reads notes that the resource agent left while nobody answered."""
         began = self._system.monotonic()
-        known = self._board.sight()
+        known = self._store.snapshot()
         seen, text = self._probes.checked(
-            lambda: self._sources.crm_mon.look(known.node_name), known
+            lambda: self._sources.crm_mon.poll(known.node_name), known
         )
         unread = seen.state in _UNREADABLE
         if not unread:
             self._sources.controller.remember()
         mode = "unknown" if unread else self._quorum.of(seen, known.quorum_mode, began)
-        with self._board.changed:
+        with self._store.changed:
             if seen.node_name:
-                self._board.know(node_name=seen.node_name)
-            before = self._board.sight()
+                self._store.update(node_name=seen.node_name)
+            before = self._store.snapshot()
             for name in self._settings.resources:
-                if self._board.words.drop_note("released", name):
+                if self._store.runtime_files.clear_flag("released", name):
                     self._say("The resource was stopped while the agent was away", resource=name)
-                    self._board.set_word(name, Word("stopped", began))
+                    self._store.set_last_action(name, LastAction("stopped", began))
             self._note_reading(seen, gone=before.corosync_gone)
             if seen.state not in _UNREADABLE:
                 facts = self._facts(before, seen, began)
                 facts |= {"pacemaker_at": began, "crm_mon": text}
-                self._board.know(pacemaker=seen, quorum_mode=mode, **facts)
+                self._store.update(pacemaker=seen, quorum_mode=mode, **facts)
             elif self._stands(before, began):
-                self._board.know()
+                self._store.update()
             else:
                 # Corosync may still tell of links: keep who is who. While it answers, no
                 # connection to Pacemaker is no more than a look that failed: both must say so.
@@ -87,31 +92,39 @@ class Watchers:
                     state = "unknown"
                 # The arbiter knows a group only from its holder, so that is kept as well.
                 seen = dataclasses.replace(
-                    seen, state=state, node_ids=kept.node_ids, left=kept.left, tops=kept.tops
+                    seen,
+                    state=state,
+                    node_ids=kept.node_ids,
+                    left=kept.left,
+                    top_level=kept.top_level,
                 )
-                self._board.know(pacemaker=seen, quorum_mode=mode)
-        s = self._board.sight()
-        self._tell_membership(before.pacemaker, s.pacemaker)
-        self._board.outlook_wake.set()
-        if _starting(s):
+                self._store.update(pacemaker=seen, quorum_mode=mode)
+        snapshot = self._store.snapshot()
+        self._tell_membership(before.pacemaker, snapshot.pacemaker)
+        self._store.readiness_wake.set()
+        if _starting(snapshot):
             return _STARTING_SECONDS
-        troubled = seen.state not in ("online", "standby") or lost_peers(s) or s.orders
+        troubled = (
+            seen.state not in ("online", "standby") or find_lost_peers(snapshot) or snapshot.orders
+        )
         # No alert tells that a new member has published its instance id.
         meets = (
             len(seen.instances) < len(seen.members) and began - self._joined_at < SETTLING_SECONDS
         )
         return _TROUBLED_SECONDS if troubled or meets else self._settings.report_seconds
 
-    def _note_reading(self, seen: PacemakerView, *, gone: bool) -> None:
+    def _note_reading(self, seen: ClusterView, *, gone: bool) -> None:
         if seen.state == "unknown":
             reason = seen.unreadable or "crm_mon gives no readable answer"
-            self._board.looking.failed("unreadable", reason)
+            self._store.cluster_polls.record_failure("unreadable", reason)
         elif seen.state == "offline" and not gone:
-            self._board.looking.failed("offline", "crm_mon is not connected, but Corosync is there")
+            self._store.cluster_polls.record_failure(
+                "offline", "crm_mon is not connected, but Corosync is there"
+            )
         else:
-            self._board.looking.succeeded()
+            self._store.cluster_polls.record_success()
 
-    def _stands(self, before: Sight, now: float) -> bool:
+    def _stands(self, before: NodeState, now: float) -> bool:
         """Whether the view in force, for want of a reading, goes on to stand.
 
         Not where Corosync is gone: Pacemaker cannot do without, so two sources agree.
@@ -122,12 +135,15 @@ class Watchers:
             self._first_look_at = now
         since = max(before.pacemaker_at, self._first_look_at)
         # Half of a group serves nobody, and a Pacemaker that has crashed will not start the rest.
-        parts = {(top, resource_state(before, name)) for name, top in before.pacemaker.tops.items()}
+        parts = {
+            (top, get_resource_state(before, name))
+            for name, top in before.pacemaker.top_level.items()
+        }
         is_half = any((top, "started") in parts for top, state in parts if state in _NOT_RUNNING)
         return now - since < (_HALF_SECONDS if is_half else self._stands_seconds)
 
     @staticmethod
-    def _facts(before: Sight, seen: PacemakerView, began: float) -> dict[str, Any]:
+    def _facts(before: NodeState, seen: ClusterView, began: float) -> dict[str, Any]:
         """What follows from a view that was read; only a settled one tells of resources."""
         if seen.state not in SETTLED_STATES:
             return {}
@@ -143,7 +159,7 @@ class Watchers:
         met = dict.fromkeys((*seen.instances, *before.peers))
         whole = {
             name: began
-            for name, top in seen.tops.items()
+            for name, top in seen.top_level.items()
             if seen.roles.get(name) == "started" and top not in seen.unfinished
         }
         return {
@@ -158,12 +174,12 @@ class Watchers:
             "ever_seen": before.ever_seen | set(seen.members),
             "contradicted_since": {
                 name: before.contradicted_since.get(name, began)
-                for name, word in before.words.items()
+                for name, word in before.last_actions.items()
                 if word.state == "started" and seen.roles.get(name) == "stopped"
             },
         }
 
-    def _tell_membership(self, before: PacemakerView, after: PacemakerView) -> None:
+    def _tell_membership(self, before: ClusterView, after: ClusterView) -> None:
         if (before.state, before.members) != (after.state, after.members):
             self._joined_at = self._system.monotonic()
             self._say(
@@ -177,39 +193,41 @@ class Watchers:
     def watch_links(self) -> float:
         """Asks Corosync which nodes its links reach."""
         if self._sources.controller.has_ended():
-            self._board.observer_wake.set()
-        s = self._board.glance()
-        names = {i: name for name, i in s.pacemaker.node_ids.items() if name != s.node_name}
-        links, gone = self._read_links(s, names)
-        if links != s.links or gone != s.corosync_gone:
+            self._store.cluster_wake.set()
+        snapshot = self._store.peek()
+        names = {
+            i: name for name, i in snapshot.pacemaker.node_ids.items() if name != snapshot.node_name
+        }
+        links, gone = self._read_links(snapshot, names)
+        if links != snapshot.links or gone != snapshot.corosync_gone:
             reached = ",".join(sorted(names.get(i, "?") for i, up in (links or {}).items() if up))
             self._say("Corosync's links changed", reaches=reached, readable=links is not None)
-            with self._board.changed:
-                seen = self._board.glance().pacemaker
+            with self._store.changed:
+                seen = self._store.peek().pacemaker
                 if seen.state == "offline" and not gone:
                     # It takes both to say so, and Pacemaker may start before the next look at it.
                     seen = dataclasses.replace(seen, state="unknown")
-                self._board.know(pacemaker=seen, links=links, corosync_gone=gone)
-            self._board.observer_wake.set()
-            if s.ballot:
-                self._board.status_wake.set()  # or a calm node would take itself for unheard
+                self._store.update(pacemaker=seen, links=links, corosync_gone=gone)
+            self._store.cluster_wake.set()
+            if snapshot.ballot:
+                self._store.status_wake.set()  # or a calm node would take itself for unheard
         return self._settings.link_seconds
 
     def _read_links(
-        self, s: Sight, names: Mapping[int, str]
+        self, snapshot: NodeState, names: Mapping[int, str]
     ) -> tuple[Mapping[int, bool] | None, bool]:
         """What the links reach, None where that is not known, and whether Corosync is gone."""
         began = self._system.monotonic()
         try:
             links = self._sources.links.read(names)
-        except NoReadingError as error:
-            self._asking_corosync.failed("unreadable", str(error))
-            self._board.know(links_unread=True)
+        except LinkQueryError as error:
+            self._asking_corosync.record_failure("unreadable", str(error))
+            self._store.update(links_unread=True)
             stands = began - self._links_at < self._stands_seconds
-            return (s.links, s.corosync_gone) if stands else (None, False)
-        self._asking_corosync.succeeded()
-        if s.links_unread:
-            self._board.know(links_unread=False)
+            return (snapshot.links, snapshot.corosync_gone) if stands else (None, False)
+        self._asking_corosync.record_success()
+        if snapshot.links_unread:
+            self._store.update(links_unread=False)
         self._links_at = began
         return links, links is None
 
@@ -217,17 +235,17 @@ class Watchers:
         """Reads the cluster's state from the table."""
         began = self._system.monotonic()
         try:
-            status = self._sources.arbiter.get_status(consistent=_starting(self._board.glance()))
-        except ExchangeError as error:
-            self._board.reading.failed(error.code, str(error))
+            status = self._sources.arbiter.get_status(consistent=_starting(self._store.peek()))
+        except AwsError as error:
+            self._store.status_reads.record_failure(error.code, str(error))
         else:
-            self._board.reading.succeeded()
+            self._store.status_reads.record_success()
             self.state.take(status, began)
-        if _starting(s := self._board.sight()) or s.vote == OPEN:
+        if _starting(snapshot := self._store.snapshot()) or snapshot.vote == VOTE_PENDING:
             return _STATUS_STARTING_SECONDS
         # What an order had Pacemaker do is taken back once it is over.
-        ordered = self._board.glance().orders
-        calm = not ordered and self._board.cadence_seconds >= self._settings.report_seconds
+        ordered = self._store.peek().orders
+        calm = not ordered and self._store.report_interval_seconds >= self._settings.report_seconds
         return self._settings.status_seconds if calm else self._settings.fast_report_seconds
 
     def refresh_credentials(self) -> float:
@@ -238,10 +256,10 @@ class Watchers:
         """
         try:
             self._sources.keyring.refresh()
-        except ExchangeError as error:
-            self._board.refreshing_credentials.failed(error.code, str(error))
+        except AwsError as error:
+            self._store.credential_refreshes.record_failure(error.code, str(error))
             return self._settings.fast_report_seconds
-        self._board.refreshing_credentials.succeeded()
+        self._store.credential_refreshes.record_success()
         return self._settings.report_seconds
 
     def ask_metadata(self) -> float:
@@ -249,36 +267,47 @@ class Watchers:
         ips, asked = None, self._system.monotonic()
         try:
             ips = self._sources.metadata.public_ips()
-        except ExchangeError as error:
-            self._board.asking_metadata.failed(error.code, str(error))
+        except AwsError as error:
+            self._store.imds_reads.record_failure(error.code, str(error))
         else:
-            self._board.asking_metadata.succeeded()
-        if ips is not None and ips != self._board.glance().public_ips:
+            self._store.imds_reads.record_success()
+        if ips is not None and ips != self._store.peek().public_ips:
             # EC2 took or gave an address: a connection that was made by the old one is dead.
-            self._sources.arbiter.drop_ipv4()
-        with self._board.changed:
-            s = self._board.sight()
-            seen = {name: each for name in s.words if (each := sighting(s, name, ips, asked))}
-            self._board.know(public_ips=ips, sightings=seen)
+            self._sources.arbiter.close_ipv4_connections()
+        with self._store.changed:
+            snapshot = self._store.snapshot()
+            seen = {
+                name: each
+                for name in snapshot.last_actions
+                if (each := update_imds_observation(snapshot, name, ips, asked))
+            }
+            self._store.update(public_ips=ips, imds_observations=seen)
         absent = any(not each.is_here for each in seen.values())
-        fresh = any(s.now - word.associated_at < _FRESH_GRANT_SECONDS for word in s.words.values())
-        odd = ips is None or absent or _is_missed(s, ips) or _is_disputed(s)
-        near = fresh or _starting(s) or odd
+        fresh = any(
+            snapshot.now - word.associated_at < _FRESH_GRANT_SECONDS
+            for word in snapshot.last_actions.values()
+        )
+        odd = ips is None or absent or _is_missed(snapshot, ips) or _is_disputed(snapshot)
+        near = fresh or _starting(snapshot) or odd
         return self._settings.fast_report_seconds if near else self._settings.report_seconds
 
 
-def _starting(s: Sight) -> bool:
-    return any(word.state == "starting" for word in s.words.values())
+def _starting(snapshot: NodeState) -> bool:
+    return any(word.state == "starting" for word in snapshot.last_actions.values())
 
 
-def _is_disputed(s: Sight) -> bool:
+def _is_disputed(snapshot: NodeState) -> bool:
     """Whether the state has another node hold what was started here: EC2 then knows which is so."""
-    held = {name: s.address(name) for name, word in s.words.items() if word.state == "started"}
-    return any(a is not None and a.holder != s.instance_id for a in held.values())
+    held = {
+        name: snapshot.address(name)
+        for name, word in snapshot.last_actions.items()
+        if word.state == "started"
+    }
+    return any(a is not None and a.holder != snapshot.instance_id for a in held.values())
 
 
-def _is_missed(s: Sight, ips: tuple[str, ...]) -> bool:
+def _is_missed(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
     """Whether an address that is granted to this instance does not show here, or not yet."""
-    addresses = s.status.addresses.values() if s.status else ()
-    mine = (address.metadata_ip for address in addresses if address.holder == s.instance_id)
+    addresses = snapshot.status.addresses.values() if snapshot.status else ()
+    mine = (address.metadata_ip for address in addresses if address.holder == snapshot.instance_id)
     return any(ip and ip not in ips for ip in mine)

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from eip_contract.report import ReasonCode
 
-from eip_agent.observe.pacemaker import options_of
-from eip_agent.observe.roles import base_name, is_unpromoted, top_of
+from eip_agent.observe.pacemaker import get_cluster_options
+from eip_agent.observe.roles import find_top_level, get_base_name, is_unpromoted
 from eip_agent.observe.ties import score
 
 _PARTS = ("resource", "group", "clone", "bundle")
@@ -46,7 +46,7 @@ class Reason(NamedTuple):
 
 def why_not(root: ET.Element, name: str, node: str) -> Reason:
     """The likeliest reason; `root` is what `crm_mon` showed before anything was simulated."""
-    top = top_of(root, name)
+    top = find_top_level(root, name)
     if top is None:
         return Reason(ReasonCode.RESOURCE_MISSING, f"Pacemaker has no resource {name}")
     reasons = itertools.chain(
@@ -59,7 +59,7 @@ def why_not(root: ET.Element, name: str, node: str) -> Reason:
 def failure_of(root: ET.Element, name: str, node: str) -> Reason:
     """That a resource failed on a node when it last started or was promoted, and is tried again."""
     found = root.iterfind(f"node_history/node[@name='{node}']/resource_history")
-    counts = (each.get("fail-count", "") for each in found if base_name(each) == name)
+    counts = (each.get("fail-count", "") for each in found if get_base_name(each) == name)
     count = next((f" (fail count {count})" for count in counts if count), "")
     message = f"a start or promotion of {name} failed on {node}{count}, and it is tried again"
     return Reason(ReasonCode.START_RETRYING, message)
@@ -68,7 +68,7 @@ def failure_of(root: ET.Element, name: str, node: str) -> Reason:
 def _of_the_node(root: ET.Element, node: str) -> Iterator[Reason]:
     """What speaks against any resource on the node, the widest first."""
     for option, code in _CLUSTER_OPTIONS.items():
-        if options_of(root).get(option) == "true":
+        if get_cluster_options(root).get(option) == "true":
             yield Reason(code, f"{option} is true")
     for here in root.iterfind(f"nodes/node[@name='{node}']"):
         for state, code in _NODE_STATES.items():
@@ -86,22 +86,23 @@ def _of_the_resource(root: ET.Element, top: ET.Element, node: str) -> Iterator[R
     for part in parts:
         if part.get("target_role", "").lower() == "stopped":
             yield Reason(
-                ReasonCode.RESOURCE_DISABLED, f"target-role of {base_name(part)} is Stopped"
+                ReasonCode.RESOURCE_DISABLED, f"target-role of {get_base_name(part)} is Stopped"
             )
         # What is blocked is not managed either.
         if part.get("blocked") == "true":
             yield Reason(
                 ReasonCode.RESOURCE_BLOCKED,
-                f"{base_name(part)} is blocked: it could not be stopped, or runs more than once",
+                f"{get_base_name(part)} is blocked: it could not be stopped, or runs more than once",
             )
         elif part.get("managed") == "false":
-            yield Reason(ReasonCode.RESOURCE_UNMANAGED, f"{base_name(part)} is not managed")
-    names = set(map(base_name, parts))
+            yield Reason(ReasonCode.RESOURCE_UNMANAGED, f"{get_base_name(part)} is not managed")
+    names = set(map(get_base_name, parts))
     for failed in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
         count, threshold = failed.get("fail-count", "0"), failed.get("migration-threshold", "")
-        if base_name(failed) in names and score(count) >= score(threshold or "INFINITY"):
+        if get_base_name(failed) in names and score(count) >= score(threshold or "INFINITY"):
             yield Reason(
-                ReasonCode.RESOURCE_FAILED, f"{base_name(failed)} has failed (fail count {count})"
+                ReasonCode.RESOURCE_FAILED,
+                f"{get_base_name(failed)} has failed (fail count {count})",
             )
     for ban in root.iterfind(f"bans/ban[@node='{node}']"):
         if ban.get("resource") in names:
@@ -114,4 +115,4 @@ def _of_its_copies(top: ET.Element, node: str) -> Iterator[Reason]:
     """That a copy runs on the node, which is not enough."""
     for copy in top.iter("resource"):
         if is_unpromoted(copy) and copy.find(f"node[@name='{node}']") is not None:
-            yield Reason(ReasonCode.NOT_PROMOTED, f"{base_name(copy)} would not be promoted")
+            yield Reason(ReasonCode.NOT_PROMOTED, f"{get_base_name(copy)} would not be promoted")

@@ -15,7 +15,7 @@ from typing import Any
 
 from eip_contract.validation import parse_json_object
 
-from eip_agent.remember.sight import Word
+from eip_agent.remember.sight import LastAction
 
 _MOST_BYTES = 1024 * 1024
 _STORED_KEYS = {
@@ -97,7 +97,7 @@ class Files:
 REAL_FILES = Files()
 
 
-class Words:
+class RuntimeFiles:
     """The resource agent's last words, and notes that either agent leaves: empty files.
 
     `released`: the resource stopped while this agent was away. `failed`: Pacemaker counts a failure
@@ -108,17 +108,17 @@ class Words:
         self._run_dir, self._files = run_dir, files
         self._path = os.path.join(run_dir, "words.json")
 
-    def load(self, now: float) -> dict[str, Word]:
+    def load(self, now: float) -> dict[str, LastAction]:
         """The remembered words as of `now`; a start that was waiting has to be said again."""
         return {
-            name: Word(
+            name: LastAction(
                 at=now, **{field: raw[key] for field, key in _STORED_KEYS.items() if key in raw}
             )
             for name, raw in self._files.read_json(self._path).items()
             if isinstance(raw, dict) and raw.get("state") in ("started", "stopped")
         }
 
-    def save(self, words: dict[str, Word]) -> None:
+    def save(self, words: dict[str, LastAction]) -> None:
         """Remembers the words, or else none: after a restart, older ones would be believed."""
         plain = {
             name: {key: getattr(word, field) for field, key in _STORED_KEYS.items()}
@@ -130,14 +130,14 @@ class Words:
             self._files.remove(self._path)
             raise
 
-    def has_note(self, kind: str, resource: str) -> bool:
+    def has_flag(self, kind: str, resource: str) -> bool:
         """Whether there is such a note."""
         return self._files.exists(f"{self._run_dir}/{kind}.{resource}")
 
-    def leave_note(self, kind: str, resource: str) -> None:
+    def set_flag(self, kind: str, resource: str) -> None:
         """Leaves a note, unless there is one or no room for it."""
         self._files.touch(f"{self._run_dir}/{kind}.{resource}")
 
-    def drop_note(self, kind: str, resource: str) -> bool:
+    def clear_flag(self, kind: str, resource: str) -> bool:
         """Removes a resource's note and tells whether there was one."""
         return self._files.remove(f"{self._run_dir}/{kind}.{resource}")

@@ -14,27 +14,27 @@ from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import Ballot
 
 NEVER = float("-inf")
-OPEN = "open"
+VOTE_PENDING = "open"
 
 
 @dataclass(frozen=True)
-class PacemakerView:
+class ClusterView:
     """The cluster as Pacemaker on this node sees it; nodes by Pacemaker's names.
 
     `node_name` is this node's, as Pacemaker spells it, empty where it shows no such node;
-    `unreadable` says why the state is `unknown`. `strange` are members whose names no report can
+    `unreadable` says why the state is `unknown`. `invalid_names` are members whose names no report can
     carry, which are therefore left out. `online` are members that may run resources.
     `lost` are nodes that went without a word, `left` those that said goodbye. `roles` has a report
     state for each watched resource on this node, `running_on` the nodes where it runs unharmed,
-    `tops` the outermost group or clone around it, `failed_here` those that failed here.
+    `top_level` the outermost group or clone around it, `failed_here` those that failed here.
     `incomplete` names those of which a part runs here and no other part starts, and what such a
     resource is once it has stayed so: `started` or `stopped`. Until then it is `starting`.
-    `under_way`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
-    `unfinished`: the groups among `tops` that do not run here as a whole; `broken`: those of
+    `is_in_transition`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
+    `unfinished`: the groups among `top_level` that do not run here as a whole; `broken`: those of
     them in which a member that is not watched has failed here, and is stopped.
     `instances`: the instance ids of the members whose agents have published them.
     `heard`: the members whose agents say that the arbiter takes in their reports.
-    `banned_here`: for each of `tops`, its parts that a constraint keeps off this node.
+    `banned_here`: for each of `top_level`, its parts that a constraint keeps off this node.
     `promotable`: the clones that have a promoted role.
     `followed`: the watched resources whose address another resource agent moves.
     """
@@ -42,7 +42,7 @@ class PacemakerView:
     state: str = "unknown"
     node_name: str = ""
     unreadable: str = ""
-    strange: tuple[str, ...] = ()
+    invalid_names: tuple[str, ...] = ()
     dc: str | None = None
     quorate: bool = False
     members: tuple[str, ...] = ()
@@ -52,11 +52,11 @@ class PacemakerView:
     node_ids: Mapping[str, int] = dataclasses.field(default_factory=dict)
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
     running_on: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
-    tops: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    top_level: Mapping[str, str] = dataclasses.field(default_factory=dict)
     failed_here: frozenset[str] = frozenset()
     failing: tuple[str, ...] = ()
     incomplete: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    under_way: bool = False
+    is_in_transition: bool = False
     unfinished: frozenset[str] = frozenset()
     broken: frozenset[str] = frozenset()
     promotable: frozenset[str] = frozenset()
@@ -67,7 +67,7 @@ class PacemakerView:
 
 
 @dataclass(frozen=True)
-class Chance:
+class Placement:
     """What Pacemaker's scheduler would make of a resource; None is what it could not be asked.
 
     `could_run`: whether it would run on this node, given the chance. `next_node`: on which node
@@ -83,7 +83,7 @@ class Chance:
 
 
 @dataclass(frozen=True)
-class Word:
+class LastAction:
     """The resource agent's last word on a resource here: `starting`, `started` or `stopped`.
 
     `at` is monotonic. `claim` is the first (incarnation, seq) that can carry a start; `term`,
@@ -112,7 +112,7 @@ class Word:
 
 
 @dataclass(frozen=True)
-class Sighting:
+class ImdsObservation:
     """Reads of the metadata service that agree whether an address is here: from `since` to `at`.
 
     `is_change`: an earlier read, after the resource agent's last word, said the opposite.
@@ -125,13 +125,13 @@ class Sighting:
 
 
 @dataclass(frozen=True)
-class Sight:
+class NodeState:
     """All that one look at the world rests on; times are this machine's monotonic seconds.
 
     `pacemaker_at` and `status_at` are when the reading that brought them began: a view that only
-    stands because the looks since then brought nothing keeps its time, and `pacemaker_trouble` says
-    what went wrong. `crm_mon` is the text of the last one that could be read, `chances` has what
-    Pacemaker's scheduler last said of each resource, which still held at `chances_at`, and
+    stands because the looks since then brought nothing keeps its time, and `cluster_error` says
+    what went wrong. `crm_mon` is the text of the last one that could be read, `placements` has what
+    Pacemaker's scheduler last said of each resource, which still held at `placements_at`, and
     `tolerated` the bad health in spite of which it would run one of them here. `links` is
     None while it is not known what Corosync's links reach, `corosync_gone` only while Corosync
     positively does not answer here, `links_unread` while the last question about its links brought
@@ -140,22 +140,22 @@ class Sight:
     resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
     `whole_at`: when a resource was last seen running here with all of its group.
     `peers`: the instances that were ever among the members, the latest first.
-    `owed` are resources with a refused start that Pacemaker is yet to forget.
+    `pending_cleanups` are resources with a refused start that Pacemaker is yet to forget.
     `advanced_at` tells for each instance when its last report was seen to advance.
     `unregistered_since`: since when the state, as far as it could be
-    read, does not have this instance, None while it does. `publish_trouble` and `status_trouble`
-    are empty while the control plane answers, `pacemaker_trouble` while Pacemaker does.
-    `ballot`, `vote` (the arbiter's word, or `OPEN`) and `casts` are the third vote at `voted_at`.
+    read, does not have this instance, None while it does. `publish_error` and `status_error`
+    are empty while the control plane answers, `cluster_error` while Pacemaker does.
+    `ballot`, `vote` (the arbiter's word, or `VOTE_PENDING`) and `casts` are the third vote at `voted_at`.
     """
 
     node_name: str
     instance_id: str
     now: float
-    pacemaker: PacemakerView = dataclasses.field(default_factory=PacemakerView)
+    pacemaker: ClusterView = dataclasses.field(default_factory=ClusterView)
     pacemaker_at: float = NEVER
     crm_mon: str = ""
-    chances: Mapping[str, Chance] = dataclasses.field(default_factory=dict)
-    chances_at: float = NEVER
+    placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
+    placements_at: float = NEVER
     tolerated: tuple[str, ...] = ()
     quorum_mode: str = "unknown"
     links: Mapping[int, bool] | None = None
@@ -168,23 +168,23 @@ class Sight:
     contradicted_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     incomplete_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     whole_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    words: Mapping[str, Word] = dataclasses.field(default_factory=dict)
+    last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     status: ClusterStatus | None = None
     status_at: float = NEVER
     unregistered_since: float | None = None
     advanced_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     public_ips: tuple[str, ...] | None = None
-    sightings: Mapping[str, Sighting] = dataclasses.field(default_factory=dict)
-    owed: frozenset[str] = frozenset()
-    pacemaker_trouble: str = ""
-    publish_trouble: str = ""
-    status_trouble: str = ""
+    imds_observations: Mapping[str, ImdsObservation] = dataclasses.field(default_factory=dict)
+    pending_cleanups: frozenset[str] = frozenset()
+    cluster_error: str = ""
+    publish_error: str = ""
+    status_error: str = ""
     ballot: Ballot | None = None
     vote: str = ""
     casts: bool = False
     voted_at: float = NEVER
 
-    def replace(self, **changes: Any) -> Sight:
+    def replace(self, **changes: Any) -> NodeState:
         """Return a copy with some fields changed.
 
         Every read and update of the agent's state makes such a copy, and `dataclasses.replace`
@@ -193,7 +193,7 @@ class Sight:
         fields = {**vars(self), **changes}
         if len(fields) != len(vars(self)):
             raise TypeError(f"unknown fields: {sorted(changes.keys() - vars(self).keys())}")
-        copy = object.__new__(Sight)
+        copy = object.__new__(NodeState)
         object.__setattr__(copy, "__dict__", fields)
         return copy
 
@@ -210,7 +210,7 @@ class Sight:
 
     def answer(self, resource: str) -> Reply | None:
         """The arbiter's answer to the last start here, as read since the resource agent's word."""
-        word = self.words.get(resource, Word("stopped", NEVER))
+        word = self.last_actions.get(resource, LastAction("stopped", NEVER))
         if self.status is None or self.status_at <= word.at:
             return None
         return self.status.get_reply(self.instance_id, resource, word.claim)

@@ -1,4 +1,4 @@
-"""What a report says and how soon it is sent: pure functions of one `Sight`."""
+"""What a report says and how soon it is sent: pure functions of one `NodeState`."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from eip_contract.state import SETTLED, AddressStatus
 from eip_contract.validation import NAME_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
 
-from eip_agent.conclude.view import SETTLED_STATES, holder_runs_it, resource_state
-from eip_agent.remember.sight import NEVER, OPEN, Sight
+from eip_agent.conclude.view import SETTLED_STATES, get_resource_state, is_running_on_holder
+from eip_agent.remember.sight import NEVER, VOTE_PENDING, NodeState
 from eip_agent.settings import Settings
 
 URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
@@ -20,51 +20,58 @@ URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
 DELIVERY_SECONDS = 3.0
 """EventBridge and Lambda deliver within half a second as a rule."""
 
-CHANCE_SECONDS = 600.0
+PLACEMENT_MAX_AGE_SECONDS = 600.0
 """For so long an answer of Pacemaker's scheduler counts after `outlook` last confirmed it."""
 
 
-def awaiting(s: Sight, states: Mapping[str, str]) -> tuple[str, ...]:
+def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple[str, ...]:
     """Resources that run or start here without our knowing that the address is ours."""
     return tuple(
         resource
         for resource, state in sorted(states.items())
-        if state == "starting" or (state == "started" and not _held(s, resource))
+        if state == "starting" or (state == "started" and not _held(snapshot, resource))
     )
 
 
-def _held(s: Sight, resource: str) -> bool:
+def _held(snapshot: NodeState, resource: str) -> bool:
     """Whether the address is ours, or also served at its holder."""
-    address = s.address(resource)
+    address = snapshot.address(resource)
     if address is None or address.holder is None:
         return False
-    if address.holder == s.instance_id:
+    if address.holder == snapshot.instance_id:
         return True
-    return resource not in s.words and runs_there_as_well(s, resource, address)
+    return resource not in snapshot.last_actions and is_running_here_and_on_holder(
+        snapshot, resource, address
+    )
 
 
-def runs_there_as_well(s: Sight, resource: str, address: AddressStatus) -> bool:
+def is_running_here_and_on_holder(
+    snapshot: NodeState, resource: str, address: AddressStatus
+) -> bool:
     """Whether Pacemaker runs a resource here and on the holder, both in its sight.
 
     Of one that is watched as it is, a clone that runs on every node, that is no split-brain.
     """
-    running_on = s.pacemaker.running_on.get(resource, frozenset())
-    return s.node_name in running_on and holder_runs_it(s, resource, address)
+    running_on = snapshot.pacemaker.running_on.get(resource, frozenset())
+    return snapshot.node_name in running_on and is_running_on_holder(snapshot, resource, address)
 
 
-def failing(s: Sight) -> tuple[str, ...]:
+def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
     """What makes this node unhealthy now; a view that only stands tells how it was.
 
     Whether bad health matters is Pacemaker's to say: by `allow-unhealthy-nodes`, or by a strategy
     that weighs it against a base, it may well run the service here, and then it needs its address.
     """
-    found = () if s.pacemaker_trouble else s.pacemaker.failing
-    is_tolerated = s.now - s.chances_at <= CHANCE_SECONDS and found == s.tolerated
+    found = () if snapshot.cluster_error else snapshot.pacemaker.failing
+    is_tolerated = (
+        snapshot.now - snapshot.placements_at <= PLACEMENT_MAX_AGE_SECONDS
+        and found == snapshot.tolerated
+    )
     return () if is_tolerated else found
 
 
-def cadence_seconds(
-    s: Sight,
+def choose_report_interval(
+    snapshot: NodeState,
     settings: Settings,
     suspects: frozenset[str],
     pending: tuple[str, ...],
@@ -74,79 +81,87 @@ def cadence_seconds(
 
     `pending_seconds` is for how long the youngest of the pending claims has stood as it is.
     """
-    if s.vote == OPEN or (pending and pending_seconds < URGENT_SECONDS):
+    if snapshot.vote == VOTE_PENDING or (pending and pending_seconds < URGENT_SECONDS):
         return settings.claim_seconds
-    if _needs_answer(s) or (pending and pending_seconds < PRESSING_SECONDS):
+    if _needs_answer(snapshot) or (pending and pending_seconds < PRESSING_SECONDS):
         return settings.fast_report_seconds
     # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
-    unseen = s.pacemaker_trouble or s.links_unread
-    troubled = s.pacemaker.state in ("unknown", "pending") or unseen
-    is_missed = any(_is_missed(s, name) for name in s.owed)
-    alert = suspects or _is_challenged(s) or troubled or is_missed
+    unseen = snapshot.cluster_error or snapshot.links_unread
+    troubled = snapshot.pacemaker.state in ("unknown", "pending") or unseen
+    is_missed = any(_is_missed(snapshot, name) for name in snapshot.pending_cleanups)
+    alert = suspects or _is_challenged(snapshot) or troubled or is_missed
     return settings.fast_report_seconds if alert else settings.report_seconds
 
 
-def is_urgent(s: Sight, report: NodeReport) -> bool:
+def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
     """Whether an address may come, go or stay by this very report."""
     is_release = report.cause == "release"
-    return report.opens_challenge or is_release or _is_challenged(s) or _needs_answer(s)
+    return (
+        report.opens_challenge or is_release or _is_challenged(snapshot) or _needs_answer(snapshot)
+    )
 
 
-def _is_challenged(s: Sight) -> bool:
+def _is_challenged(snapshot: NodeState) -> bool:
     """Return True if an address of this node is contested, or its move needs a report to resume.
 
     A move to a stopped node can wait indefinitely, so it is not urgent until the resource starts.
     """
 
     def is_waiting(address: AddressStatus) -> bool:
-        is_running = resource_state(s, address.resource) in ("starting", "started")
+        is_running = get_resource_state(snapshot, address.resource) in ("starting", "started")
         return address.target_stopped and not is_running
 
-    addresses = s.status.addresses.values() if s.status else ()
+    addresses = snapshot.status.addresses.values() if snapshot.status else ()
     return any(
         each.is_contested or (each.phase != SETTLED and not is_waiting(each))
         for each in addresses
-        if each.holder == s.instance_id
+        if each.holder == snapshot.instance_id
     )
 
 
-def ballot(s: Sight) -> Ballot | None:
+def get_current_ballot(snapshot: NodeState) -> Ballot | None:
     """What the quorum device says; nothing once Corosync surely counts a silent one no more."""
-    return s.ballot if not s.ballot or s.now - s.voted_at < LEASE_MS / 1000 else Ballot()
+    return (
+        snapshot.ballot
+        if not snapshot.ballot or snapshot.now - snapshot.voted_at < LEASE_MS / 1000
+        else Ballot()
+    )
 
 
-def _needs_answer(s: Sight) -> bool:
-    said = ballot(s)
+def _needs_answer(snapshot: NodeState) -> bool:
+    said = get_current_ballot(snapshot)
     return said is not None and said.needs_vote and not said.keeps_vote
 
 
-def is_heard(s: Sight, settings: Settings) -> bool:
+def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
     """Whether this node's reports have lately been seen to arrive in the state."""
     echo_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
-    return s.now - s.advanced_at.get(s.instance_id, NEVER) < echo_seconds
+    return snapshot.now - snapshot.advanced_at.get(snapshot.instance_id, NEVER) < echo_seconds
 
 
-def is_unheard(s: Sight, report: NodeReport, taken_at: float) -> bool:
+def is_report_undelivered(snapshot: NodeState, report: NodeReport, taken_at: float) -> bool:
     """Whether a report that AWS took did not come to the state: it hangs on the way there.
 
     One of an instance that the state does not have never comes there.
     """
-    known = s.own_node.last_report
-    was_read = s.status_at > taken_at + DELIVERY_SECONDS
+    known = snapshot.own_node.last_report
+    was_read = snapshot.status_at > taken_at + DELIVERY_SECONDS
     return known is not None and was_read and known < (report.incarnation, report.seq)
 
 
-def _is_missed(s: Sight, resource: str) -> bool:
+def _is_missed(snapshot: NodeState, resource: str) -> bool:
     """Whether a refused start may be all that keeps a resource, which runs nowhere, from running.
 
     What refused it may end at any time, and each report is what the control plane acts upon.
     """
-    return s.pacemaker.state in SETTLED_STATES and not s.pacemaker.running_on.get(resource)
+    return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.pacemaker.running_on.get(
+        resource
+    )
 
 
-def group_of(s: Sight, resource: str) -> str:
+def find_shared_group(snapshot: NodeState, resource: str) -> str:
     """Pacemaker's group around a resource, if another watched resource is in it too."""
-    tops = s.pacemaker.tops
+    tops = snapshot.pacemaker.top_level
     members = [name for name, top in tops.items() if top == tops.get(resource)]
     if len(members) <= 1:
         return ""
@@ -154,14 +169,14 @@ def group_of(s: Sight, resource: str) -> str:
     return tops[resource] if NAME_PATTERN.match(tops[resource]) else min(members)
 
 
-def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:
+def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:
     """A resource's state with what Pacemaker's scheduler would make of it; nothing while unread.
 
     An answer is about the view that it came with: where that is no longer to be believed, none is.
     """
-    chance = s.chances.get(resource)
-    old = s.now - s.chances_at > CHANCE_SECONDS
-    if chance is None or old or s.pacemaker.state not in SETTLED_STATES:
+    chance = snapshot.placements.get(resource)
+    old = snapshot.now - snapshot.placements_at > PLACEMENT_MAX_AGE_SECONDS
+    if chance is None or old or snapshot.pacemaker.state not in SETTLED_STATES:
         return state
     return dataclasses.replace(
         state,
@@ -172,7 +187,7 @@ def with_chance(s: Sight, resource: str, state: ResourceState) -> ResourceState:
     )
 
 
-def news(report: NodeReport) -> tuple[object, ...]:
+def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
     """What of a report is worth telling at once: all but counters, times and messages."""
     return (
         dataclasses.replace(report.pacemaker, dc=None),  # an election alone decides nothing
@@ -192,7 +207,7 @@ def news(report: NodeReport) -> tuple[object, ...]:
     )
 
 
-def cause(before: NodeReport | None, report: NodeReport) -> str:
+def classify_cause(before: NodeReport | None, report: NodeReport) -> str:
     """Why a report is sent, the weightiest change first."""
     if before is None:
         return "claim" if report.awaiting else "membership"

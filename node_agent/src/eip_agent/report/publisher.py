@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Callable
 
-from eip_agent.calls.channel import ExchangeError
+from eip_agent.calls.channel import AwsError
 from eip_agent.calls.system import REAL_SYSTEM, System
 
 if TYPE_CHECKING:
     from eip_contract.report import NodeReport
 
-    from eip_agent.calls.outcome import Outcome
+    from eip_agent.calls.outcome import CallStatus
 
 
 _CHANCE_SECONDS = 0.15
@@ -35,7 +35,7 @@ class Publisher:
     def __init__(
         self,
         put: Callable[[NodeReport], None],
-        outcome: Outcome,
+        outcome: CallStatus,
         second: Publisher | None = None,
         system: System = REAL_SYSTEM,
     ) -> None:
@@ -90,7 +90,7 @@ class Publisher:
     @property
     def is_well(self) -> bool:
         """Whether the last report that was sent by this way arrived."""
-        return not self._outcome.trouble and self._outcome.succeeded_at > float("-inf")
+        return not self._outcome.error and self._outcome.succeeded_at > float("-inf")
 
     def offer_second(self, report: NodeReport) -> None:
         """Hands a report to the second way, if there is one that has not had it or a newer one."""
@@ -123,11 +123,11 @@ class Publisher:
                 continue
             try:
                 self._put(report)
-            except ExchangeError as error:
-                self._outcome.failed(error.code, str(error))
+            except AwsError as error:
+                self._outcome.record_failure(error.code, str(error))
                 self.offer_second(report)
                 continue
-            self._outcome.succeeded()
+            self._outcome.record_success()
             self._sent(report)
 
     def _note_sent(self, report: NodeReport) -> None:

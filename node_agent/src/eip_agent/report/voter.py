@@ -11,14 +11,14 @@ import time
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED, Ballot
 
 from eip_agent.calls.commands import Say
-from eip_agent.calls.outcome import Outcome
-from eip_agent.calls.votequorum import Device
-from eip_agent.conclude.view import lost_peers
-from eip_agent.observe.corosync import nobody_listens
-from eip_agent.observe.quorum import MODEL, configured_nodes
-from eip_agent.remember.board import Board
-from eip_agent.remember.sight import NEVER, OPEN, Sight
-from eip_agent.report.contents import is_heard
+from eip_agent.calls.outcome import CallStatus
+from eip_agent.calls.votequorum import Votequorum
+from eip_agent.conclude.view import find_lost_peers
+from eip_agent.observe.corosync import is_corosync_stopped
+from eip_agent.observe.quorum import QDEVICE_MODEL, read_qdevice_node_count
+from eip_agent.remember.board import StateStore
+from eip_agent.remember.sight import NEVER, VOTE_PENDING, NodeState
+from eip_agent.report.contents import is_arbiter_receiving
 from eip_agent.report.reporter import Reporter
 from eip_agent.settings import Settings
 
@@ -40,25 +40,27 @@ class Lease:
         self._awaited = self._heard = self._newest = self._keeps_from = (0, 0)
         self._awaited_at = NEVER
 
-    def casts(self, s: Sight, ring: int, next_report: tuple[int, int], *, whole: bool) -> bool:
-        """Whether the answers let this node vote; `word` is `OPEN` while Corosync is to wait."""
-        ballot, status = self.ballot, s.status
+    def casts(
+        self, snapshot: NodeState, ring: int, next_report: tuple[int, int], *, whole: bool
+    ) -> bool:
+        """Whether the answers let this node vote; `word` is `VOTE_PENDING` while Corosync is to wait."""
+        ballot, status = self.ballot, snapshot.status
         if ring != ballot.ring:
             ballot = Ballot(ring, ring if whole else ballot.last_full_ring)
-            self._ring_at, self._until = s.now, NEVER
-        heard = s.own_node.last_report or (0, 0)
+            self._ring_at, self._until = snapshot.now, NEVER
+        heard = snapshot.own_node.last_report or (0, 0)
         if heard >= self._awaited:
             self._heard, self._heard_at = self._awaited, self._awaited_at
             self._awaited = next_report
         if self._awaited == next_report:
-            self._awaited_at = s.now
+            self._awaited_at = snapshot.now
         if heard > self._newest:
-            self._newest, self._calm_at = heard, s.now
-        if not self.ballot.ring or (whole and not lost_peers(s)):
-            self._calm_at, self._unheard_at = s.now, NEVER if whole else s.now
-        is_unheard = s.now - max(self._awaited_at, self._calm_at) > UNHEARD_SECONDS
-        self._unheard_at = s.now if is_unheard else self._unheard_at
-        vote = status.votes.get(s.instance_id) if status else None
+            self._newest, self._calm_at = heard, snapshot.now
+        if not self.ballot.ring or (whole and not find_lost_peers(snapshot)):
+            self._calm_at, self._unheard_at = snapshot.now, NEVER if whole else snapshot.now
+        is_unheard = snapshot.now - max(self._awaited_at, self._calm_at) > UNHEARD_SECONDS
+        self._unheard_at = snapshot.now if is_unheard else self._unheard_at
+        vote = status.votes.get(snapshot.instance_id) if status else None
         word = vote.state if vote and vote.is_for_ballot(ballot) else ""
         # A read may be older than the one before it.
         if word and heard >= self._heard:
@@ -67,62 +69,68 @@ class Lease:
             ballot, self._until = ballot._replace(votes_returned=ballot.votes_returned + 1), NEVER
         if not ballot.keeps_vote:
             self._keeps_from = next_report
-        is_back = word != KEPT and s.now - self._unheard_at < BACK_SECONDS
+        is_back = word != KEPT and snapshot.now - self._unheard_at < BACK_SECONDS
         self.ballot = ballot._replace(keeps_vote=word == KEPT, reconnected=is_back)
-        casts = s.now < self._until or (word == KEPT and heard >= self._keeps_from)
+        casts = snapshot.now < self._until or (word == KEPT and heard >= self._keeps_from)
         may_come = not (casts or whole or is_unheard) and word in ("", LENT, KEPT)
-        self.word = OPEN if may_come and s.now - self._ring_at < _OPEN_SECONDS else word
+        self.word = (
+            VOTE_PENDING if may_come and snapshot.now - self._ring_at < _OPEN_SECONDS else word
+        )
         return casts
 
 
-class Voter:
+class QuorumDevice:
     """The device's thread. Should it hang, the vote lapses, and the reports say so."""
 
-    def __init__(self, board: Board, settings: Settings, reporter: Reporter, say: Say) -> None:
-        self._board, self._settings, self._reporter, self._say = board, settings, reporter, say
-        self._voting = Outcome("Voting in Corosync", say)
-        board.know(ballot=Ballot())
+    def __init__(self, store: StateStore, settings: Settings, reporter: Reporter, say: Say) -> None:
+        self._store, self._settings, self._reporter, self._say = store, settings, reporter, say
+        self._voting = CallStatus("Voting in Corosync", say)
+        store.update(ballot=Ballot())
 
     def run(self) -> None:
         """Votes whenever Corosync runs, until corosync.conf no longer asks for it."""
-        while configured_nodes():
+        while read_qdevice_node_count():
             try:
-                if not nobody_listens():
-                    device, lease = Device(MODEL), Lease()
-                    while (nodes := configured_nodes()) or lease.ballot.needs_vote:
+                if not is_corosync_stopped():
+                    device, lease = Votequorum(QDEVICE_MODEL), Lease()
+                    while (nodes := read_qdevice_node_count()) or lease.ballot.needs_vote:
                         self._vote(device, lease, nodes or _TWO)
-                        self._voting.succeeded()
+                        self._voting.record_success()
                     device.unregister()
             # MemoryError: an old libffi makes no callback under MemoryDenyWriteExecute.
             except (OSError, MemoryError) as error:
-                self._voting.failed("votequorum", str(error) or "ctypes makes no callback")
-                self._board.know(vote="", casts=False)
+                self._voting.record_failure("votequorum", str(error) or "ctypes makes no callback")
+                self._store.update(vote="", casts=False)
             time.sleep(_STEP_SECONDS)
-        self._board.know(ballot=None, vote="", casts=False)
+        self._store.update(ballot=None, vote="", casts=False)
 
-    def _vote(self, device: Device, lease: Lease, nodes: int) -> None:
-        board = self._board
-        ring, size = device.membership(_OPEN_STEP_SECONDS if lease.word == OPEN else _STEP_SECONDS)
+    def _vote(self, device: Votequorum, lease: Lease, nodes: int) -> None:
+        store = self._store
+        ring, size = device.membership(
+            _OPEN_STEP_SECONDS if lease.word == VOTE_PENDING else _STEP_SECONDS
+        )
         whole = 2 * size > nodes
-        with board.changed:
-            s, next_report = board.sight(), self._reporter.next_order
+        with store.changed:
+            snapshot, next_report = store.snapshot(), self._reporter.next_report_number
         # The arbiter decides between two nodes only.
-        casts = lease.casts(s, ring if whole or nodes == _TWO else 0, next_report, whole=whole)
+        casts = lease.casts(
+            snapshot, ring if whole or nodes == _TWO else 0, next_report, whole=whole
+        )
         word = lease.word
         if whole:
             # It decides nothing now, but lets Corosync's own tools show whether it is there.
-            is_known = s.own_node.is_voter and not s.publish_trouble
-            casts = nodes < _TWO or (is_known and is_heard(s, self._settings))
-        if word != OPEN:
+            is_known = snapshot.own_node.is_voter and not snapshot.publish_error
+            casts = nodes < _TWO or (is_known and is_arbiter_receiving(snapshot, self._settings))
+        if word != VOTE_PENDING:
             device.poll(casts=casts)
         # Only now: the arbiter takes a new ballot for the end of the old vote.
         facts = {"ballot": lease.ballot, "vote": word, "casts": casts}
         if (
-            facts != {name: getattr(s, name) for name in facts}
-            or s.now - s.voted_at > _ALIVE_SECONDS
+            facts != {name: getattr(snapshot, name) for name in facts}
+            or snapshot.now - snapshot.voted_at > _ALIVE_SECONDS
         ):
-            board.know(**facts, voted_at=s.now)
-        if (word, casts) != (s.vote, s.casts):
+            store.update(**facts, voted_at=snapshot.now)
+        if (word, casts) != (snapshot.vote, snapshot.casts):
             self._say("The third vote", casts=casts, answer=word or "none", ring=ring, members=size)
-            for wake in (board.status_wake, board.order_wake, board.outlook_wake):
+            for wake in (store.status_wake, store.action_wake, store.readiness_wake):
                 wake.set()

@@ -19,11 +19,11 @@ from collections.abc import Mapping
 from typing import Any, Callable
 
 from eip_agent.answer import client
-from eip_agent.answer.shown import printable
-from eip_agent.calls.commands import Ended, NoAnswerError, ask, ended
-from eip_agent.observe.cib import Cib, parsed
-from eip_agent.observe.pacemaker import own_nodes, parse_crm_mon
-from eip_agent.observe.quorum import MODEL, configured_nodes
+from eip_agent.answer.shown import sanitize
+from eip_agent.calls.commands import CommandError, CommandResult, check_command, run_command
+from eip_agent.observe.cib import Cib, parse_xml
+from eip_agent.observe.pacemaker import list_cluster_nodes, parse_crm_mon
+from eip_agent.observe.quorum import QDEVICE_MODEL, read_qdevice_node_count
 from eip_agent.settings import Settings
 from eip_agent.setup.definitions import parameters
 from eip_agent.setup.plan import Plan, RefusedError
@@ -41,9 +41,9 @@ def setup(kind: type[Setup], settings: Settings, arguments: argparse.Namespace) 
     try:
         with tempfile.TemporaryDirectory(prefix="eip-agent-setup-") as folder:
             return kind(settings, arguments, folder).run()
-    except (RefusedError, NoAnswerError, KeyboardInterrupt) as error:
+    except (RefusedError, CommandError, KeyboardInterrupt) as error:
         lines = str(error).splitlines() or ["Interrupted. To continue, type the command again."]
-        sys.stderr.write("".join(f"{printable(line)}\n" for line in lines))
+        sys.stderr.write("".join(f"{sanitize(line)}\n" for line in lines))
         return NOT_HERE if isinstance(error, ElsewhereError) else FAILED
 
 
@@ -97,8 +97,8 @@ class Setup:
                     say("Waiting until Pacemaker has found everything where it runs")
                     until(lambda: self._at_rest(steps.running), _STEP_SECONDS)
                 say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
-                self._after(command, ended(command, _STEP_SECONDS, pass_fds=[lock]))
-        except (RefusedError, NoAnswerError) as error:
+                self._after(command, run_command(command, _STEP_SECONDS, pass_fds=[lock]))
+        except (RefusedError, CommandError) as error:
             if self._arguments.quorum_device or not is_in_maintenance(self._cib().root):
                 raise
             back = "" if self._leaves else " To go back: eip-agent setup --leave"
@@ -107,12 +107,12 @@ class Setup:
                 f"maintenance mode.\nCorrect that and type the command again.{back}"
             ) from error
 
-    def _after(self, _command: Command, done: Ended) -> None:
+    def _after(self, _command: Command, done: CommandResult) -> None:
         if done.status != 0:
-            raise RefusedError(done.trouble(done.said))
+            raise RefusedError(done.describe_error(done.combined_output))
 
     def _cib(self) -> Cib:
-        root = parsed(ask(self._settings.cibadmin, "--query").output, "cibadmin")
+        root = parse_xml(check_command(self._settings.cibadmin, "--query").output, "cibadmin")
         return Cib(self._settings, self._folder, "cib", root)
 
     def _steps(self) -> Steps:
@@ -122,12 +122,12 @@ class Setup:
             NoAnswerError: for what may be right in a moment.
         """
         cib, status, settings = self._cib(), self._status(), self._settings
-        here = ask(settings.crm_node, "--name").output.strip()
+        here = check_command(settings.crm_node, "--name").output.strip()
         addresses, options = status.get("addresses", {}), dict(self._arguments.option)
         about = self._shell, _default_nic(), options, settings.cluster_id
         plan = Plan(cib.root, settings.resources, addresses, *about)
         situation = Situation(plan, cib.shown, status, here, self._began, self._arguments)
-        if self._leaves and (configured_nodes() or counts_on_vote()):
+        if self._leaves and (read_qdevice_node_count() or counts_on_vote()):
             raise RefusedError("The third vote is on.\nType: eip-agent setup --quorum-device off")
         if self._leaves:
             return situation.leaving(self._farewell(status))
@@ -137,7 +137,10 @@ class Setup:
     def _farewell(self, status: Mapping[str, Any]) -> list[Command]:
         """Ends the agent, and takes back what it and the resource agent have left on this node."""
         systemctl = shlex.split(self._settings.systemctl)
-        is_on = status or ended([*systemctl, "is-enabled", "eip-agent"], _WAIT_SECONDS).status == 0
+        is_on = (
+            status
+            or run_command([*systemctl, "is-enabled", "eip-agent"], _WAIT_SECONDS).status == 0
+        )
         last = [[*systemctl, "disable", "--now", "eip-agent"]] if is_on else []
         if self._settings.health_units + self._settings.health_tcp + self._settings.health_http:
             last.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
@@ -147,23 +150,23 @@ class Setup:
     def _status(self) -> Mapping[str, Any]:
         """What the agent knows. One may leave without it, and without the stack."""
         try:
-            with client.answer_to("status", self._settings.socket) as answer:
+            with client.query_agent("status", self._settings.socket) as answer:
                 return answer
-        except client.NoAnswerError as error:
+        except client.AgentUnavailableError as error:
             if self._leaves:
                 return {}
-            raise NoAnswerError(f"{error}.\nType: systemctl enable --now eip-agent") from error
+            raise CommandError(f"{error}.\nType: systemctl enable --now eip-agent") from error
 
     def _require_agents(self, cib: Cib, status: Mapping[str, Any]) -> None:
         """Pacemaker bars a node that lacks the resource agent, and a start needs the arbiter."""
-        nodes, addresses = own_nodes(cib.crm_mon), status.get("addresses", {})
+        nodes, addresses = list_cluster_nodes(cib.crm_mon), status.get("addresses", {})
         view = parse_crm_mon(cib.crm_mon, nodes[0], ())
         if unknown := [name for name in self._settings.resources if name not in addresses]:
-            raise NoAnswerError(
+            raise CommandError(
                 f"The arbiter has no address for {', '.join(unknown)}.\nType: eip-agent doctor"
             )
         if unheard := sorted(set(nodes) - view.heard):
-            raise NoAnswerError(
+            raise CommandError(
                 f"The arbiter does not hear an agent on {', '.join(unheard)}.\n"
                 "Type there, once it is installed and Pacemaker runs: eip-agent doctor"
             )
@@ -184,34 +187,37 @@ class Setup:
             is_probe = action.get("operation_key", "").endswith("_monitor_0")
             if is_probe or task in _HARMFUL or (task == "start" and name in running):
                 node = action.get("on_node")
-                raise NoAnswerError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
+                raise CommandError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
 
 
 def until(look: Callable[[], Any], seconds: float = _WAIT_SECONDS) -> Any:
-    """What `look` gives once it raises no `NoAnswerError` any more, within so long."""
+    """What `look` gives once it raises no `CommandError` any more, within so long."""
     ends, told = time.monotonic() + seconds, time.monotonic() + 3
     while True:
         try:
             return look()
-        except NoAnswerError as error:
+        except CommandError as error:
             if time.monotonic() > ends:
                 raise
             if time.monotonic() > told:
-                say(f"Waiting up to {seconds:g} s: {printable(str(error).splitlines()[0])}")
+                say(f"Waiting up to {seconds:g} s: {sanitize(str(error).splitlines()[0])}")
                 told = ends
         time.sleep(1.0)
 
 
 def counts_on_vote() -> bool:
     """Whether the running Corosync does, whatever its file says by now."""
-    return MODEL in ended(["corosync-cmapctl", "-g", "quorum.device.model"], _WAIT_SECONDS).output
+    return (
+        QDEVICE_MODEL
+        in run_command(["corosync-cmapctl", "-g", "quorum.device.model"], _WAIT_SECONDS).output
+    )
 
 
 def _take(lock: int) -> None:
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
-        raise NoAnswerError("Another setup is running on this node.") from error
+        raise CommandError("Another setup is running on this node.") from error
 
 
 def _prove(kind: str, given: Mapping[str, str]) -> None:
@@ -219,16 +225,16 @@ def _prove(kind: str, given: Mapping[str, str]) -> None:
     variables = {f"OCF_RESKEY_{name}": value for name, value in given.items()}
     variables.update(OCF_ROOT=_OCF, OCF_RESOURCE_INSTANCE=kind, OCF_RESKEY_CRM_meta_interval="0")
     say(f"Asking {kind} whether it finds the address on this node")
-    done = ended([f"{_OCF}/resource.d/heartbeat/{kind}", "monitor"], _STEP_SECONDS, variables)
+    done = run_command([f"{_OCF}/resource.d/heartbeat/{kind}", "monitor"], _STEP_SECONDS, variables)
     if done.status != 0:
         raise RefusedError(
-            f"{kind} does not find the address here, so nothing was changed: {done.trouble()}\n"
+            f"{kind} does not find the address here, so nothing was changed: {done.describe_error()}\n"
             "Give every node the AWS CLI and its EC2 permissions, or add --option NAME=VALUE."
         )
 
 
 def _default_nic() -> str:
-    found = re.search(r" dev (\S+)", ended(["ip", "route", "show", "default"], 5).output)
+    found = re.search(r" dev (\S+)", run_command(["ip", "route", "show", "default"], 5).output)
     return found[1] if found else ""
 
 
@@ -239,5 +245,5 @@ def _agrees() -> bool:
 
 def say(text: str, end: str = "\n") -> None:
     """Prints at once."""
-    sys.stdout.write("\n".join(map(printable, text.split("\n"))) + end)
+    sys.stdout.write("\n".join(map(sanitize, text.split("\n"))) + end)
     sys.stdout.flush()

@@ -51,6 +51,6 @@ _SPELLED = {
 
 
 def spelled(shell: str, change: str, *words: str | list[str]) -> Command:
-    """The command for a change; a list among the `words` stands for several."""
+    """The command for a change; a list among the `last_actions` stands for several."""
     quoted = (shlex.join([word] if isinstance(word, str) else word) for word in words)
     return shlex.split(_SPELLED[change][SHELLS.index(shell)].format(*quoted))

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from eip_agent.doctor.resources import TRUE
-from eip_agent.observe.roles import base_name, placed_on
+from eip_agent.doctor.resources import TRUE_VALUES
+from eip_agent.observe.roles import find_assigned_nodes, get_base_name
 from eip_agent.setup.definitions import AWSEIP, MOVE_IP
 from eip_agent.setup.plan import NONE, NOTHING, Plan, RefusedError, is_promotable, local_of
 from eip_agent.setup.shells import Command, spelled
@@ -96,14 +96,16 @@ class Situation:
         ours = [name for name in plan.resources if plan.kind(name) == "ours"]
         if not (ours or mark):
             return Steps([], [*plan.without_alerts(), *self._unmark(), *farewell])
-        places = {name: min(placed_on(self.shown, name), default=self.here) for name in ours}
+        places = {
+            name: min(find_assigned_nodes(self.shown, name), default=self.here) for name in ours
+        }
         mine = self._mine(mark, places)
-        running = mark.running if mark else [n for n in mine if placed_on(self.shown, n)]
+        running = mark.running if mark else [n for n in mine if find_assigned_nodes(self.shown, n)]
         # Who gives up a setup half way goes back to what was there: perhaps nothing.
         part, gives_up = replace(plan, resources=mine), mark and mark.service != _LEAVING
         to = self.asked.leave or (NOTHING if gives_up and all(map(plan.is_new, mine)) else "")
         # What was deleted must be forgotten too: Pacemaker would stop it as an orphan.
-        known = {base_name(each) for each in plan.cib.iter("lrm_resource")}
+        known = {get_base_name(each) for each in plan.cib.iter("lrm_resource")}
         looked = [n for n in [*mine, *map(local_of, mine)] if n in known or plan.kind(n)]
         steps = self._around(mark, _LEAVING, running, list(part.leaving(to)), looked)
         successors = (part.successor(name, to) for name in running)
@@ -125,9 +127,9 @@ class Situation:
         target = self.plan.find(service) if self.plan.is_new(name) else None
         is_single = target is not None and (target.tag != "clone" or is_promotable(target))
         about = [each for each in [name, *([service] if is_single else [])] if self.plan.kind(each)]
-        if stopped := [each for each in about if not placed_on(self.shown, each)]:
+        if stopped := [each for each in about if not find_assigned_nodes(self.shown, each)]:
             raise RefusedError(f"{stopped[0]} is not running.\nStart it first.")
-        nodes = sorted({node for each in about for node in placed_on(self.shown, each)})
+        nodes = sorted({node for each in about for node in find_assigned_nodes(self.shown, each)})
         if nodes[1:]:
             raise RefusedError(
                 f"{' and '.join(about)} run on several nodes: {', '.join(nodes)}.\n"
@@ -186,7 +188,7 @@ class Situation:
 
 def is_in_maintenance(cib: ET.Element) -> bool:
     """Whether the whole cluster is."""
-    return any(pair.get("value", "").lower() in TRUE for pair in cib.iterfind(MAINTENANCE))
+    return any(pair.get("value", "").lower() in TRUE_VALUES for pair in cib.iterfind(MAINTENANCE))
 
 
 def _attribute(node: str, *change: str) -> Command:

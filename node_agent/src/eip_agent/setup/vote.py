@@ -6,20 +6,36 @@ import difflib
 import re
 from pathlib import Path
 
-from eip_agent.calls.commands import Ended, NoAnswerError, ask
+from eip_agent.calls.commands import CommandError, CommandResult, check_command
 from eip_agent.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, UNIT, without_vote
-from eip_agent.observe.pacemaker import INSTANCE_ATTRIBUTE, LOST, OUTVOTED, options_of
-from eip_agent.observe.quorum import COROSYNC_CONF, MODEL, members, third_vote_nodes
-from eip_agent.observe.simulating import fencing_option
+from eip_agent.observe.pacemaker import (
+    INSTANCE_ATTRIBUTE,
+    OUTVOTED_CONSTRAINT,
+    OUTVOTED_VALUE,
+    get_cluster_options,
+)
+from eip_agent.observe.quorum import (
+    COROSYNC_CONF,
+    QDEVICE_MODEL,
+    count_qdevice_nodes,
+    parse_member_ids,
+)
+from eip_agent.observe.simulating import get_fencing_option_name
 from eip_agent.setup.command import Setup, counts_on_vote, say, until
 from eip_agent.setup.plan import RefusedError
 from eip_agent.setup.shells import Command, spelled
 from eip_agent.setup.steps import ElsewhereError, Steps
 
-_DEVICE = "device {", f"  model: {MODEL}", "  votes: 1", f"  sync_timeout: {SYNC_TIMEOUT}", "}"
+_DEVICE = (
+    "device {",
+    f"  model: {QDEVICE_MODEL}",
+    "  votes: 1",
+    f"  sync_timeout: {SYNC_TIMEOUT}",
+    "}",
+)
 _OLD = r"(?m)^[ \t]*(device\s*\{[^}]*\}|two_node:|expected_votes:|auto_tie_breaker|last_man_).*\n"
 _REFUSED = {
-    rf"^\s*model:(?!\s*{MODEL}\s*$)": "another quorum device.\nType: pcs quorum device remove",
+    rf"^\s*model:(?!\s*{QDEVICE_MODEL}\s*$)": "another quorum device.\nType: pcs quorum device remove",
     r"^\s*quorum_votes:(?!\s*1\s*$)": "a node whose quorum_votes is not 1.\nSet it to 1.",
     r"^\s*key:": "a secret key in the file that the agent must read.\nMove it to a keyfile.",
     r"^Flags:.*(AutoTieBreaker|LastManStanding)": "auto_tie_breaker or last_man_standing, which "
@@ -30,11 +46,11 @@ _REPLACE = *_PREPARE, "cp -p {0} {0}.old", "mv {0}.new {0}"
 _RELOAD = ["systemctl", "daemon-reload"]
 IDLE = "# eip-agent: pcs starts it for any model.\n[Service]\nType=oneshot\nExecStart=/bin/true\n"
 _POLICY = "crm_attribute", "--name", "no-quorum-policy", "--update"
-_CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED}"/>'
+_CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED_CONSTRAINT}"/>'
 _CONSTRAINT = (  # The id of its rule remembers the former policy.
-    f'<rsc_location id="{OUTVOTED}" rsc-pattern=".*"><rule id="{OUTVOTED}-was-{{}}" '
-    f'score="-INFINITY"><expression id="{OUTVOTED}-is" attribute="{INSTANCE_ATTRIBUTE}" '
-    f'operation="eq" value="{LOST}"/></rule></rsc_location>'
+    f'<rsc_location id="{OUTVOTED_CONSTRAINT}" rsc-pattern=".*"><rule id="{OUTVOTED_CONSTRAINT}-was-{{}}" '
+    f'score="-INFINITY"><expression id="{OUTVOTED_CONSTRAINT}-is" attribute="{INSTANCE_ATTRIBUTE}" '
+    f'operation="eq" value="{OUTVOTED_VALUE}"/></rule></rsc_location>'
 )
 EXPERIMENTAL_WARNING = """
 WARNING: The quorum device is experimental. Both partitions can have quorum indefinitely,
@@ -52,15 +68,15 @@ def rewritten(conf: str, *lines: str) -> str:
     return re.sub(r"(?m)^([ \t]*)provider:.*\n", rf"\g<0>{more}", re.sub(_OLD, "", conf))
 
 
-class ThirdVote(Setup):
+class QuorumDeviceSetup(Setup):
     """One run of `setup --quorum-device`."""
 
     def _steps(self) -> Steps:
         cib, policy, quorum = self._cib(), self._arguments.quorum_device, self._quorum()
         old, draft = Path(COROSYNC_CONF).read_text("latin-1"), Path(self._folder, "corosync.conf")
-        new, options = rewritten(old, *_DEVICE), options_of(cib.shown)
-        nodes, now = third_vote_nodes(new), options["no-quorum-policy"]
-        rule = cib.root.find(f".//rsc_location[@id='{OUTVOTED}']/rule")
+        new, options = rewritten(old, *_DEVICE), get_cluster_options(cib.shown)
+        nodes, now = count_qdevice_nodes(new), options["no-quorum-policy"]
+        rule = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']/rule")
         if is_on := policy != "off":
             if nodes != TWO_NODES:
                 raise RefusedError(f"The third vote helps only two nodes, and there are {nodes}.")
@@ -72,7 +88,7 @@ class ThirdVote(Setup):
             changes += [[*_POLICY, policy]] if policy != now else []
         else:
             plain = ["two_node: 1"] if nodes == TWO_NODES else []
-            new = rewritten(old, *plain) if third_vote_nodes(old) else old
+            new = rewritten(old, *plain) if count_qdevice_nodes(old) else old
             was = "" if rule is None else rule.get("id", "").partition("-was-")[2]
             changes = [[*_POLICY, was]] if was not in ("", now) else []
             changes += [] if rule is None else [[*_CIB, "--delete", "-X", _NAMED]]
@@ -88,13 +104,15 @@ class ThirdVote(Setup):
         corosync += [each.format(COROSYNC_CONF, draft).split() for each in _REPLACE if note]
         corosync += [] if is_on else [spelled(self._shell, "sync")] + [["rm", UNIT]] * has_unit
         corosync += [_RELOAD, ["corosync-cfgtool", "-R"]]
-        note += _FENCING if is_on and options.get(fencing_option(cib.shown)) == "true" else ""
+        note += (
+            _FENCING if is_on and options.get(get_fencing_option_name(cib.shown)) == "true" else ""
+        )
         note += EXPERIMENTAL_WARNING if is_on else ""
         return Steps([], corosync + changes if is_on else changes + corosync, note=note)
 
-    def _after(self, command: Command, done: Ended) -> None:
+    def _after(self, command: Command, done: CommandResult) -> None:
         if command == spelled(self._shell, "sync"):
-            why = "" if done.status == 0 else f"{done.trouble()}\nNot copied. "
+            why = "" if done.status == 0 else f"{done.describe_error()}\nNot copied. "
             say(f"{why}Type the same on the other node, unless you have.")
         elif command != _RELOAD:
             super()._after(command, done)
@@ -108,14 +126,14 @@ class ThirdVote(Setup):
         if nodes and not any(node.endswith("(local)") for node in nodes):
             raise ElsewhereError(f"This node is ready.\nType the same command on {late}.")
         if nodes:
-            raise NoAnswerError(
+            raise CommandError(
                 f"The third vote is not cast on {late}.\nThat agent or the stack is too old, or "
                 "they cannot reach each other. Correct that and type the command again.\n"
                 "To go back: eip-agent setup --quorum-device off"
             )
 
     def _quorum(self) -> str:
-        quorum = ask(self._settings.corosync_quorumtool, "-s", good=(0, 1, 2)).output
-        if len(members(quorum)) < TWO_NODES:
-            raise NoAnswerError("The cluster is not whole.\nStart or reconnect the other node.")
+        quorum = check_command(self._settings.corosync_quorumtool, "-s", good=(0, 1, 2)).output
+        if len(parse_member_ids(quorum)) < TWO_NODES:
+            raise CommandError("The cluster is not whole.\nStart or reconnect the other node.")
         return quorum
