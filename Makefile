@@ -58,7 +58,7 @@ assumptions: $(VENV)/.dev ## Run the acceptance run in an emulated account, with
 	@ALL_ASSUMPTIONS=1 $(PY) -m pytest -q -n 3 tests/account/test_assumptions.py $(ARGS)
 
 clusters: $(VENV)/.dev ## Compare the doctor with Pacemaker's scheduler on drawn clusters: DRAWS=100, SEED=7
-	@FIRST_DRAW=$(SEED) DRAWS=$(DRAWS) $(PY) -m pytest -q -n 2 tests/agent/doctor/test_doctor_generated.py $(ARGS)
+	@FIRST_DRAW=$(SEED) DRAWS=$(DRAWS) $(PY) -m pytest -q -n 2 tests/integration/agent/doctor/test_generated.py $(ARGS)
 
 sim: $(VENV)/.dev ## Simulate clusters with random faults: SEEDS=1000, ARGS="--first 7"
 	@cd tests && ../$(PY) -m simulation --seeds $(SEEDS) --jobs 2 $(ARGS)
@@ -81,7 +81,7 @@ screenshots: $(VENV)/.dev ## Take the dashboard's pictures for the docs: Chromiu
 	@cd tests && ../$(PY) -m support.screenshots
 
 hostile: $(VENV)/.dev ## Send hostile input to a running agent: INPUTS=100000, ARGS="--python python3.13"
-	@cd tests && PYTHONPATH=../layers/contract/src:../node_agent/src ../$(PY) -m agent.hostile --inputs $(INPUTS) $(ARGS)
+	@cd tests && PYTHONPATH=../layers/contract/src:../node_agent/src ../$(PY) -m support.agent.hostile --inputs $(INPUTS) $(ARGS)
 
 spec: | $(VENV)/bin/python ## Check the formal specification, or a history: ARGS=--long, ARGS="--history FILE"
 	@$(PY) -m spec $(ARGS)

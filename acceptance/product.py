@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[1]
 _PARTS = ("layers/contract/src", "layers/core/src", "node_agent/src")
 sys.path[:0] = [str(ROOT / part) for part in _PARTS]
 
-import eip_agent.settings as agent  # noqa: E402 - the path comes first
+import eip_agent.config as agent  # noqa: E402 - the path comes first
 import eip_arbiter.config as core  # noqa: E402
 from eip_arbiter.decision.models import Policy  # noqa: E402
 

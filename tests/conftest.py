@@ -16,7 +16,7 @@ import pytest
 from lab.cluster.enclosure import put_session_first
 
 TESTS = Path(__file__).parent
-PRODUCT = ("agent", "integration", "simulation", "unit")
+PRODUCT = ("integration", "simulation", "unit")
 """Folders whose tests are quick unless they are marked `long` or are in a `SLOW` folder."""
 SLOW = (
     "integration/alerts",
@@ -57,7 +57,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Keep a worker that plays AWS level with the real clusters beside it."""
     if hasattr(item.config, "workerinput"):
-        put_session_first(first=not _is_in(item.path, COMPUTING))
+        # Some of the agent's unit tests run real threads with real timeouts.
+        is_computing = _is_in(item.path, COMPUTING) and not _is_in(item.path, ("unit/agent",))
+        put_session_first(first=not is_computing)
 
 
 def pytest_keyboard_interrupt() -> None:

@@ -31,11 +31,8 @@ SETTINGS = os.environ.get("EIP_AGENT_CONF", "/etc/eip-agent/eip-agent.conf")
 
 def prepared() -> tuple[Any, Any, Any]:
     """The agent's settings, its metadata service, and keys that have been read."""
-    from eip_agent.observe.metadata import (
-        CredentialCache,  # noqa: PLC0415 - path is first
-        ImdsClient,  # noqa: PLC0415 - path is first
-    )
-    from eip_agent.settings import load_settings  # noqa: PLC0415
+    from eip_agent.aws.imds import CredentialCache, ImdsClient  # noqa: PLC0415
+    from eip_agent.config import load_settings  # noqa: PLC0415
 
     settings = load_settings(SETTINGS, {})
     service = ImdsClient(settings.metadata_endpoint)
@@ -65,18 +62,15 @@ def main(arguments: list[str]) -> None:
 
 def watch_way(name: str, family: str, seconds: float) -> None:
     """Notes each change of whether EventBridge answers; any answer of AWS is one."""
-    from eip_agent.calls import ways  # noqa: PLC0415
-    from eip_agent.calls.aws import (
-        AwsClock,  # noqa: PLC0415
-        ServiceClient,  # noqa: PLC0415
-    )
-    from eip_agent.calls.channel import AwsError  # noqa: PLC0415
+    from eip_agent.aws import http  # noqa: PLC0415
+    from eip_agent.aws.client import AwsClock, ServiceClient  # noqa: PLC0415
+    from eip_agent.aws.http import AwsError  # noqa: PLC0415
 
     settings, _, keyring = prepared()
-    named = ways.build_ipv4_url if family == "ipv4" else ways.build_dualstack_url
+    named = http.build_ipv4_url if family == "ipv4" else http.build_dualstack_url
     url = named("events", settings)
     only(socket.AF_INET if family == "ipv4" else socket.AF_INET6)
-    private = family == "ipv4" and not settings.endpoint_url and ways.is_vpc_endpoint(url)
+    private = family == "ipv4" and not settings.endpoint_url and http.is_vpc_endpoint(url)
     settings = dataclasses.replace(settings, endpoint_url=url)
 
     def ask() -> bool:
@@ -95,7 +89,7 @@ def watch_way(name: str, family: str, seconds: float) -> None:
 
 def watch_metadata(name: str, seconds: float) -> None:
     """Notes each change of the public addresses; None for no answer."""
-    from eip_agent.calls.channel import AwsError  # noqa: PLC0415
+    from eip_agent.aws.http import AwsError  # noqa: PLC0415
 
     _, service, _ = prepared()
 
@@ -164,11 +158,8 @@ def only(family: int) -> None:
 
 def speak(source: str) -> str:
     """Puts an event with this source on the bus, as a report of nobody."""
-    from eip_agent.calls.aws import (
-        AwsClock,  # noqa: PLC0415
-        ServiceClient,  # noqa: PLC0415
-    )
-    from eip_agent.calls.channel import AwsError  # noqa: PLC0415
+    from eip_agent.aws.client import AwsClock, ServiceClient  # noqa: PLC0415
+    from eip_agent.aws.http import AwsError  # noqa: PLC0415
 
     settings, _, keyring = prepared()
     entry = {

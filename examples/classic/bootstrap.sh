@@ -174,14 +174,14 @@ import sys
 
 sys.path.insert(0, "/usr/lib/eip-agent")
 
-from eip_agent.calls.aws import Clock, Endpoint
-from eip_agent.calls.channel import ExchangeError
-from eip_agent.observe.metadata import Keyring, MetadataService
-from eip_agent.settings import load_settings
+from eip_agent.aws.client import AwsClock, ServiceClient
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import CredentialCache, ImdsClient
+from eip_agent.config import load_settings
 
 settings = load_settings(sys.argv[1], os.environ)
-service = MetadataService(settings.metadata_endpoint)
-keyring = Keyring(service, None)
+service = ImdsClient(settings.metadata_endpoint)
+keyring = CredentialCache(service, None)
 try:
     keyring.refresh()
     here = service.identity()
@@ -191,9 +191,9 @@ try:
         domain=settings.domain or here.domain,
         read_seconds=10.0,
     )
-    endpoint = Endpoint("secretsmanager", "1.1", settings, keyring, Clock())
+    endpoint = ServiceClient("secretsmanager", "1.1", settings, keyring, AwsClock())
     answer = endpoint.call("secretsmanager.GetSecretValue", {"SecretId": sys.argv[2]})
-except ExchangeError as error:
+except AwsError as error:
     sys.exit(f"classic-bootstrap: the cluster's key cannot be read: {error}")
 sys.stdout.write(answer["SecretString"])
 PYTHON

@@ -90,10 +90,7 @@ def unpacked(archive: zipfile.ZipFile) -> Files:
 def with_settings(old: bytes, words: list[str]) -> bytes:
     """The settings file with these values, if the new agent accepts it. Other lines stay."""
     sys.path.insert(0, f"{sys.argv[0]}/tree{PRIVATE}")
-    from eip_agent.settings import (
-        SettingsError,  # noqa: PLC0415 - from this file
-        load_settings,  # noqa: PLC0415 - from this file
-    )
+    from eip_agent.config import SettingsError, load_settings  # noqa: PLC0415
 
     text = old.decode()
     before = values(text)

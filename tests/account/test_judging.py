@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_agent.doctor.resources import START_TIMEOUT_SECONDS
-from eip_agent.settings import Settings, load_settings
+from eip_agent.config import Settings, load_settings
+from eip_agent.tools.doctor.resources import START_TIMEOUT_SECONDS
 from eip_arbiter.arbitration.mover import TRUST_DESCRIBE_AFTER_MS
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS, EC2_RETRY_WINDOW_SECONDS
 from eip_arbiter.decision.models import Policy

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from cluster.migrating import Migration
-from eip_agent.doctor.cluster import UNIT
+from eip_agent.tools.doctor.cluster import UNIT
 
 from lab.real_site import install, real_cluster
 from lab.vote.site import CLONE, DB, OUTVOTED, add_services, record_of

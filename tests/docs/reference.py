@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from docs.pages import ROOT
-from eip_agent.settings import Settings
+from eip_agent.config import Settings
 from eip_arbiter.aws import routes, tags
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 

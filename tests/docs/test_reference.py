@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import re
 
-from eip_agent.settings import Settings
+from eip_agent.config import Settings
 from eip_arbiter.aws import tags
 
 from docs import reference

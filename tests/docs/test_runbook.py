@@ -12,7 +12,7 @@ RUNBOOK = (ROOT / "docs/runbook.md").read_text()
 FOLDERS = "layers/core/src/eip_arbiter/health", "layers/core/src/eip_arbiter/decision"
 SAYS = "".join(
     path.read_text()
-    for folder in (*FOLDERS, "node_agent/src/eip_agent/observe")
+    for folder in (*FOLDERS, "node_agent/src/eip_agent/pacemaker")
     for path in (ROOT / folder).glob("*.py")
 )
 

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 
 import pytest
 from botocore.exceptions import ClientError
-from eip_agent.doctor.region import try_second_way
+from eip_agent.tools.doctor.aws import try_second_way
 from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase

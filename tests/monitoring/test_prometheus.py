@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 import yaml
-from agent.fakes import wait_until
-from agent.metrics.exported import export, free_port, scraped
-from eip_agent.metrics.figures import METRICS, PREFIX
+from eip_agent.metrics import METRICS, PREFIX
 from needs import needed
+from support.agent.fake_node import wait_until
+from support.agent.metrics import export, free_port, scraped
 
 ROOT = Path(__file__).parents[2]
 RULES, TESTS = (ROOT / "examples/prometheus" / name for name in ("rules.yml", "rules.test.yml"))

@@ -8,8 +8,8 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from eip_agent.doctor.cluster import UNIT
-from eip_agent.setup import vote
+from eip_agent.tools.doctor.cluster import UNIT
+from eip_agent.tools.setup import main as vote
 from eip_arbiter_cli import installer
 from needs import needed
 from packages.conftest import ROOT, Built

@@ -50,7 +50,7 @@ _ARBITER = "layers/core/src/eip_arbiter"
 _AGENT = "node_agent/src/eip_agent"
 _RULE_EXAMPLE = "tests/unit/rules/test_corpus.py::test_rules_make_the_expected_decision"
 _SAFETY = "tests/integration/arbitration/test_failover_safety.py"
-_LOST_ADDRESS = "tests/agent/test_lost_address.py"
+_LOST_ADDRESS = "tests/integration/agent/test_lost_address.py"
 
 BUGS = (
     Bug(
@@ -177,23 +177,23 @@ BUGS = (
     Bug(
         id="N1",
         name="A refused start waits for its timeout",
-        file=f"{_AGENT}/conclude/verdicts.py",
+        file=f"{_AGENT}/ownership.py",
         original="if answer.verdict == REFUSE",
         faulty="if False",
-        test="tests/agent/test_claims.py::test_a_waiting_start_gives_up_when_the_arbiter_says_no",
+        test="tests/integration/agent/test_claims.py::test_a_waiting_start_gives_up_when_the_arbiter_says_no",
     ),
     Bug(
         id="N2",
         name="The node does not notice that it has lost the IP",
-        file=f"{_AGENT}/conclude/verdicts.py",
+        file=f"{_AGENT}/ownership.py",
         original="return address.term > word.term",
         faulty="return False",
-        test="tests/agent/test_claims.py::test_an_address_with_a_later_term_elsewhere_is_lost",
+        test="tests/integration/agent/test_claims.py::test_an_address_with_a_later_term_elsewhere_is_lost",
     ),
     Bug(
         id="N3",
         name="Lag of the metadata service stops the service",
-        file=f"{_AGENT}/conclude/verdicts.py",
+        file=f"{_AGENT}/ownership.py",
         original="word.associated_at + lag_seconds",
         faulty="word.associated_at",
         test=f"{_LOST_ADDRESS}::test_monitor_succeeds_while_the_metadata_service_may_still_lag",
@@ -201,7 +201,7 @@ BUGS = (
     Bug(
         id="N4",
         name="The agent never has Pacemaker refresh a resource that lost its IP",
-        file=f"{_AGENT}/agent.py",
+        file=f"{_AGENT}/daemon.py",
         original="self._losses.step(snapshot)",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node",
@@ -209,7 +209,7 @@ BUGS = (
     Bug(
         id="N5",
         name="A restarted agent does not load the last known state",
-        file=f"{_AGENT}/agent.py",
+        file=f"{_AGENT}/daemon.py",
         original="self._keeper.recall()",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_restarted_agent_accepts_a_manual_move_while_aws_is_unreachable",

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from eip_agent.conclude import view
-from eip_agent.observe import watchers
-from eip_agent.observe.watchers import ClusterMonitor
-from eip_agent.remember.board import StateStore
-from eip_agent.report import contents
-from eip_agent.report.reporter import Reporter
+from eip_agent import ownership
+from eip_agent import report as contents
+from eip_agent.heartbeat import Reporter
+from eip_agent.pacemaker import monitor
+from eip_agent.pacemaker.monitor import ClusterMonitor
+from eip_agent.state import StateStore
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision import liveness, models
 from eip_arbiter.decision.context import RuleContext
@@ -38,7 +38,7 @@ def agent_stays_behind_its_own_reports() -> list[Patch]:
 @mutant
 def part_of_a_group_starts_for_ever() -> list[Patch]:
     """A group of which only a part can run is a start under way, for as long as it lasts."""
-    return [(watchers, "SETTLING_SECONDS", 10.0**9)]
+    return [(monitor, "SETTLING_SECONDS", 10.0**9)]
 
 
 @mutant
@@ -121,7 +121,7 @@ def offline_goes_on_to_stand() -> list[Patch]:
 @mutant
 def old_view_releases() -> list[Patch]:
     """A view that only stands for want of a reading, and says "stopped", gives an address up."""
-    original = view.get_resource_state
+    original = ownership.get_resource_state
 
     def state(s: Any, resource: str) -> str:
         unread = s.cluster_error and s.pacemaker.state not in ("offline", "unknown")
@@ -129,7 +129,7 @@ def old_view_releases() -> list[Patch]:
             return "stopped"
         return original(s, resource)
 
-    return [(view, "get_resource_state", state)]
+    return [(ownership, "get_resource_state", state)]
 
 
 @mutant

@@ -7,12 +7,9 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from eip_agent.answer import operations
-from eip_agent.conclude import unheard, verdicts, view
-from eip_agent.followup.clean_up import FailureCleanup
-from eip_agent.followup.orders import FailoverRequests
-from eip_agent.observe import probes
-from eip_agent.report import contents
+from eip_agent import control, ownership, report
+from eip_agent.pacemaker import monitor
+from eip_agent.pacemaker.actions import FailoverRequests, FailureCleanup
 from eip_arbiter.decision import replies
 from eip_arbiter.decision.context import RuleContext
 
@@ -26,28 +23,28 @@ def grant_believed_from_an_old_read() -> list[Patch]:
     def verdict(s: Any, resource: str, lag_seconds: float) -> Any:
         address = s.address(resource)
         if address is not None and address.holder == s.instance_id:
-            return verdicts.Decision("granted", "", address.term, address.ip)
+            return ownership.Decision("granted", "", address.term, address.ip)
         return original(s, resource, lag_seconds)
 
-    original = verdicts.decide_start
-    return [(operations, "decide_start", verdict)]
+    original = ownership.decide_start
+    return [(control, "decide_start", verdict)]
 
 
 @mutant
 def late_metadata_is_believed_at_once() -> list[Patch]:
     """An address that the metadata service still shows is taken for one that stayed."""
-    original = unheard.has_ip_stayed
+    original = ownership.has_ip_stayed
 
     def stayed(s: Any, resource: str, ip: str, known_at: float, _lag_seconds: float) -> bool:
         return original(s, resource, ip, known_at, 1.0)
 
-    return [(unheard, "has_ip_stayed", stayed)]
+    return [(ownership, "has_ip_stayed", stayed)]
 
 
 @mutant
 def terms_of_before_an_outage_count() -> list[Patch]:
     """A copy by the metadata service's word is lost to the last grant before that word."""
-    original = verdicts._is_grant_superseded  # noqa: SLF001
+    original = ownership._is_grant_superseded  # noqa: SLF001
 
     def outlived(s: Any, resource: str, address: Any) -> bool:
         words = {
@@ -56,24 +53,24 @@ def terms_of_before_an_outage_count() -> list[Patch]:
         }
         return original(dataclasses.replace(s, last_actions=words), resource, address)
 
-    return [(verdicts, "_is_grant_superseded", outlived)]
+    return [(ownership, "_is_grant_superseded", outlived)]
 
 
 @mutant
 def any_grant_serves_without_its_address() -> list[Patch]:
     """A start goes by a grant that was read long ago, while another node may have a newer one."""
-    return [(unheard, "JUST_READ_SECONDS", 3600.0)]
+    return [(ownership, "JUST_READ_SECONDS", 3600.0)]
 
 
 @mutant
 def no_answer_is_a_loss() -> list[Patch]:
     """A monitor fails when the table cannot be read."""
-    original = verdicts.decide_monitor
+    original = ownership.decide_monitor
 
     def verdict(s: Any, *rest: Any) -> Any:
-        return verdicts.Decision("lost", "") if s.status_error else original(s, *rest)
+        return ownership.Decision("lost", "") if s.status_error else original(s, *rest)
 
-    return [(operations, "decide_monitor", verdict)]
+    return [(control, "decide_monitor", verdict)]
 
 
 @mutant
@@ -91,34 +88,32 @@ def order_is_not_followed() -> list[Patch]:
 @mutant
 def no_alert_cadence() -> list[Patch]:
     """An agent that lost sight of a peer goes on at calm cadence."""
-    return [
-        (contents, "choose_report_interval", lambda s, settings, *rest: settings.report_seconds)
-    ]
+    return [(report, "choose_report_interval", lambda s, settings, *rest: settings.report_seconds)]
 
 
 @mutant
 def nothing_is_pending() -> list[Patch]:
     """A waiting start is not told as pending."""
-    return [(contents, "list_pending_claims", lambda s, states: ())]
+    return [(report, "list_pending_claims", lambda s, states: ())]
 
 
 @mutant
 def old_failure_outlives_a_start() -> list[Patch]:
     """A failure that Pacemaker showed before a start counts against what the start began."""
-    original = view.get_resource_state
+    original = ownership.get_resource_state
 
     def state(s: Any, resource: str) -> str:
         shown = s.last_roles.get(resource)
         started = original(s, resource) == "started"
         return "failed" if started and shown == "failed" else original(s, resource)
 
-    return [(view, "get_resource_state", state)]
+    return [(ownership, "get_resource_state", state)]
 
 
 @mutant
 def unprobed_counts_as_stopped() -> list[Patch]:
     """After a crash of Pacemaker alone, what it has yet to look at is taken for stopped."""
-    return [(probes, "_is_doubted", lambda before, name, role: False)]
+    return [(monitor, "_is_doubted", lambda before, name, role: False)]
 
 
 @mutant

@@ -10,10 +10,8 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from eip_agent.answer import operations
-from eip_agent.conclude import verdicts
-from eip_agent.followup import clean_up, losses
-from eip_agent.followup import orders as agent_orders
+from eip_agent import control, ownership
+from eip_agent.pacemaker import actions
 from eip_arbiter.api import commands, requests
 from eip_arbiter.api import failover as verbs
 from eip_arbiter.api.requests import RefusedError
@@ -56,7 +54,7 @@ def no_claim_without_a_reading() -> list[Patch]:
 @mutant
 def order_followed_unread() -> list[Patch]:
     """A node without a way to AWS has Pacemaker follow an order that may have ended long ago."""
-    return [(agent_orders, "_KNOWN_SECONDS", 1e9)]
+    return [(actions, "_KNOWN_SECONDS", 1e9)]
 
 
 @mutant
@@ -93,7 +91,7 @@ def author_is_forgotten() -> list[Patch]:
 @mutant
 def back_off_outlives_its_reason() -> list[Patch]:
     """A refused start is tried again blindly each minute, whatever becomes of the reason."""
-    return [(clean_up, "_PAUSE_SECONDS", 60.0), (clean_up, "can_retry_start", lambda *_: True)]
+    return [(actions, "_PAUSE_SECONDS", 60.0), (actions, "can_retry_start", lambda *_: True)]
 
 
 @mutant
@@ -138,12 +136,12 @@ def lost_copy_is_never_told() -> list[Patch]:
 
     def verdict(s: Any, resource: str, *rest: Any) -> Any:
         found = original(s, resource, *rest)
-        return verdicts.Decision("unknown", "") if found.outcome == "lost" else found
+        return ownership.Decision("unknown", "") if found.outcome == "lost" else found
 
-    original = verdicts.decide_monitor
+    original = ownership.decide_monitor
     return [
-        (losses, "has_lost_grant", lambda s, resource: False),
-        (operations, "decide_monitor", verdict),
+        (actions, "has_lost_grant", lambda s, resource: False),
+        (control, "decide_monitor", verdict),
     ]
 
 

@@ -16,22 +16,19 @@ from pathlib import Path
 from typing import Literal
 
 import yaml
-from eip_agent.agent import Agent
-from eip_agent.answer.server import Handler
-from eip_agent.calls.aws import FUNCTION_TIMEOUT_SECONDS, AwsClock, CredentialProvider, Credentials
-from eip_agent.calls.channel import AwsError
-from eip_agent.calls.commands import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult
-from eip_agent.calls.system import System
-from eip_agent.environment import Environment
-from eip_agent.observe.corosync import LinkQueryError
-from eip_agent.observe.metadata import Identity
-from eip_agent.observe.outlook import CibCopy
-from eip_agent.observe.pacemaker import UNREACHABLE_SUFFIX
-from eip_agent.remember.memory import Files
-from eip_agent.remember.sight import NEVER, VOTE_PENDING, ClusterView, NodeState, Placement
-from eip_agent.report import voter
-from eip_agent.report.voter import Lease
-from eip_agent.settings import Settings
+from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, CredentialProvider, Credentials
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import Identity
+from eip_agent.config import Settings
+from eip_agent.control import Handler
+from eip_agent.daemon import Agent, Environment
+from eip_agent.pacemaker import qdevice
+from eip_agent.pacemaker.corosync import LinkQueryError
+from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
+from eip_agent.pacemaker.qdevice import Lease
+from eip_agent.pacemaker.readiness import CibCopy
+from eip_agent.state import NEVER, VOTE_PENDING, ClusterView, Files, NodeState, Placement
+from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, System
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter

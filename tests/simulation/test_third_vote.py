@@ -33,7 +33,7 @@ from simulation.product import (
     NodeState,
     encode_state_for_nodes,
     quorum_device,
-    voter,
+    qdevice,
 )
 
 SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
@@ -297,15 +297,20 @@ def _never_keeps(node: Node) -> Ballot:
             15_000,
             test_a_lease_ends_before_the_other_half_gets_the_vote,
         ),
-        (voter, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (qdevice, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
         (
-            voter,
+            qdevice,
             "LEASE_MS",
             60_000,
             test_quorum_overlap_ends_with_the_lease_when_the_stopping_winner_gets_no_response,
         ),
         (Node, "ballot", property(_never_keeps), test_a_lone_survivor_keeps_the_vote_without_aws),
-        (voter, "BACK_SECONDS", 0, test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too),
+        (
+            qdevice,
+            "BACK_SECONDS",
+            0,
+            test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too,
+        ),
     ],
     ids=[
         "early lapse",

@@ -19,14 +19,13 @@ from syslog import LOG_CRIT, LOG_ERR, LOG_INFO
 from typing import Any, Callable, TypeVar
 
 from eip_agent import __version__
-from eip_agent.agent import Agent
-from eip_agent.answer.client import AgentUnavailableError
-from eip_agent.calls.aws import Credentials
-from eip_agent.calls.channel import AwsError
-from eip_agent.calls.outcome import CallStatus
-from eip_agent.environment import build_environment
-from eip_agent.observe.metadata import Identity, ImdsClient
-from eip_agent.settings import DEFAULT_PATH, Settings, SettingsError, load_settings
+from eip_agent.aws.client import Credentials
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import Identity, ImdsClient
+from eip_agent.config import DEFAULT_PATH, Settings, SettingsError, load_settings
+from eip_agent.daemon import Agent, build_environment
+from eip_agent.log import CallStatus
+from eip_agent.tools.status import AgentUnavailableError
 
 EX_CONFIG, EX_UNAVAILABLE, EX_SOFTWARE = 78, 69, 70
 _M_ARENA_MAX = -8  # as in malloc.h
@@ -103,18 +102,18 @@ def _pair(text: str) -> tuple[str, str]:
 
 
 def _doctor(arguments: argparse.Namespace) -> int:
-    from eip_agent.doctor.command import doctor  # noqa: PLC0415 - the service needs none of it
+    from eip_agent.tools.doctor.main import doctor  # noqa: PLC0415 - the service needs none of it
 
     return doctor(arguments.config, _environment_credentials(), as_json=arguments.json)
 
 
 def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
     """The doctor has the last word, but the exit status says whether the change was made."""
-    from eip_agent.setup.command import (
-        Setup,  # noqa: PLC0415 - not for the service
-        setup,  # noqa: PLC0415 - not for the service
+    from eip_agent.tools.setup.main import (
+        QuorumDeviceSetup,  # noqa: PLC0415
+        Setup,
+        setup,
     )
-    from eip_agent.setup.vote import QuorumDeviceSetup  # noqa: PLC0415
 
     status = setup(QuorumDeviceSetup if arguments.quorum_device else Setup, settings, arguments)
     if status == 0 and arguments.leave is None and arguments.quorum_device != "off":
@@ -124,11 +123,8 @@ def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
 
 def _show(settings: Settings, arguments: argparse.Namespace) -> int:
     """Prints the page of `status` or `break-glass`, or why there is none."""
-    from eip_agent.answer import shown  # noqa: PLC0415 - the service needs none of it
-    from eip_agent.doctor.break_glass import (
-        break_glass,  # noqa: PLC0415
-        moved,  # noqa: PLC0415
-    )
+    from eip_agent.tools import status as shown  # noqa: PLC0415 - the service needs none of it
+    from eip_agent.tools.break_glass import break_glass, moved  # noqa: PLC0415
 
     try:
         if arguments.command == "status":

@@ -8,7 +8,7 @@ import shutil
 import subprocess
 
 import pytest
-from eip_agent.doctor.break_glass import move_command
+from eip_agent.tools.break_glass import move_command
 from needs import needed
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local

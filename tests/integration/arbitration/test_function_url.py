@@ -7,11 +7,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_agent.calls.aws import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials, ServiceClient
-from eip_agent.calls.channel import AwsError
-from eip_agent.calls.errors import ErrorCode
-from eip_agent.calls.exchange import AwsArbiterClient, parse_status_response
-from eip_agent.settings import Settings
+from eip_agent.arbiter import AwsArbiterClient, parse_status_response
+from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials, ServiceClient
+from eip_agent.aws.errors import ErrorCode
+from eip_agent.aws.http import AwsError
+from eip_agent.config import Settings
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_status
 from support.cluster_driver import Cluster

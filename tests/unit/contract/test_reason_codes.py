@@ -6,11 +6,11 @@ import json
 from pathlib import Path
 
 import pytest
-from agent.observe.cib_files import EIP, NOT_HERE, Files
-from agent.observe.cibs import cib, primitive, ran
 from eip_arbiter.aws import codec as shape
 from eip_arbiter.decision.models import LastReport
 from eip_contract.report import ReasonCode, ReportRejected, parse_report
+from support.agent.cibs import cib, primitive, ran
+from support.agent.offline_cluster import EIP, NOT_HERE, Files
 from support.builders import N1, NOW, node_report, snapshot
 
 SCHEMA = Path(__file__).parents[3] / "events/node-report.schema.json"

@@ -1,1 +1,0 @@
-"""Calls out of this process, each bounded in time: the cluster's commands, HTTP, AWS."""

@@ -1,1 +1,0 @@
-"""What follows from what is known: pure functions of one `Sight`, without clock or I/O."""

@@ -1,1 +1,0 @@
-"""What the node asks of Pacemaker, afterwards: one module for each reason to ask."""

@@ -1,1 +1,0 @@
-"""What Prometheus reads of this node: a file for node_exporter, and HTTP on loopback."""

@@ -1,1 +1,0 @@
-"""What the node says: composes reports and hands the newest one to EventBridge."""

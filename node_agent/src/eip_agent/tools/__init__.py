@@ -1,0 +1,1 @@
+"""Commands for operators. The daemon imports none of them."""

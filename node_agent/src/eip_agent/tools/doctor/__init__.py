@@ -1,0 +1,1 @@
+"""`eip-agent doctor`."""

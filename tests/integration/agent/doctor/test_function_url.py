@@ -1,0 +1,48 @@
+"""A report that a newer one has superseded is no evidence against the function URL."""
+
+from __future__ import annotations
+
+import pytest
+from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.aws.client import AwsClock
+from eip_agent.aws.http import AwsError
+from eip_agent.aws.imds import CredentialCache, ImdsClient
+from eip_agent.config import Settings
+from eip_agent.tools.doctor.aws import try_second_way
+from eip_arbiter.arbitration.handler import build_error_response
+from eip_contract.report import ReportRejected
+from integration.agent.aws.test_client import KEYS
+from support.agent.fake_node import FakeNode
+from support.agent.hostile import whole
+from unit.agent.test_report_fields import report
+
+
+def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, CredentialCache]:
+    """Make the fake function URL return the arbiter's real response for a rejected report."""
+    response = build_error_response(ReportRejected(reason, message))
+    node.region.mangle = lambda *_: iter([whole(response["statusCode"], response["body"].encode())])
+    settings = Settings(region="eu-central-1", function_url=node.url)
+    return settings, CredentialCache(ImdsClient(node.url), KEYS)
+
+
+@pytest.mark.parametrize("message", ["3.6 is not newer than 3.7", "stale", "AccessDenied"])
+@pytest.mark.parametrize(
+    ("reason", "level", "remediation"),
+    [
+        ("stale", "ok", ""),
+        ("duplicate", "ok", ""),
+        ("not_tagged", "warning", "check the arbitration function's log"),
+        ("rate_limited", "warning", "run doctor again"),
+    ],
+)
+def test_doctor_rates_the_function_url_by_the_rejection_code(
+    node: FakeNode, reason: str, level: str, remediation: str, message: str
+) -> None:
+    finding = try_second_way(*reject(node, reason, message), {"report": report().to_detail()})
+    assert (finding.level, finding.todo.partition(";")[0]) == (level, remediation)
+
+
+def test_agent_counts_only_a_superseded_report_as_delivered(node: FakeNode) -> None:
+    assert AwsArbiterClient(*reject(node, "stale", "x"), AwsClock()).call_function(report()) is None
+    with pytest.raises(AwsError):
+        AwsArbiterClient(*reject(node, "not_tagged", "stale"), AwsClock()).call_function(report())

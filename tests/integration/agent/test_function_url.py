@@ -1,0 +1,67 @@
+"""The function's URL as a second way: a real agent, with AWS and Pacemaker as fakes."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from support.agent.fake_node import ME, FakeNode, wait_until
+from support.agent.ocf_actions import started
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture
+def node(node: FakeNode) -> FakeNode:
+    node.write_config(function_url=f"{node.url}/")
+    return node
+
+
+def test_calm_reports_go_by_eventbridge_alone(node: FakeNode) -> None:
+    node.start()
+    wait_until(lambda: len(node.region.reports) > 1, "it reports")
+    assert node.region.by_url == []
+
+
+@pytest.mark.parametrize("dead", [("events",), ("events", "dynamodb"), ("url",)])
+def test_a_start_has_its_grant_while_another_way_is_dead(
+    node: FakeNode, dead: tuple[str, ...]
+) -> None:
+    node.start()
+    node.region.dead = dead
+    began = time.monotonic()
+    assert node.act("start").returncode == 0
+    assert time.monotonic() - began < 5
+    assert node.region.holder == ME
+
+
+def test_a_release_arrives_while_eventbridge_is_dead(node: FakeNode) -> None:
+    started(node)
+    node.region.dead = ("events",)
+    assert node.act("stop").returncode == 0
+    wait_until(
+        lambda: node.region.reports[-1].resources["eip"].state == "stopped", "the release arrives"
+    )
+    assert node.region.by_url[-1].resources["eip"].state == "stopped"
+
+
+def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode) -> None:
+    node.start()
+    node.region.dead = ("events",)
+    before = len(node.region.by_url)
+
+    def count_heartbeats() -> int:
+        """Other reports can come in between, because the agent has only just started."""
+        return sum(report.cause == "heartbeat" for report in node.region.by_url[before:])
+
+    wait_until(lambda: count_heartbeats() > 1, "heartbeats arrive via the function URL")
+    assert "Publishing fails" in node.log()
+    node.region.dead = ()
+    wait_until(lambda: "Publishing succeeds again" in node.log(), "EventBridge is back")
+
+
+def test_without_a_url_there_is_one_way(node: FakeNode) -> None:
+    node.write_config(function_url="none")
+    node.start()
+    assert node.act("start").returncode == 0
+    assert node.region.by_url == []

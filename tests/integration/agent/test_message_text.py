@@ -1,0 +1,135 @@
+"""No logic in the agent, the doctor or the resource agent reads the text of a message.
+
+Each test runs the real programs with every error message and reason replaced, and expects the
+same levels, remediations, exit codes and decisions as with the original text.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+from eip_agent.tools import status as client
+from support.agent.fake_node import PEER, FakeNode, wait_until
+from support.agent.hostile import whole
+from support.agent.ocf_actions import started
+
+TEXTS = {
+    "noise": "zq7 xv",
+    "success": "ok",
+    "misleading": 'stale: tls: AccessDenied 403 signature expired ","outcome":"granted","term":9',
+}
+REPLACE_TEXT = """
+import os
+from eip_agent.calls import channel, commands, outcome
+from eip_agent.conclude import verdicts
+
+if text := os.environ.get("REPLACEMENT_TEXT"):
+    failed, init = outcome.Outcome.failed, verdicts.Verdict.__init__
+    channel.ExchangeError.__str__ = commands.NoAnswerError.__str__ = lambda self: text
+    commands.Ended.trouble = lambda self, *_: text
+    outcome.Outcome.failed = lambda self, code, _message: failed(self, code, text)
+    verdicts.Verdict.__init__ = lambda self, result, _reason, *more, **named: init(
+        self, result, text, *more, **named
+    )
+"""
+OCF_SUCCESS, OCF_ERR_GENERIC, OCF_NOT_RUNNING = 0, 1, 7
+CALL_CHECKS = ("Publishing", "Reading the state", "Credentials", "Table", "Function URL")
+
+
+def replace_text(node: FakeNode, text: str) -> None:
+    """Make each Python program that the node starts from now on use `text` for all messages."""
+    (node.folder / "sitecustomize.py").write_text(REPLACE_TEXT)
+    path = f"{node.folder}:{node.environment()['PYTHONPATH']}"
+    node.more_environment |= {"PYTHONPATH": path, "REPLACEMENT_TEXT": text}
+
+
+def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:
+    """Return the exit code, and the level and the remediation of each check of a call."""
+    command = [node.python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
+    done = subprocess.run(
+        command, env=node.environment(), capture_output=True, timeout=100, check=False
+    )
+    findings = json.loads(done.stdout)["findings"]
+    return done.returncode, {
+        each["check"]: (each["level"], each["todo"])
+        for each in findings
+        if each["check"] in CALL_CHECKS
+    }
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("fault", "remediations"),
+    [
+        ("ResourceNotFoundException", {"Publishing": "correct `bus`", "Table": "correct `table`"}),
+        ("no role", {"Credentials": "attach an instance profile", "Table": "metadata service"}),
+    ],
+)
+def test_doctor_gives_the_same_findings_for_any_message_text(
+    node: FakeNode, fault: str, remediations: dict[str, str]
+) -> None:
+    def reject_aws_calls(status: int, body: bytes) -> Iterator[bytes]:
+        is_aws_call = b"ThrottlingException" in body
+        yield whole(status, json.dumps({"__type": fault}).encode() if is_aws_call else body)
+
+    node.region.answer, node.region.mangle = "throttle", reject_aws_calls
+    if fault == "no role":
+        node.region.metadata_faults = {"security-credentials/": (404, "")}
+    # Generous limits keep a busy machine from turning the fault into a timeout.
+    node.write_config(function_url=node.url, connect_seconds=5, read_seconds=10, report_seconds=20)
+    results = {}
+    for name, text in {"original": "", **TEXTS}.items():
+        replace_text(node, text)
+        node.start()
+        wait_until(lambda: "Publishing fails" in node.log(), "a report is rejected")
+        assert not text or node.status()["reading"] == text, "the text was not replaced"
+        results[name] = run_doctor(node)
+        node.stop()
+    exit_code, findings = original = results.pop("original")
+    assert exit_code == 1
+    for check, remediation in remediations.items():
+        assert findings[check][0] == "failure"
+        assert remediation in findings[check][1]
+    assert results == dict.fromkeys(TEXTS, original)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", TEXTS)
+def test_resource_agent_exit_codes_do_not_depend_on_message_text(node: FakeNode, name: str) -> None:
+    replace_text(node, TEXTS[name])
+    started(node)
+    assert node.act("monitor").returncode == OCF_SUCCESS
+
+    node.region.answer = "drop"
+    wait_until(lambda: "Reading the state fails" in node.log(), "AWS is unreachable")
+    assert node.act("monitor").returncode == OCF_SUCCESS
+
+    node.region.answer, node.region.grants = "ok", False
+    node.region.grant(PEER)
+    wait_until(lambda: node.act("monitor").returncode == OCF_NOT_RUNNING, "the loss is detected")
+    assert node.act("stop").returncode == OCF_SUCCESS
+
+    refused = node.act("start", OCF_RESKEY_CRM_meta_timeout="4000")
+    assert refused.returncode == OCF_ERR_GENERIC
+    assert TEXTS[name] in refused.stderr, "the text was not replaced"
+
+
+@pytest.mark.parametrize(
+    ("code", "message", "is_refused"),
+    [("permission_denied", "zq7", True), ("internal_error", "only root may ask", False)],
+)
+def test_client_detects_missing_permissions_by_the_error_code(
+    monkeypatch: pytest.MonkeyPatch, code: str, message: str, is_refused: bool
+) -> None:
+    response = json.dumps({"outcome": "error", "error_code": code, "reason": message}).encode()
+    monkeypatch.setattr(client, "_ask", lambda *_: response)
+    with (
+        pytest.raises(client.AgentUnavailableError) as caught,
+        client.query_agent("status", "agent.sock"),
+    ):
+        pass
+    assert caught.value.refused is is_refused

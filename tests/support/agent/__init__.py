@@ -1,0 +1,1 @@
+"""Fakes, builders and sample data for the tests of the node agent."""

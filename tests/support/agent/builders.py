@@ -1,0 +1,66 @@
+"""What tests of the agent's parts share: fakes of Pacemaker and the journal, and a view."""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from eip_agent.config import Settings
+from eip_agent.control import RequestHandler
+from eip_agent.pacemaker.actions import FailureCleanup
+from eip_agent.state import LastAction, NodeState, RuntimeFiles, StateStore
+from eip_agent.system import ToolRunner
+from eip_contract.reply import UNBLOCKED, Reply
+from unit.agent.test_report_fields import ME, PEER, sight, status, with_view
+
+
+class Pacemaker:
+    """Notes what crm_resource is asked for; fails while `error` says so."""
+
+    def __init__(self) -> None:
+        self.asked: list[str] = []
+        self.error = ""
+
+    def run(self, arguments: list[str]) -> str:
+        self.asked.append(" ".join(arguments))
+        return self.error
+
+
+def quiet(_sentence: str, **_fields: object) -> None:
+    """Takes the place of the journal."""
+
+
+def at(now: float, **changes: Any) -> NodeState:
+    refused = with_view(failed_here=frozenset({"eip"}))
+    base = sight(
+        status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
+        status_at=now,
+        last_actions={"eip": LastAction("stopped", 0.0)},
+    )
+    changes = {"pacemaker": refused, "pacemaker_at": now, "now": now, **changes}
+    return dataclasses.replace(base, **changes)
+
+
+def operations_of(
+    board: StateStore, clean_up: FailureCleanup, kind: type[RequestHandler] = RequestHandler
+) -> RequestHandler:
+    """The shipped operations; a fake reporter takes reports and sends none."""
+    reporter: Any = SimpleNamespace(
+        next_report_number=(1, 1), tick=lambda: 1.0, flush=lambda _seconds: None
+    )
+    return kind(
+        board,
+        Settings(),
+        reporter=reporter,
+        publisher=SimpleNamespace(),  # type: ignore[arg-type]
+        clean_up=clean_up,
+        health=SimpleNamespace(failing=[]),  # type: ignore[arg-type]
+        say=quiet,
+    )
+
+
+def clean_up_in(folder: Path, run: ToolRunner) -> FailureCleanup:
+    """The shipped clean-up of an agent that starts with this run folder."""
+    return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, quiet, 0.0)

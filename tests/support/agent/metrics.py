@@ -1,0 +1,84 @@
+"""An active node that knows everything, all that its agent exports, and how it is scraped."""
+
+from __future__ import annotations
+
+import dataclasses
+import socket
+import urllib.request
+from pathlib import Path
+
+from eip_agent.aws.client import AwsClock
+from eip_agent.config import Settings
+from eip_agent.metrics import Exporter
+from eip_agent.state import ClusterView, LastAction, NodeState, Placement, RuntimeFiles, StateStore
+from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
+
+ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
+ADDRESS = AddressStatus(
+    resource="eip",
+    ip="203.0.113.7",
+    holder=ME,
+    term=3,
+    phase="settled",
+    request_id=None,
+    request_target=None,
+    request_until_ms=0,
+)
+STATUS = ClusterStatus(
+    version=1, addresses={"eip": ADDRESS}, nodes={ME: NodeStatus("n1"), PEER: NodeStatus("n2")}
+)
+WHOLE = NodeState(
+    "n1",
+    ME,
+    100.0,
+    pacemaker=ClusterView(
+        state="online", quorate=True, members=("n1", "n2"), node_ids={"n1": 1, "n2": 2}
+    ),
+    pacemaker_at=99.0,
+    links={2: True},
+    ever_seen=frozenset({"n1", "n2"}),
+    last_roles={"eip": "started"},
+    last_actions={"eip": LastAction("started", 10.0)},
+    placements={"eip": Placement(could_run=True, next_node="n2")},
+    placements_at=90.0,
+    status=STATUS,
+    status_at=98.0,
+    public_ips=("203.0.113.7",),
+)
+
+
+def export(folder: Path) -> str:
+    """The text that is scraped."""
+    board = StateStore("n1", ME, RuntimeFiles(str(folder)), lambda *_, **__: None)
+    late = board.snapshot().now - WHOLE.now
+    facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(NodeState)}
+    times = {name: facts[name] + late for name in ("pacemaker_at", "placements_at", "status_at")}
+    board.update(**{**facts, **times})
+    for outcome in (
+        board.eventbridge_calls,
+        board.function_url_calls,
+        board.status_reads,
+        board.cluster_polls,
+    ):
+        outcome.record_success()
+    board.imds_reads.record_success()
+    clock = AwsClock()
+    clock.synchronize("Sun, 22 Nov 2026 21:00:00 GMT")
+    exporter = Exporter(board, Settings(cluster_id="web"), clock, lambda *_, **__: None)
+    return exporter.text().decode()
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        port: int = probe.getsockname()[1]
+    return port
+
+
+def scraped(port: int) -> str:
+    """What `/metrics` has there; empty while nobody answers."""
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20) as answer:
+            return str(answer.read().decode())
+    except OSError:
+        return ""

@@ -1,0 +1,114 @@
+"""A node whose CIB, quorum and devices are in files, and Pacemaker's real tools for them."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+from eip_agent.config import Settings
+from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.scheduler import predict_placements
+from eip_agent.state import Placement
+from needs import needed
+
+from support.agent.cibs import primitive
+
+TOOLS = ("crm_simulate", "crm_mon")
+EIP = primitive("eip")
+
+
+def votes(
+    *nodes: int, quorum: int, flags: str = "Quorate", device: int | None = None, first: int = 1
+) -> str:
+    """What `corosync-quorumtool -s` prints.
+
+    The votes of n1, n2 and so on, whose ids count from `first`, and the device's.
+    """
+    column = " Qdevice" if device is not None else ""
+    rows = [f"{first + i:10} {count:10} n{i + 1}" for i, count in enumerate(nodes)]
+    rows += [f"{0:10} {device:10}            Qdevice"] if device is not None else []
+    total = sum(nodes) + (device or 0)
+    return (
+        f"Quorate:          Yes\n\nExpected votes:   {total}\nHighest expected: {total}\n"
+        f"Total votes:      {total}\nQuorum:           {quorum}  \nFlags:            {flags}\n\n"
+        f"Membership information\n----------\n    Nodeid      Votes{column} Name\n"
+        + "\n".join(rows)
+    )
+
+
+TWO_NODES = votes(1, 1, quorum=1, flags="2Node Quorate WaitForAll")
+
+
+def listed(devices: str) -> str:
+    """What `stonith_admin --list --output-as=xml` prints."""
+    items = "".join(f'<item name="device">{device}</item>' for device in devices.split())
+    text = f'<list name="registered fence devices" count="{len(devices.split())}">{items}</list>'
+    return f'<pacemaker-result request="stonith_admin">{text}</pacemaker-result>'
+
+
+class Files:
+    """A node whose CIB and quorum are in files; the tools that read them are the real ones."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.scratch = folder / "scratch"
+        self.scratch.mkdir()
+
+    def settings(self, node: str, resources: tuple[str, ...]) -> Settings:
+        show = {name: f"cat {self.folder / name}" for name in ("cib", "quorum")}
+        show["fencer"] = f"[ -e {self.folder}/devices-$2 ] && cat {self.folder}/devices-$2"
+        for name, text in show.items():
+            (self.folder / f"show-{name}").write_text(f"#!/bin/sh\n{text}\n")
+            (self.folder / f"show-{name}").chmod(0o755)
+        return replace(
+            Settings(),
+            node_name=node,
+            resources=resources,
+            cibadmin=str(self.folder / "show-cib"),
+            corosync_quorumtool=str(self.folder / "show-quorum"),
+            stonith_admin=str(self.folder / "show-fencer"),
+        )
+
+    def ask(
+        self,
+        text: str,
+        node: str = "n2",
+        resource: str = "eip",
+        *,
+        quorum: str = TWO_NODES,
+        hidden: str = "",
+        holder: str = "",
+        fencer: str | None = "fence",
+    ) -> Placement:
+        """What the scheduler says on a node.
+
+        Args:
+            text: the CIB.
+            node: the node.
+            resource: what the agent there watches.
+            quorum: what `corosync-quorumtool -s` prints.
+            hidden: what of the CIB is not shown.
+            holder: the node that holds the address, empty where that is not known.
+            fencer: the devices that the node's fencer has for n1; None where it cannot be asked.
+        """
+        for tool in TOOLS:
+            needed(tool, there=shutil.which(tool) is not None)
+        (self.folder / "cib").write_text(text)
+        (self.folder / "quorum").write_text(quorum)
+        if hidden:
+            (self.folder / "cib").write_text(text.replace(hidden, ""))
+        for target in ("n1", "n2", "n3"):
+            path = self.folder / f"devices-{target}"
+            path.unlink(missing_ok=True)
+            if fencer is not None:
+                path.write_text(listed(fencer if target == "n1" else "fence"))
+        settings = self.settings(node, (resource,))
+        holders = {resource: holder} if holder else {}
+        return predict_placements(Cib.live(settings, str(self.scratch)), holders)[resource]
+
+
+NOT_HERE = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"
+APP_WITH_DB = "<rsc_colocation id='co' rsc='eip' with-rsc='db' score='INFINITY'/>"
+FENCING = "stonith-enabled=true"
+STOPPED = "the scheduler leaves it stopped: see `pcs status`"

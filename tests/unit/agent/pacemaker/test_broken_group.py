@@ -1,0 +1,18 @@
+"""A group whose later member has failed here and stays stopped is broken, whatever it is."""
+
+from __future__ import annotations
+
+import pytest
+from eip_agent.pacemaker.crm_mon import parse_crm_mon
+
+HALF = """<pacemaker-result><nodes><node name="n1" id="1" online="true" type="member"/></nodes>
+<resources><group id="web">
+<resource id="eip" role="Started" active="true"><node name="n1" id="1"/></resource>
+<resource id="later" role="Stopped" active="false"/>
+</group></resources>
+<failures><failure op_key="later_monitor_10000" node="n1"/></failures></pacemaker-result>"""
+
+
+@pytest.mark.parametrize("watched", [("eip",), ("eip", "later")], ids=["service", "address"])
+def test_a_later_member_that_failed_breaks_the_group(watched: tuple[str, ...]) -> None:
+    assert parse_crm_mon(HALF, "n1", watched).broken == {"web"}

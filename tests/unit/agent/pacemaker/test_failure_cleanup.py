@@ -1,0 +1,179 @@
+"""When the agent has Pacemaker forget a failed start, and when it keeps its hands off."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import TYPE_CHECKING, Any
+
+from eip_agent.state import LastAction, NodeState
+from unit.agent.test_report_fields import PEER, status, with_view
+
+if TYPE_CHECKING:
+    from pathlib import Path
+from support.agent.builders import Pacemaker, at, clean_up_in
+
+
+def test_a_refused_start_is_forgotten_once_the_cluster_has_been_whole_for_a_while(
+    tmp_path: Path,
+) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    clean_up.note("eip", 10.0)
+    apart: dict[str, Any] = {"links": {2: False}, "status": status(PEER)}
+    clean_up.step(at(11.0, **apart))
+    clean_up.step(at(12.0))
+    clean_up.step(at(13.0))
+    assert not pacemaker.asked
+    clean_up.step(at(14.0))
+    assert pacemaker.asked == ["--cleanup --resource eip --node n1"]
+    clean_up.step(at(15.0))
+    assert len(pacemaker.asked) == 1
+    clean_up.step(at(40.0, pacemaker=with_view()))
+    assert clean_up.resources == []
+
+
+def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
+    tmp_path: Path,
+) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    clean_up.note("eip", 10.0)
+    clean_up.step(at(40.0, pacemaker=with_view()))
+    assert clean_up.resources == [], "it seems to be gone"
+    word = {"eip": LastAction("stopped", 10.0)}
+    for now in (45.0, 46.0, 48.0):
+        clean_up.step(at(now, last_actions=word))
+    assert pacemaker.asked == ["--cleanup --resource eip --node n1"]
+    clean_up.step(at(80.0, pacemaker=with_view()))
+    assert clean_up.resources == []
+    for now in (145.0, 146.0, 150.0):
+        clean_up.step(at(now, last_actions=word))
+    assert len(pacemaker.asked) == 1, "by then it is another one"
+
+
+def test_what_is_owed_outlives_a_full_disk_and_is_kept_once_there_is_room(tmp_path: Path) -> None:
+    folder = tmp_path / "not there"
+    clean_up = clean_up_in(folder, Pacemaker().run)
+    clean_up.note("eip", 10.0)
+    assert clean_up.resources == ["eip"]
+    folder.mkdir()
+    clean_up.step(at(11.0))
+    assert clean_up_in(folder, Pacemaker().run).resources == ["eip"]
+
+
+def test_nothing_is_cleaned_up_while_the_resource_starts_or_runs(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    clean_up.note("eip", 10.0)
+    for now in (12.0, 15.0, 18.0):
+        clean_up.step(at(now, last_actions={"eip": LastAction("starting", now)}))
+    assert not pacemaker.asked
+
+
+def test_refused_starts_are_remembered_across_restarts_and_tried_again_while_pacemaker_fails(
+    tmp_path: Path,
+) -> None:
+    pacemaker = Pacemaker()
+    before = clean_up_in(tmp_path, pacemaker.run)
+    before.note("eip", 0.0)
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    assert clean_up.resources == ["eip"]
+    pacemaker.error = "exit status 1"
+    for now in range(1, 121):
+        clean_up.step(at(float(now)))
+    assert 20 <= len(pacemaker.asked) <= 25, "a failing command is no reason to wait ever longer"
+    assert clean_up_in(tmp_path, pacemaker.run).resources == ["eip"]
+    clean_up.step(at(140.0, pacemaker=with_view()))
+    assert clean_up_in(tmp_path, pacemaker.run).resources == []
+
+
+def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Path) -> None:
+    def run(_: list[str]) -> str:
+        clean_up.note("vip", 40.0)
+        return ""
+
+    clean_up = clean_up_in(tmp_path, run)
+    clean_up.note("eip", 1.0)
+    clean_up.note("vip", 24.0)
+    clean_up.step(at(37.0))
+    clean_up.step(at(40.0))
+    assert clean_up.resources == ["eip", "vip"]
+
+
+def running(now: float, **changes: Any) -> NodeState:
+    """Granted here long ago and running, while Pacemaker shows an old failure of it here."""
+    here = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n1"})})
+    base = at(now, pacemaker=here, last_actions={"eip": LastAction("started", 5.0, term=3)})
+    return dataclasses.replace(base, last_roles={"eip": "started"}, **changes)
+
+
+def test_a_failure_that_a_join_brought_back_is_forgotten_on_the_holder(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    for now in (10.0, 11.0, 12.0):
+        clean_up.step(running(now))
+    assert pacemaker.asked == ["--cleanup --resource eip --node n1"]
+
+
+def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_granted(
+    tmp_path: Path,
+) -> None:
+    twice = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n1", "n2"})})
+    changes: list[dict[str, Any]] = [
+        {"links": {2: False}},
+        {"pacemaker": twice},
+        {"pacemaker_at": 4.0},
+        {"last_actions": {"eip": LastAction("started", 5.0)}},
+        {"last_actions": {"eip": LastAction("starting", 5.0)}},
+    ]
+    for change in changes:
+        pacemaker = Pacemaker()
+        clean_up = clean_up_in(tmp_path, pacemaker.run)
+        for now in (10.0, 11.0, 12.0, 13.0):
+            clean_up.step(dataclasses.replace(running(now), **change))
+        assert not pacemaker.asked
+
+
+def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    clean_up.note("eip", 1.0)
+    for now in range(10, 40):
+        clean_up.step(at(float(now), cluster_error="no answer"))
+    assert not pacemaker.asked
+
+
+def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
+    for minute in range(1, 8):
+        now = 60.0 * minute
+        clean_up.note("eip", now)
+        for after in (1, 3):
+            clean_up.step(at(now + after, pacemaker=served))
+        assert len(pacemaker.asked) == minute
+        clean_up.step(at(now + 40, pacemaker=with_view()))
+
+
+def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    clean_up.note("eip", 1.0)
+    served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
+    for now in range(10, 300):
+        clean_up.step(at(float(now), pacemaker=served))
+    assert len(pacemaker.asked) == 5
+    clean_up.step(at(300.0))
+    assert len(pacemaker.asked) == 6, "at once when it runs nowhere"
+
+
+def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) -> None:
+    pacemaker = Pacemaker()
+    clean_up = clean_up_in(tmp_path, pacemaker.run)
+    clean_up.note("eip", 1.0)
+    view = with_view(failed_here=frozenset({"eip"}), lost=frozenset({"n3"}))
+    words = {"eip": LastAction("started", 0.0)}
+    for now in (10.0, 12.0):
+        clean_up.step(at(now, pacemaker=view, last_actions=words, last_roles={"eip": "failed"}))
+    assert pacemaker.asked == ["--cleanup --resource eip --node n1"]

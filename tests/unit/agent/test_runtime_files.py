@@ -1,0 +1,75 @@
+"""What survives a restart, and what a lost or damaged file does."""
+
+from __future__ import annotations
+
+import json
+import threading
+from typing import TYPE_CHECKING
+
+import pytest
+from eip_agent.state import LastAction, RuntimeFiles, replace_file
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def test_a_file_is_replaced_from_many_threads_at_once(tmp_path: Path) -> None:
+    path, failed = str(tmp_path / "x"), []
+
+    def replace(number: int) -> None:
+        try:
+            for _ in range(100):
+                replace_file(path, str(number))
+        except OSError as error:
+            failed.append(error)
+
+    threads = [threading.Thread(target=replace, args=(number,)) for number in range(4)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert not failed
+    assert [each.name for each in tmp_path.iterdir()] == ["x"]
+
+
+def test_words_survive_but_a_waiting_start_has_to_be_said_again(tmp_path: Path) -> None:
+    words = RuntimeFiles(str(tmp_path))
+    granted = LastAction("started", 5.0, (1, 2), 7, "203.0.113.7", "t1")
+    words.save(
+        {"eip": granted, "web": LastAction("starting", 5.0), "old": LastAction("stopped", 5.0)}
+    )
+    loaded = words.load(99.0)
+    assert loaded == {
+        "eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7", table_id="t1"),
+        "old": LastAction("stopped", 99.0),
+    }
+    older = {"eip": {"state": "started", "term": 7, "public_ip": "203.0.113.7"}}
+    (tmp_path / "words.json").write_text(json.dumps(older))
+    assert words.load(99.0) == {"eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7")}
+    (tmp_path / "words.json").write_text("{")
+    assert words.load(99.0) == {}
+
+
+@pytest.mark.parametrize("kind", ["released", "failed"])
+def test_a_note_is_read_once(tmp_path: Path, kind: str) -> None:
+    (tmp_path / f"{kind}.eip").touch()
+    words = RuntimeFiles(str(tmp_path))
+    others = {"released": "failed", "failed": "released"}
+    assert not words.clear_flag(others[kind], "eip")
+    assert words.clear_flag(kind, "eip")
+    assert not words.clear_flag(kind, "eip")
+
+
+def test_stored_keys_stay_the_same_and_unknown_keys_are_ignored(tmp_path: Path) -> None:
+    stored = {
+        "state": "started",
+        "term": 7,
+        "public_ip": "203.0.113.7",
+        "table_id": "t1",
+        "unread": True,
+        "lost": "moved",
+    }
+    (tmp_path / "words.json").write_text(json.dumps({"eip": {**stored, "added_later": 1}}))
+    files = RuntimeFiles(str(tmp_path))
+    files.save(files.load(99.0))
+    assert json.loads((tmp_path / "words.json").read_text()) == {"eip": stored}
