@@ -12,23 +12,35 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import fcntl
 import os
 import shlex
+import signal
+import socket
+import sys
+import threading
+import time
 from dataclasses import dataclass
 from functools import partial
-from syslog import LOG_WARNING
-from typing import TYPE_CHECKING, Callable, Protocol
+from syslog import LOG_CRIT, LOG_WARNING
+from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
 
 from eip_contract.envelope import build_event_source
 
 from eip_agent.arbiter import AwsArbiterClient, OutageHook, StatusCache
-from eip_agent.aws.client import AwsClock, CredentialProvider, Credentials
+from eip_agent.aws.client import (
+    AwsClock,
+    CredentialProvider,
+    Credentials,
+    read_environment_credentials,
+)
 from eip_agent.aws.http import AwsError
-from eip_agent.aws.imds import CredentialCache, Identity, InstanceMetadata
+from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient, InstanceMetadata
 from eip_agent.config import Settings
 from eip_agent.control import ControlServer, Handler, RequestHandler
 from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Publisher, Reporter
+from eip_agent.log import CallStatus, say
 from eip_agent.pacemaker.actions import FailoverRequests, FailureCleanup, NodeAttribute, Reprobe
 from eip_agent.pacemaker.corosync import CommandLinks, LibraryLinks, read_qdevice_node_count
 from eip_agent.pacemaker.monitor import ClusterMonitor, Controller, CrmMonCommand, is_uninstalled
@@ -43,6 +55,12 @@ if TYPE_CHECKING:
     from eip_contract.report import NodeReport
 
     from eip_agent.metrics import Exporter
+
+EX_SOFTWARE = 70
+_M_ARENA_MAX = -8  # as in malloc.h
+_STACK_BYTES = 2 * 1024 * 1024  # votequorum_dispatch takes 1 MB; what is not used takes no memory
+_PAT_SECONDS, _LOOK_UP_SECONDS = 1.0, 0.25
+Result = TypeVar("Result")
 
 
 class Server(Protocol):
@@ -330,3 +348,127 @@ def _repeat(step: Callable[[], float], wake: Event) -> None:
     while True:
         if wake.wait(step()):
             wake.clear()
+
+
+def run(settings: Settings) -> int:
+    """The service, until SIGTERM or SIGINT."""
+    _be_the_only_one(f"{settings.socket}.lock")
+    with contextlib.suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
+        name.write("eip-agent")  # for `ps` and `pgrep`: it is Python that runs
+    # A resolver that hangs must not hold a report back: glibc reads this at the first look-up.
+    os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:2")
+    threading.stack_size(_STACK_BYTES)
+    _ask_glibc("mallopt", _M_ARENA_MAX, 1)  # else it keeps memory for each thread
+    threading.excepthook = _die
+    stopping = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda _number, _frame: stopping.set())
+    # The unit is ordered before Corosync and Pacemaker: they must not wait for anything but this.
+    notify("READY=1\nSTATUS=asking the metadata service who this instance is")
+    watchdog = _Watchdog(stopping)
+    metadata = ImdsClient(settings.metadata_endpoint)
+    identity = watchdog.during(lambda: _identity(metadata))
+    fixed = read_environment_credentials()
+    environment = watchdog.during(lambda: build_environment(settings, metadata, fixed, say))
+    agent = watchdog.during(lambda: Agent(settings, identity, environment, say))
+    agent.start(watchdog.during)
+    _ask_glibc("malloc_trim", 0)  # gives back what it took to load all this
+    say(
+        "The agent is ready",
+        node=agent.node_name,
+        instance=identity.instance_id,
+        cluster=settings.cluster_id,
+        resources=",".join(settings.resources),
+    )
+    notify(f"STATUS=reporting as {agent.node_name} of {settings.cluster_id}")
+    while not stopping.is_set():
+        agent.beat()
+        watchdog.pat()
+    notify("STOPPING=1")
+    agent.shut_down()
+    say("The agent stops; the resources stay as they are")
+    return 0
+
+
+def _ask_glibc(function: str, *arguments: int) -> None:
+    """Calls a function that only saves memory; another libc lacks it."""
+    # An older libffi is denied its own memory by the unit: see `observe.corosync`.
+    with contextlib.suppress(MemoryError, ImportError, OSError, AttributeError):
+        import ctypes  # noqa: PLC0415 - may fail
+
+        getattr(ctypes.CDLL(None), function)(*arguments)
+
+
+def _be_the_only_one(lock: str) -> None:
+    """Two agents would report different things for one node. A full disk must not stop this one."""
+    with contextlib.suppress(OSError):
+        os.makedirs(os.path.dirname(lock), exist_ok=True)
+        held = os.open(lock, os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        try:
+            fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit("eip-agent: an agent is already running here. Type: eip-agent status")
+
+
+class _Watchdog:
+    """Shows systemd that the main thread goes on, each time it has got somewhere."""
+
+    def __init__(self, stopping: threading.Event) -> None:
+        self._stopping = stopping
+        self._is_asked_for = "WATCHDOG_USEC" in os.environ
+        self._patted = time.monotonic()
+
+    def pat(self) -> None:
+        """To be called after each step that is bounded in time; tells systemd once a second."""
+        if self._is_asked_for and time.monotonic() - self._patted >= _PAT_SECONDS:
+            notify("WATCHDOG=1")
+            self._patted = time.monotonic()
+
+    def during(self, step: Callable[[], Result]) -> Result:
+        """Does a step that may end late: how long a name is looked up is not ours to bound.
+
+        Raises:
+            SystemExit: the agent is to end, which does not wait for it; nothing was reported yet.
+        """
+        results: list[Result] = []
+        thread = threading.Thread(target=lambda: results.append(step()), name="start", daemon=True)
+        thread.start()
+        while thread.is_alive():
+            thread.join(_LOOK_UP_SECONDS)
+            self.pat()
+            if self._stopping.is_set():
+                notify("STOPPING=1")
+                raise SystemExit(0)
+        return results[0]
+
+
+def _identity(metadata: ImdsClient) -> Identity:
+    """Who this instance is, asked until it is answered."""
+    asking = CallStatus("Asking the metadata service who this instance is", say)
+    while True:
+        try:
+            return metadata.identity()
+        except AwsError as error:
+            asking.record_failure(error.code, str(error))
+            time.sleep(1.0)
+
+
+def _die(arguments: Any) -> None:
+    """Ends the whole process when one thread fails, so that systemd starts it anew."""
+    try:
+        reason = f"{arguments.exc_type.__name__}: {arguments.exc_value}"
+        say("The agent ends by a fault of its own", priority=LOG_CRIT, reason=reason)
+        threading.__excepthook__(arguments)
+        sys.stderr.flush()
+    finally:
+        os._exit(EX_SOFTWARE)
+
+
+def notify(state: str) -> None:
+    """Tells systemd, if it started us."""
+    path = os.environ.get("NOTIFY_SOCKET")
+    if not path:
+        return
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+        channel.connect("\0" + path[1:] if path.startswith("@") else path)
+        channel.sendall(state.encode())

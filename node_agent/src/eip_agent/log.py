@@ -5,7 +5,11 @@ Whether the calls of one kind succeed, for the log, the status and the metrics.
 
 from __future__ import annotations
 
-from syslog import LOG_WARNING
+import contextlib
+import json
+import os
+import sys
+from syslog import LOG_INFO, LOG_WARNING
 from typing import Callable
 
 from eip_agent.system import REAL_SYSTEM, System
@@ -54,3 +58,22 @@ class CallStatus:
             self._say(f"{self._what} succeeds again", after_seconds=seconds)
         self.code = ""
         self._kind, self.error, self.succeeded_at = "", "", self._system.monotonic()
+
+
+def say(sentence: str, *, priority: int = LOG_INFO, **fields: object) -> None:
+    """Writes one line for the journal: a sentence, then `key=value` for whatever has a value."""
+    words = [prefix(priority) + sentence]
+    for key, value in fields.items():
+        if value not in ("", None):
+            text = str(value)
+            words.append(f"{key}={json.dumps(text) if ' ' in text else text}")
+    with contextlib.suppress(OSError):  # The journal may end: who speaks has other things to do.
+        sys.stdout.write("  ".join(words) + "\n")
+        sys.stdout.flush()
+
+
+def prefix(priority: int) -> str:
+    """What the journal takes a line's priority from; nothing where something else reads it."""
+    written_to = os.fstat(1)
+    is_journal = os.environ.get("JOURNAL_STREAM") == f"{written_to.st_dev}:{written_to.st_ino}"
+    return f"<{priority}>" if is_journal else ""

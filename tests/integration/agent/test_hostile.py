@@ -18,11 +18,12 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from eip_agent.__main__ import EX_SOFTWARE, _die, say
 from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.aws.imds import CredentialCache, ImdsClient
+from eip_agent.daemon import EX_SOFTWARE, _die
+from eip_agent.log import say
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import LibraryLinks, is_corosync_stopped
 from eip_agent.tools.status import AgentUnavailableError, query_agent

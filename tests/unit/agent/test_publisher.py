@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from eip_agent import heartbeat
-from eip_agent.__main__ import _identity
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity
+from eip_agent.daemon import _identity
 from eip_agent.heartbeat import Publisher
 from eip_agent.log import CallStatus
 from support.agent.fake_node import wait_until
@@ -105,7 +105,7 @@ def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
             raise AwsError(kinds.pop(), "x")
         return found
 
-    monkeypatch.setattr("eip_agent.__main__.time", SimpleNamespace(sleep=lambda _seconds: None))
+    monkeypatch.setattr("eip_agent.daemon.time", SimpleNamespace(sleep=lambda _seconds: None))
     metadata: Any = SimpleNamespace(identity=identity)
     assert _identity(metadata) is found
     assert capsys.readouterr().out.count("\n") == 1

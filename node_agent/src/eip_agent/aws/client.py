@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
+import os
 import socket
 import time
 from collections.abc import Mapping
@@ -218,3 +219,11 @@ def _refusal(service: str, status: int, answer: Mapping[str, Any]) -> AwsError:
     else:
         kind = "http" if status >= _SERVER_ERROR else "refused"
     return AwsError(kind, f"{error_type or f'HTTP {status}'} {message}".strip(), code)
+
+
+def read_environment_credentials() -> Credentials | None:
+    """Return the credentials in the standard `AWS_*` environment variables, or None if unset."""
+    key, secret = os.environ.get("AWS_ACCESS_KEY_ID"), os.environ.get("AWS_SECRET_ACCESS_KEY")
+    if not key or not secret:
+        return None
+    return Credentials(key, secret, os.environ.get("AWS_SESSION_TOKEN"))
