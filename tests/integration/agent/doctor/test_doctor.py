@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from eip_agent.tools.doctor.findings import exit_status, failure, note, ok, warning
-from eip_agent.tools.doctor.main import page
+from eip_agent.tools.doctor.main import format_report
 from eip_arbiter.health.models import AlertState, CheckResult, Problem
 from needs import needed
 from support.agent.doctor_samples import SAMPLES
@@ -29,15 +29,44 @@ def test_the_exit_status_is_that_of_the_worst_finding() -> None:
     assert exit_status([warned, failed, good]) == 1
 
 
-def test_the_page_says_what_to_do_and_lets_nothing_reach_the_terminal() -> None:
-    shown = page([ok("a", "fine"), failure("bcd", "x\x1b[2J", "mend it")], colours=False)
-    assert shown == (
-        "ok       a    fine\nfailure  bcd  x?[2J\n              -> mend it\n\n"
-        "1 of these break a failover\n"
-    )
-    coloured = page([ok("a", "fine")], colours=True)
-    assert coloured.startswith("\x1b[32mok     \x1b[0m  a  fine\n")
-    assert "this node is set up for a failover" in coloured
+def test_report_lists_failures_first_and_hides_passed_checks() -> None:
+    findings = [
+        ok("A long name", "passed"),
+        note("A", "unusual"),
+        warning("B", "slow", "Run: tune"),
+        failure("CD", "broken", "Run: repair"),
+    ]
+    assert format_report(findings, verbose=False, use_color=False).splitlines() == [
+        "failure  CD  broken",
+        "             Run: repair",
+        "warning  B   slow",
+        "             Run: tune",
+        "note     A   unusual",
+        "",
+        "This node is not ready for a failover. Failures: 1, warnings: 1, passed: 1.",
+    ]
+
+
+def test_report_is_only_a_summary_when_all_checks_pass() -> None:
+    report = format_report([ok("A", "passed")], verbose=False, use_color=False)
+    assert report == "This node is set up for a failover. Failures: 0, warnings: 0, passed: 1.\n"
+
+
+def test_verbose_report_lists_passed_checks_last() -> None:
+    findings = [ok("A", "passed"), warning("B", "slow", "Run: tune")]
+    lines = format_report(findings, verbose=True, use_color=False).splitlines()
+    assert lines[2] == "ok       A  passed"
+    assert "review the warnings" in lines[-1]
+
+
+def test_report_colors_the_level_and_replaces_other_control_characters() -> None:
+    report = format_report([failure("A", "x\x1b[2J", "y\x1b[2J")], verbose=False, use_color=True)
+    assert report.startswith("\x1b[31mfailure\x1b[0m  A  x?[2J\n            y?[2J\n")
+
+
+def test_passed_checks_are_printed_only_with_verbose(node: FakeNode) -> None:
+    assert "\nok  " not in examined(node).stdout
+    assert "\nok  " in examined(node, "--verbose").stdout
 
 
 def examined(node: FakeNode, *options: str, **more: object) -> subprocess.CompletedProcess[str]:
@@ -120,11 +149,11 @@ def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) ->
         ),
     }
     node.region.found = json.dumps(asdict(CheckResult(alerts=episodes)))
-    first, second, third, *_ = (
-        " ".join(line.split()) for line in examined(node).stdout.split("\n")
-    )
-    assert (first, second) == ("note Cluster DOWN: web. n2 is?[2J off.", f"-> {command}")
-    assert third.startswith("ok Settings")
+    lines = [" ".join(line.split()) for line in examined(node).stdout.splitlines()]
+    notes = [line for line in lines if line.startswith("note ")]
+    assert notes[0] == "note Cluster DOWN: web. n2 is?[2J off."
+    assert lines[lines.index(notes[0]) + 1] == command
+    assert not any(line.startswith("note Cluster") for line in notes[1:])
 
 
 def test_a_list_of_problems_that_cannot_be_read_breaks_no_failover(node: FakeNode) -> None:
@@ -137,7 +166,7 @@ def test_the_doctor_without_an_agent_says_so_on_a_page(node: FakeNode) -> None:
     done = examined(node)
     assert done.returncode == 1
     assert "failure  Agent" in done.stdout
-    assert "-> systemctl enable --now eip-agent" in done.stdout
+    assert "systemctl enable --now eip-agent" in done.stdout
     assert "\x1b" not in done.stdout, "no colours but on a terminal"
 
 

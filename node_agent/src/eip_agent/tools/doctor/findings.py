@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from eip_agent.aws.errors import ErrorCode
 
+LEVELS = ("failure", "warning", "note", "ok")
 _EXIT_STATUS = {"ok": 0, "note": 0, "warning": 2, "failure": 1}
 """The levels, from harmless to what breaks a failover; a note needs no action."""
 

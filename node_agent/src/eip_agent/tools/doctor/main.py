@@ -12,6 +12,7 @@ import os
 import shlex
 import sys
 import tempfile
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
@@ -23,23 +24,25 @@ from eip_agent.pacemaker.crm_mon import OUTVOTED_CONSTRAINT, get_cluster_options
 from eip_agent.pacemaker.monitor import CrmMonCommand
 from eip_agent.state import ClusterView
 from eip_agent.tools.doctor import aws, cluster, node
-from eip_agent.tools.doctor.findings import Finding, exit_status, failure, ok, worst
+from eip_agent.tools.doctor.findings import LEVELS, Finding, exit_status, failure, ok, worst
 from eip_agent.tools.status import AgentUnavailableError, query_agent, sanitize
 
-_COLOURS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
-_SET_UP = "this node is set up for a failover"
+_ANSI_COLORS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
+_LEVEL_WIDTH = max(len(level) for level in LEVELS)
 
 
-def doctor(config: str, fixed: Credentials | None, *, as_json: bool) -> int:
+def run_doctor(
+    config_path: str, credentials: Credentials | None, *, as_json: bool, verbose: bool
+) -> int:
     """Checks everything and prints it; the exit status says whether a failover would work."""
-    findings = examine(config, fixed)
+    findings = examine(config_path, credentials)
     if as_json:
         plain = [dataclasses.asdict(finding) for finding in findings]
         text = json.dumps({"verdict": worst(findings), "findings": plain}, indent=2)
         sys.stdout.write(f"{text}\n")
     else:
-        colours = sys.stdout.isatty() and "NO_COLOR" not in os.environ
-        sys.stdout.write(page(findings, colours=colours))
+        use_color = sys.stdout.isatty() and "NO_COLOR" not in os.environ
+        sys.stdout.write(format_report(findings, verbose=verbose, use_color=use_color))
     return exit_status(findings)
 
 
@@ -113,19 +116,38 @@ def _about_the_socket(path: str) -> list[Finding]:
     return list(node.check_socket(found.st_mode, group))
 
 
-def page(findings: list[Finding], *, colours: bool) -> str:
-    """The findings for people: one line each, below it what to do."""
-    width = max(len(finding.check) for finding in findings)
+def format_report(findings: list[Finding], *, verbose: bool, use_color: bool) -> str:
+    """Format the findings as text, most severe first, followed by a summary.
+
+    Each finding takes one line, and its remediation takes the next line.
+    """
+    shown = [finding for finding in findings if verbose or finding.level != "ok"]
+    shown.sort(key=lambda finding: LEVELS.index(finding.level))
+    check_width = max((len(finding.check) for finding in shown), default=0)
+    indent = " " * (_LEVEL_WIDTH + 2 + check_width)
     lines = []
-    for finding in findings:
-        level = finding.level.ljust(7)
-        if colours:
-            level = f"\x1b[{_COLOURS[finding.level]}m{level}\x1b[0m"
-        lines.append(f"{level}  {finding.check.ljust(width)}  {sanitize(finding.found)}")
+    for finding in shown:
+        level = finding.level.ljust(_LEVEL_WIDTH)
+        if use_color:
+            level = f"\x1b[{_ANSI_COLORS[finding.level]}m{level}\x1b[0m"
+        lines.append(f"{level}  {finding.check.ljust(check_width)}  {sanitize(finding.found)}")
         if finding.todo:
-            lines.append(f"{'':7}  {'':{width}}  -> {sanitize(finding.todo)}")
-    verdicts = {
-        "failure": f"{sum(f.level == 'failure' for f in findings)} of these break a failover",
-        "warning": f"{_SET_UP}, but see the warnings",
-    }
-    return "\n".join([*lines, "", verdicts.get(worst(findings), _SET_UP), ""])
+            lines.append(f"{indent}  {sanitize(finding.todo)}")
+    if shown:
+        lines.append("")
+    lines.append(_format_summary(findings))
+    return "\n".join(lines) + "\n"
+
+
+def _format_summary(findings: list[Finding]) -> str:
+    counts = Counter(finding.level for finding in findings)
+    if counts["failure"]:
+        conclusion = "This node is not ready for a failover."
+    elif counts["warning"]:
+        conclusion = "This node is set up for a failover, but review the warnings."
+    else:
+        conclusion = "This node is set up for a failover."
+    return (
+        f"{conclusion} Failures: {counts['failure']}, warnings: {counts['warning']},"
+        f" passed: {counts['ok']}."
+    )
