@@ -46,7 +46,7 @@ def status(place: Place, node: str) -> dict[str, Any]:
 
 
 def sees(place: Place, node: str) -> bool:
-    return bool(status(place, node)["looking"] == "ok")
+    return bool(status(place, node)["cluster_polls"] == "ok")
 
 
 def has_ended(place: Place, node: str) -> bool:
@@ -62,8 +62,10 @@ def as_agent(place: Place, node: str, command: str) -> str:
 
 def test_without_a_role_the_reason_is_in_the_log_the_status_and_the_doctor(place: Place) -> None:
     place.cluster.pcs("n1", "acl", "enable")
-    place.cluster.wait_until(lambda: status(place, "n1")["looking"] != "ok", "the agent is blind")
-    assert "ACLs may hide them" in status(place, "n1")["looking"]
+    place.cluster.wait_until(
+        lambda: status(place, "n1")["cluster_polls"] != "ok", "the agent is blind"
+    )
+    assert "ACLs may hide them" in status(place, "n1")["cluster_polls"]
     assert (
         "ACLs may hide them"
         in (place.cluster.node("n1").home / "log" / "eip-agent.log").read_text()

@@ -144,7 +144,7 @@ def test_the_agent_works_within_all_that_its_unit_denies(machine: Booted) -> Non
     assert shown(machine, "NRestarts") == "0"
     said = json.loads(machine.run("eip-agent", "status", "--json").stdout)
     assert said["metadata"] == "ok"
-    assert said["keeping"] == "ok"
+    assert said["cache_writes"] == "ok"
     assert said["report"]["instance_id"] == FACTS["instance_id"]
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
     assert "library does not tell" not in log

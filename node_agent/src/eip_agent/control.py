@@ -40,6 +40,10 @@ from eip_agent.pacemaker.actions import FailureCleanup
 from eip_agent.state import NEVER, ImdsObservation, LastAction, NodeState, StateStore
 from eip_agent.system import get_peer_credentials, read_until
 
+# Increase this when a key of the status response is renamed or removed. After an upgrade, the
+# tools may query an agent that still runs the old code, and must not misread its response.
+STATUS_SCHEMA_VERSION = 1
+
 
 class RequestError(str, Enum):
     """The `error_code` of a response whose `outcome` is `error`."""
@@ -411,7 +415,7 @@ class RequestHandler:
             "incarnation": report.incarnation,
             "seq": report.seq,
             "cause": report.cause,
-            "ago_seconds": round(max(0.0, now - at), 1),
+            "age_seconds": round(max(0.0, now - at), 1),
         }
 
     def _describe(self) -> Mapping[str, Any]:
@@ -423,33 +427,37 @@ class RequestHandler:
         calls = {
             "eventbridge": store.eventbridge_calls,
             "function_url": store.function_url_calls,
-            "looking": store.cluster_polls,
-            "reading": store.status_reads,
+            "cluster_polls": store.cluster_polls,
+            "state_reads": store.status_reads,
             "metadata": store.imds_reads,
             "credentials": store.credential_refreshes,
-            "keeping": store.cache_writes,
+            "cache_writes": store.cache_writes,
             **({"publishing": store.eventbridge_calls} if snapshot.publish_error else {}),
         }
         return {
             "outcome": "ok",
+            "schema_version": STATUS_SCHEMA_VERSION,
             "version": __version__,
             "report": None if last is None else last.to_detail(),
             "reports_sent": self._publisher.sent_count,
-            "passed_over": self._reporter.passed_over,
-            "taken": self._taken(snapshot.now),
+            "conflicting_report": self._reporter.passed_over,
+            "last_sent": self._taken(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
             "publishing": snapshot.publish_error or "ok",
-            "ways": {"eventbridge": store.eventbridge_calls.error or "ok", "function_url": second},
-            "looking": snapshot.cluster_error or "ok",
-            "reading": snapshot.status_error or "ok",
+            "transports": {
+                "eventbridge": store.eventbridge_calls.error or "ok",
+                "function_url": second,
+            },
+            "cluster_polls": snapshot.cluster_error or "ok",
+            "state_reads": snapshot.status_error or "ok",
             "metadata": store.imds_reads.error or "ok",
             "credentials": store.credential_refreshes.error or "ok",
-            "keeping": store.cache_writes.error or "ok",
-            "lasts_seconds": {
+            "cache_writes": store.cache_writes.error or "ok",
+            "duration_seconds": {
                 **self._reporter.lasts_seconds(),
                 "publishing": store.eventbridge_calls.lasts_seconds,
-                "looking": store.cluster_polls.lasts_seconds,
-                "reading": store.status_reads.lasts_seconds,
+                "cluster_polls": store.cluster_polls.lasts_seconds,
+                "state_reads": store.status_reads.lasts_seconds,
                 "metadata": store.imds_reads.lasts_seconds,
                 "credentials": store.credential_refreshes.lasts_seconds,
                 "unregistered": _lasts(snapshot, snapshot.unregistered_since),
@@ -460,14 +468,14 @@ class RequestHandler:
                 for name, address in (status.addresses if status else {}).items()
             },
             "node_names": {i: n.name for i, n in status.nodes.items() if n.name} if status else {},
-            "lacks_place": {
+            "interface_problems": {
                 name: lacks
                 for name in self._settings.resources
                 if status and (lacks := status.interface_problem(snapshot.instance_id, name))
             },
-            "endangered": status.node(snapshot.instance_id).endangered_ip if status else "",
+            "endangered_ip": status.node(snapshot.instance_id).endangered_ip if status else "",
             "links": snapshot.links,
-            "words": {
+            "last_actions": {
                 name: _format_last_action(word) for name, word in snapshot.last_actions.items()
             },
             "refused_starts": self._clean_up.resources,

@@ -114,7 +114,7 @@ def break_glass(node: FakeNode, *more: str) -> subprocess.CompletedProcess[str]:
 def waiting_start(node: FakeNode) -> subprocess.Popen[str]:
     """A start that waits, and that the metadata service has told where the address is."""
     start = in_background(node, 20_000)
-    wait_until(lambda: "starting" in json.dumps(node.status()["words"]), "it waits")
+    wait_until(lambda: "starting" in json.dumps(node.status()["last_actions"]), "it waits")
     reads = node.region.metadata_reads
     wait_until(lambda: node.region.metadata_reads > reads + 1, "the metadata service was asked")
     return start

@@ -58,7 +58,7 @@ def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -
     node.region.ahead_of_agent = None
     answer = node.status()
     passed = f"{mine + 50}.7"
-    assert answer["passed_over"] == passed
+    assert answer["conflicting_report"] == passed
     assert passed in status_page(answer, 0)
     (told,) = [f for f in check_agent(answer) if passed in f.found]
     assert told.level == "warning"

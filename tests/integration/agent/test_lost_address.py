@@ -61,7 +61,7 @@ def test_restarted_agent_accepts_a_manual_move_while_aws_is_unreachable(node: Fa
     node.start()
     restart_without_aws(node)
     with in_background(node, timeout_ms=20_000) as start:
-        wait_until(lambda: "eip" in node.status()["words"], "the start reaches the agent")
+        wait_until(lambda: "eip" in node.status()["last_actions"], "the start reaches the agent")
         wait_for_metadata_polls(node)
         node.region.public_ips = [PUBLIC_IP]
         _, errors = start.communicate(timeout=60)

@@ -86,7 +86,7 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
         replace_text(node, text)
         node.start()
         wait_until(lambda: "Publishing fails" in node.log(), "a report is rejected")
-        assert not text or node.status()["reading"] == text, "the text was not replaced"
+        assert not text or node.status()["state_reads"] == text, "the text was not replaced"
         results[name] = run_doctor(node)
         node.stop()
     exit_code, findings = original = results.pop("original")

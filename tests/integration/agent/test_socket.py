@@ -33,7 +33,7 @@ def test_nonsense_on_the_socket_is_answered_and_changes_nothing(
 ) -> None:
     node.start()
     assert ask(node, text)["outcome"] == "error"
-    assert node.status()["words"] == {}
+    assert node.status()["last_actions"] == {}
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ def test_a_service_runs_without_its_address_and_is_not_stopped_for_want_of_it(
     assert node.act("monitor").returncode == 0
     node.region.dead, node.region.phase = (), "settled"
     node.region.public_ips = [PUBLIC_IP]
-    wait_until(lambda: node.status()["words"]["eip"]["address"] == PUBLIC_IP, "it has come")
+    wait_until(lambda: node.status()["last_actions"]["eip"]["address"] == PUBLIC_IP, "it has come")
     assert node.act("monitor").returncode == 0
     assert node.region.holder == ME
     mark = (node.folder / "rsctmp/eip-arbiter-eip.state").read_text()

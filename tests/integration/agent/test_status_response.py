@@ -11,28 +11,31 @@ pytestmark = pytest.mark.long
 
 def test_an_agent_tells_what_was_taken_and_since_when_it_fails(node: FakeNode) -> None:
     node.start()
-    wait_until(lambda: node.status()["taken"], "a report is taken")
+    wait_until(lambda: node.status()["last_sent"], "a report is taken")
     before = node.status()
-    assert before["taken"]["seq"] <= before["report"]["seq"]
-    assert before["lasts_seconds"]["publishing"] is None
+    assert before["last_sent"]["seq"] <= before["report"]["seq"]
+    assert before["duration_seconds"]["publishing"] is None
     node.region.answer = "reject"
     wait_until(lambda: node.status()["publishing"] != "ok", "EventBridge refuses")
     wait_until(
-        lambda: node.status()["report"]["seq"] > node.status()["taken"]["seq"], "it composes on"
+        lambda: node.status()["report"]["seq"] > node.status()["last_sent"]["seq"], "it composes on"
     )
     after = node.status()
-    assert after["lasts_seconds"]["publishing"] >= 0
+    assert after["duration_seconds"]["publishing"] >= 0
     page = status_page(after, 0)
     assert page.splitlines()[1].startswith("problems     EventBridge accepts no reports (for ")
-    assert f"last sent    report {after['taken']['incarnation']}.{after['taken']['seq']}" in page
+    assert (
+        f"last sent    report {after['last_sent']['incarnation']}.{after['last_sent']['seq']}"
+        in page
+    )
 
 
 def test_an_instance_that_nobody_takes_in_is_told_as_that(node: FakeNode) -> None:
     node.region.untagged = True
     node.start()
-    wait_until(lambda: node.status()["lasts_seconds"]["unregistered"], "the state was read")
+    wait_until(lambda: node.status()["duration_seconds"]["unregistered"], "the state was read")
     said = node.status()
-    late = {**said, "lasts_seconds": {**said["lasts_seconds"], "unregistered": 60.0}}
+    late = {**said, "duration_seconds": {**said["duration_seconds"], "unregistered": 60.0}}
     first = status_page(late, 0).splitlines()[1]
     assert "look at the instance's tag eip-arbiter:cluster (for 60 s)" in first
 
@@ -41,8 +44,8 @@ def test_a_state_folder_that_cannot_be_written_is_told_until_it_can(node: FakeNo
     in_the_way = node.folder / "state"
     in_the_way.touch()
     node.start()
-    wait_until(lambda: node.status()["keeping"] != "ok", "it tried")
+    wait_until(lambda: node.status()["cache_writes"] != "ok", "it tried")
     assert "the state folder cannot be written: " in status_page(node.status(), 0)
     in_the_way.unlink()
     in_the_way.mkdir()
-    wait_until(lambda: node.status()["keeping"] == "ok", "it tries again")
+    wait_until(lambda: node.status()["cache_writes"] == "ok", "it tries again")

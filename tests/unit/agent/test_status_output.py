@@ -25,20 +25,21 @@ def answer(**changes: Any) -> dict[str, Any]:
     }
     address = {"address": "203.0.113.7", "active_node": "i-2", "term": 3, "phase": "settled"}
     said = {
+        "schema_version": 1,
         "version": "1.0",
         "report": report,
         "publishing": "ok",
-        "taken": {"incarnation": 4, "seq": 9, "cause": "claim", "ago_seconds": 1.4},
+        "last_sent": {"incarnation": 4, "seq": 9, "cause": "claim", "age_seconds": 1.4},
         "reports_sent": 9,
-        "lasts_seconds": {"peer n2": 4.2},
+        "duration_seconds": {"peer n2": 4.2},
         "status_age_seconds": 0.2,
-        "reading": "ok",
+        "state_reads": "ok",
         "addresses": {"eip": address},
         "node_names": {"i-2": "n2"},
         "refused_starts": ["eip"],
         "failing_checks": ["unit web.service"],
     }
-    calls = changes.keys() & {"publishing", "reading", "looking", "metadata"}
+    calls = changes.keys() & {"publishing", "state_reads", "cluster_polls", "metadata"}
     return said | {"error_codes": dict.fromkeys(calls, "timeout")} | changes
 
 
@@ -64,7 +65,7 @@ def test_without_trouble_it_says_no_more_than_it_knows() -> None:
 
 
 def test_an_agent_that_knows_nothing_yet_says_so_and_nothing_reaches_the_terminal() -> None:
-    page = status_page(answer(report=None, status_age_seconds=None, reading="x\x1b[2J"), NOW)
+    page = status_page(answer(report=None, status_age_seconds=None, state_reads="x\x1b[2J"), NOW)
     assert "the state cannot be read: x?[2J" in page
     assert "the agent has composed no report so far" in page
     assert "state read   never" in page
@@ -72,35 +73,40 @@ def test_an_agent_that_knows_nothing_yet_says_so_and_nothing_reaches_the_termina
 
 
 def test_what_eventbridge_did_not_take_was_not_said() -> None:
-    taken = {"incarnation": 4, "seq": 7, "cause": "heartbeat", "ago_seconds": 85.0}
-    refused = answer(publishing="dns: x", lasts_seconds={"publishing": 85.0}, taken=taken)
+    taken = {"incarnation": 4, "seq": 7, "cause": "heartbeat", "age_seconds": 85.0}
+    refused = answer(publishing="dns: x", duration_seconds={"publishing": 85.0}, last_sent=taken)
     lines = status_page(refused, NOW).splitlines()
     assert lines[1] == "problems     EventBridge accepts no reports (for 85 s): dns: x"
     assert "last sent    report 4.7, heartbeat, 85.0 s ago, 9 sent" in lines
     assert "             not sent yet: report 4.9, claim, 1.5 s old" in lines
     assert not [line for line in lines if "ok" in line.split()], "no green beside the red"
-    never = status_page(answer(publishing="dns: x", taken=None), NOW)
+    never = status_page(answer(publishing="dns: x", last_sent=None), NOW)
     assert "last sent    nothing: EventBridge has taken no report of this agent so far" in never
 
 
 def test_an_instance_that_the_control_plane_does_not_have_is_told_first() -> None:
     lasts = {"unregistered": 600.0, "publishing": 3.0}
-    page = status_page(answer(lasts_seconds=lasts, publishing="timeout: x"), NOW)
+    page = status_page(answer(duration_seconds=lasts, publishing="timeout: x"), NOW)
     first = page.splitlines()[1]
     assert first.startswith("problems     the control plane does not have this instance")
     assert first.endswith("tag eip-arbiter:cluster (for 10 min)")
-    assert "does not have" not in status_page(answer(lasts_seconds={"unregistered": 2.0}), NOW)
+    assert "does not have" not in status_page(answer(duration_seconds={"unregistered": 2.0}), NOW)
 
 
 def test_each_trouble_has_its_sentence_the_worst_first() -> None:
     wrong = answer(
-        looking="crm_mon: no answer within 5 s",
-        reading="timeout: x",
+        cluster_polls="crm_mon: no answer within 5 s",
+        state_reads="timeout: x",
         metadata="connect: y",
-        lacks_place={"eip": "has no private address number 1"},
-        endangered="198.51.100.7",
-        passed_over="9.1",
-        lasts_seconds={"pacemaker": 7.0, "resource eip": 8.0, "quorum": 200.0, "looking": 6.0},
+        interface_problems={"eip": "has no private address number 1"},
+        endangered_ip="198.51.100.7",
+        conflicting_report="9.1",
+        duration_seconds={
+            "pacemaker": 7.0,
+            "resource eip": 8.0,
+            "quorum": 200.0,
+            "cluster_polls": 6.0,
+        },
     )
     wrong["report"] |= {
         "pacemaker": {"state": "standby", "quorate": False, "members": ["n1"]},

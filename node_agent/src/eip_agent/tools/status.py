@@ -20,7 +20,7 @@ from typing import Any
 from eip_contract.state import SETTLED
 from eip_contract.validation import MAX_COUNTER, PARSE_ERRORS, parse_json_object
 
-from eip_agent.control import RequestError
+from eip_agent.control import STATUS_SCHEMA_VERSION, RequestError
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
 from eip_agent.system import read_until
 
@@ -80,17 +80,22 @@ def _ask(operation: str, path: str) -> bytes:
 
 _SENTENCES = {
     "publishing": "EventBridge accepts no reports{since}: {}",
-    "reading": "the state cannot be read{since}: {}",
-    "looking": "Pacemaker cannot be read{since}: {}",
+    "state_reads": "the state cannot be read{since}: {}",
+    "cluster_polls": "Pacemaker cannot be read{since}: {}",
     "metadata": "the metadata service does not answer{since}: {}",
     "credentials": "the instance role's credentials cannot be refreshed{since}: {}",
-    "keeping": "the state folder cannot be written: {}",
-    "endangered": "a move to this node would throw off {}, an Elastic IP of its own",
-    "passed_over": "the control plane had report {} of this node, ahead of the agent's own; it"
+    "cache_writes": "the state folder cannot be written: {}",
+    "endangered_ip": "a move to this node would throw off {}, an Elastic IP of its own",
+    "conflicting_report": "the control plane had report {} of this node, ahead of the agent's own; it"
     " goes on above that",
 }
-_FACTS = ("endangered", "passed_over")
+_FACTS = ("endangered_ip", "conflicting_report")
 """Fields that hold a value if there is a problem. The other fields describe calls."""
+
+
+def is_outdated(response: Mapping[str, Any]) -> bool:
+    """Return True if the agent must be restarted before the tools can read its status."""
+    return response.get("schema_version") != STATUS_SCHEMA_VERSION
 
 
 def has_error(answer: Mapping[str, Any], call: str) -> bool:
@@ -110,11 +115,9 @@ def list_problems(answer: Mapping[str, Any]) -> list[str]:
     Args:
         answer: the running agent's status. What an older agent does not tell is left out.
     """
+    if is_outdated(answer):
+        return ["the running agent is too old to report errors. Run: systemctl restart eip-agent"]
     found = list(_of_the_control_plane(answer))
-    if "error_codes" not in answer:
-        found.append(
-            "the running agent is too old to report errors. Run: systemctl restart eip-agent"
-        )
     report = answer.get("report")
     if report is None:
         return [*found, "the agent has composed no report so far"]
@@ -122,20 +125,20 @@ def list_problems(answer: Mapping[str, Any]) -> list[str]:
 
 
 def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
-    if (answer.get("lasts_seconds", {}).get("unregistered") or 0) >= REGISTRATION_GRACE_SECONDS:
+    if (answer.get("duration_seconds", {}).get("unregistered") or 0) >= REGISTRATION_GRACE_SECONDS:
         yield (
             "the control plane does not have this instance, so that its reports count for nothing:"
             f" look at the instance's tag eip-arbiter:cluster{_for(answer, 'unregistered')}"
         )
-    ways = answer.get("ways", {})
+    ways = answer.get("transports", {})
     if has_error(answer, "eventbridge") and not has_error(answer, "publishing"):
         yield f"EventBridge accepts no reports: {ways['eventbridge']}; the function URL does"
-    yield from describe_problems(answer, "publishing", "reading")
+    yield from describe_problems(answer, "publishing", "state_reads")
 
 
 def _of_pacemaker(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
-    pacemaker, is_unreadable = report["pacemaker"], has_error(answer, "looking")
-    yield from describe_problems(answer, "looking")
+    pacemaker, is_unreadable = report["pacemaker"], has_error(answer, "cluster_polls")
+    yield from describe_problems(answer, "cluster_polls")
     if pacemaker["state"] != "online" and not (is_unreadable and pacemaker["state"] == "unknown"):
         since = _for(answer, "pacemaker")
         yield f"this node is {pacemaker['state']} in Pacemaker{since}: it takes nothing over"
@@ -164,22 +167,22 @@ def _of_resources(
 
 
 def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
-    for name, lacks in answer.get("lacks_place", {}).items():
+    for name, lacks in answer.get("interface_problems", {}).items():
         yield f"the address of {name} cannot come here: this instance {lacks}, says EC2"
-    yield from describe_problems(answer, "endangered", "metadata", "credentials", "keeping")
+    yield from describe_problems(answer, "endangered_ip", "metadata", "credentials", "cache_writes")
     failing = set(answer["failing_checks"]) - set(report["health"]["failing"])
     for name in sorted(failing):
         yield f"failing check: {name}"
     for name in answer["refused_starts"]:
         yield f"a refused start of {name} will be cleaned up"
     if has_error(answer, "function_url"):
-        message = answer["ways"]["function_url"]
+        message = answer["transports"]["function_url"]
         yield f"the function's URL did not take the last urgent report: {message}"
-    yield from describe_problems(answer, "passed_over")
+    yield from describe_problems(answer, "conflicting_report")
 
 
 def _for(answer: Mapping[str, Any], key: str) -> str:
-    seconds = answer.get("lasts_seconds", {}).get(key)
+    seconds = answer.get("duration_seconds", {}).get(key)
     return "" if seconds is None else f" (for {format_duration(round(seconds))})"
 
 
@@ -207,6 +210,8 @@ def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
     worst, *others = list_problems(answer) or ["none that this agent can see"]
     lines = [f"agent        version {answer['version']}", f"problems     {worst}"]
     lines += [_INDENT + text for text in others]
+    if is_outdated(answer):
+        return "\n".join(map(sanitize, lines))
     if report:
         lines += _sees(report) + _said(report, answer, now_epoch_ms)
     lines += _answered(answer)
@@ -227,10 +232,10 @@ def _sees(report: Mapping[str, Any]) -> list[str]:
 
 def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
     """What EventBridge took: that alone was said."""
-    taken = answer.get("taken")
+    taken = answer.get("last_sent")
     lines = ["last sent    nothing: EventBridge has taken no report of this agent so far"]
     if taken:
-        ago = f"{taken['ago_seconds']:.1f} s ago, {answer['reports_sent']} sent"
+        ago = f"{taken['age_seconds']:.1f} s ago, {answer['reports_sent']} sent"
         lines = [f"last sent    {_REPORT.format_map(taken)}, {ago}"]
     if not taken or (report["incarnation"], report["seq"]) != (taken["incarnation"], taken["seq"]):
         age = max(0.0, (now_epoch_ms - report["observed_at_ms"]) / 1000)

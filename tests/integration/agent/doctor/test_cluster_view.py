@@ -26,9 +26,10 @@ def test_this_node_in_pacemakers_eyes() -> None:
 
 
 def sees(state: str = "online", looking: str = "", name: str = "n1") -> dict[str, Any]:
-    codes = {"looking": "unreadable"} if looking else {}
+    codes = {"cluster_polls": "unreadable"} if looking else {}
     return {
-        "looking": looking or "ok",
+        "cluster_polls": looking or "ok",
+        "schema_version": 1,
         "error_codes": codes,
         "report": {"node_name": name, "pacemaker": {"state": state}},
     }

@@ -42,8 +42,9 @@ def test_versions() -> None:
 def agent_says(**changes: Any) -> dict[str, Any]:
     said = {
         "version": __version__,
+        "schema_version": 1,
         "publishing": "ok",
-        "reading": "ok",
+        "state_reads": "ok",
         "error_codes": {},
         "reports_sent": 3,
         "links": {"2": True},
@@ -62,7 +63,11 @@ def agent_says(**changes: Any) -> dict[str, Any]:
             "failure",
             "AccessDenied",
         ),
-        ({"reading": "timeout: x", "error_codes": {"reading": "timeout"}}, "failure", "timeout"),
+        (
+            {"state_reads": "timeout: x", "error_codes": {"state_reads": "timeout"}},
+            "failure",
+            "timeout",
+        ),
         ({"reports_sent": 0}, "failure", "has taken no report"),
         ({"links": {"2": False}}, "warning", "do not reach node 2"),
     ],
@@ -357,6 +362,6 @@ def test_the_second_way_is_tried_with_the_last_report(
 
 def test_doctor_advises_a_restart_when_the_running_agent_has_no_error_codes() -> None:
     status = agent_says()
-    del status["error_codes"]
+    del status["schema_version"]
     (finding,) = local.check_agent(status)
     assert (finding.level, finding.todo) == ("warning", "systemctl restart eip-agent")

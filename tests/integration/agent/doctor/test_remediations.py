@@ -261,7 +261,7 @@ def todo(findings: Iterable[Finding]) -> str:
 def test_what_the_running_agent_met_has_the_same_remedy() -> None:
     for says, call, code in (
         ("correct `bus`", "publishing", "not_found"),
-        ("have the keys renewed", "reading", "credentials_expired"),
+        ("have the keys renewed", "state_reads", "credentials_expired"),
         ("enableDnsSupport", "publishing", "dns"),
     ):
         assert says in todo(local.check_agent(agent_says(error_codes={call: code})))

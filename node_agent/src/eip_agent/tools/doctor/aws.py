@@ -206,7 +206,9 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
             yield _overlay(ip, resource, holder, is_holder=address.holder == here)
     if not all(address.metadata_ip for address in status.addresses.values()):
         yield from judge_network_services(settings.systemctl)
-    for text in describe_problems({"endangered": status.node(here).endangered_ip}, "endangered"):
+    for text in describe_problems(
+        {"endangered_ip": status.node(here).endangered_ip}, "endangered_ip"
+    ):
         yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
 
 

@@ -27,7 +27,7 @@ from eip_agent.tools.doctor.findings import (
     warning,
 )
 from eip_agent.tools.doctor.resources import TRUE_VALUES
-from eip_agent.tools.status import describe_problems
+from eip_agent.tools.status import describe_problems, is_outdated
 
 _RESTARTS = "after Corosync dies, what runs beside the address is restarted on the good node too"
 _VERSIONS = {
@@ -60,8 +60,8 @@ def _version(check: str, output: str, package: str) -> Finding:
 
 def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
     """Judges what the running agent says of itself."""
-    running, codes = answer.get("version", ""), answer.get("error_codes")
-    if codes is None:
+    running, codes = answer.get("version", ""), answer.get("error_codes", {})
+    if is_outdated(answer):
         text = "the running agent is too old to report errors"
         yield warning("Agent", text, "systemctl restart eip-agent")
         return
@@ -70,11 +70,11 @@ def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
         yield warning("Agent", text, "systemctl restart eip-agent")
     else:
         yield ok("Agent", f"version {running} runs")
-    for text in describe_problems(answer, "passed_over"):
+    for text in describe_problems(answer, "conflicting_report"):
         todo = "look at the clock, and whether another agent reports as this instance"
         yield warning("Agent", text, todo)
     yield from _check_aws_calls(answer, codes)
-    for text in describe_problems(answer, "keeping"):
+    for text in describe_problems(answer, "cache_writes"):
         yield warning("Agent", text, "look at the disk, and at `state_dir`: break-glass needs it")
     down = sorted(node for node, up in (answer.get("links") or {}).items() if not up)
     if down:
@@ -89,8 +89,8 @@ def _check_aws_calls(answer: Mapping[str, Any], codes: Mapping[str, str]) -> Ite
     """Check the results of the running agent's calls to EventBridge and DynamoDB."""
     for text in describe_problems(answer, "publishing"):
         yield failure("Publishing", text, remedy(codes["publishing"], EVENTS))
-    for text in describe_problems(answer, "reading"):
-        yield failure("Reading the state", text, remedy(codes["reading"], DYNAMODB))
+    for text in describe_problems(answer, "state_reads"):
+        yield failure("Reading the state", text, remedy(codes["state_reads"], DYNAMODB))
     if "publishing" not in codes and answer["reports_sent"]:
         yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
     elif "publishing" not in codes:
@@ -154,10 +154,12 @@ _WRITTEN = ("configuration/constraints", "status")
 
 def judge_agents_sight(answer: Mapping[str, Any], view: ClusterView) -> Iterator[Finding]:
     """Compares the running agent's own word with what the doctor was just shown."""
+    if is_outdated(answer):
+        return  # `check_agent` asks for a restart.
     check = "The agent's view"
     report = answer.get("report") or {}
     theirs = report.get("pacemaker", {}).get("state", "unknown")
-    if blind := describe_problems(answer, "looking"):
+    if blind := describe_problems(answer, "cluster_polls"):
         todo = "if Pacemaker's ACLs are on, let the agent read the CIB; journalctl -u eip-agent"
         yield failure(check, blind[0], todo)
     elif report and theirs in ("unknown", "offline") and view.state not in ("unknown", "offline"):
