@@ -26,6 +26,7 @@ def main() -> int:
     parser.add_argument(
         "--moved", action="store_true", help="break-glass: says that EC2 has moved the routes"
     )
+    parser.add_argument("--verbose", action="store_true", help="doctor: also show passed checks")
     setup = parser.add_argument_group("setup")
     setup.add_argument("--yes", action="store_true", help="runs the commands without a question")
     setup.add_argument(
@@ -84,9 +85,14 @@ def _pair(text: str) -> tuple[str, str]:
 
 
 def _doctor(arguments: argparse.Namespace) -> int:
-    from eip_agent.tools.doctor.main import doctor  # noqa: PLC0415 - the service needs none of it
+    from eip_agent.tools.doctor.main import run_doctor  # noqa: PLC0415
 
-    return doctor(arguments.config, read_environment_credentials(), as_json=arguments.json)
+    return run_doctor(
+        arguments.config,
+        read_environment_credentials(),
+        as_json=arguments.json,
+        verbose=arguments.verbose,
+    )
 
 
 def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
