@@ -222,17 +222,12 @@ def simulated_cluster(
                 socket=str(node.folder / "run" / "agent.sock"),
                 state_dir=str(node.folder / "state"),
                 metadata_endpoint=f"http://127.0.0.1:{metadata_port}",
-                crm_mon=str(bins / "crm_mon"),
-                crm_resource=str(bins / "crm_resource"),
-                crm_simulate=str(bins / "crm_simulate"),
-                cibadmin=str(bins / "cibadmin"),
                 corosync_cfgtool=str(bins / "corosync-cfgtool"),
-                corosync_quorumtool=str(bins / "corosync-quorumtool"),
-                attrd_updater="true",  # the simulated cluster has no node attributes
             )
         )
         (node.folder / "state").mkdir(exist_ok=True)
         environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8"}
+        command_path = f"{bins}{os.pathsep}{environment['PATH']}"
         metadata = world.nodes[name].metadata_file
         imds = [sys.executable, "-m", "lab.embedded.imds", "--metadata", str(metadata)]
         node.spawn(
@@ -243,7 +238,7 @@ def simulated_cluster(
         node.spawn(
             [sys.executable, "-m", "eip_agent", "run", "--config", str(config)],
             log="eip-agent.log",
-            env={**environment, "PYTHONPATH": AGENT_PATH},
+            env={**environment, "PATH": command_path, "PYTHONPATH": AGENT_PATH},
         )
         node.spawn(
             [sys.executable, str(PAGE), name, "127.0.0.1", str(pages[name])],

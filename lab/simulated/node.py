@@ -21,6 +21,7 @@ from pathlib import Path
 from lab.simulated.plan import NOT_CONNECTED_XML, Role
 
 _COMMANDS = {
+    "attrd_updater": "exit 0\n",  # The simulated cluster has no node attributes.
     "crm_mon": """if [ -n "$CIB_file" ]; then
     while read -r word rest; do [ "$word" != failed: ] || failed=$rest; done < "$CIB_file"
     exec cat "$here/after-$failed.xml"

@@ -107,13 +107,7 @@ class Settings:
     socket: str = _checked("/run/eip-agent/agent.sock", os.path.isabs, "an absolute path")
     state_dir: str = _checked("/var/lib/eip-agent", os.path.isabs, "an absolute path")
     metadata_endpoint: str = _checked("http://169.254.169.254", _URL.match, _AN_URL)
-    crm_mon: str = _checked("crm_mon", _is_command, _A_COMMAND)
-    crm_resource: str = _checked("crm_resource", _is_command, _A_COMMAND)
-    crm_simulate: str = _checked("crm_simulate", _is_command, _A_COMMAND)
-    cibadmin: str = _checked("cibadmin", _is_command, _A_COMMAND)
-    stonith_admin: str = _checked("stonith_admin", _is_command, _A_COMMAND)
     corosync_cfgtool: str = _checked("", _is_command, _A_COMMAND)
-    corosync_quorumtool: str = _checked("corosync-quorumtool", _is_command, _A_COMMAND)
     health_units: tuple[str, ...] = _checked((), _UNIT.match, "the name of a unit like a.service")
     health_tcp: tuple[str, ...] = _checked((), _TCP.match, "host:port")
     health_http: tuple[str, ...] = _checked((), _HTTP.match, "an http URL")
@@ -121,9 +115,6 @@ class Settings:
     health_timeout_seconds: float = 2.0
     health_failures: int = 3
     health_successes: int = 2
-    attrd_updater: str = _checked("attrd_updater", _is_command, _A_COMMAND)
-    crm_node: str = _checked("crm_node", _is_command, _A_COMMAND)
-    systemctl: str = _checked("systemctl", _is_command, _A_COMMAND)
     unreachable_command: str = _checked("", _is_command, _A_COMMAND)
     metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
     metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
@@ -188,8 +179,6 @@ def _value(field: dataclasses.Field[Any], text: str, problems: list[str]) -> obj
         problems.append(f"{field.name}: {text!r} is not a whole number from 1 to 99")
         return 1
     fits, what = field.metadata["fits"], field.metadata["what"]
-    if what == _A_COMMAND and field.default and not text:
-        problems.append(f"{field.name}: it is empty, and a command is needed")
     is_list = isinstance(field.default, tuple)
     words = tuple(text.replace(",", " ").split()) if is_list else (text,)
     problems += [f"{field.name}: {w!r} is not {what}" for w in words if w and not fits(w)]

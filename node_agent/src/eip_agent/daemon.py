@@ -164,14 +164,14 @@ class Agent:
         )
         self._keeper = StatusCache(store, settings, self._clock.now_ms, files)
 
-        crm_resource = self._tool(settings.crm_resource)
+        crm_resource = self._tool("crm_resource")
         self._clean_up = FailureCleanup(
             words, settings.resources, crm_resource, say, system.monotonic()
         )
         self._losses = Reprobe(crm_resource, say)
         self._orders = FailoverRequests(crm_resource, self._tool("crm_attribute"), say)
         self._introduction = NodeAttribute(
-            settings, self._tool(settings.attrd_updater), self._tool(settings.cibadmin), say
+            settings, self._tool("attrd_updater"), self._tool("cibadmin"), say
         )
 
         self._publisher = self._build_publisher(identity)
@@ -211,7 +211,7 @@ class Agent:
         self._exporter = _exporter(store, settings, self._clock, say)
 
     def _tool(self, command: str) -> ToolRunner:
-        return partial(self._system.try_command, shlex.split(command))
+        return partial(self._system.try_command, [command])
 
     def _build_publisher(self, identity: Identity) -> Publisher:
         """Return the publisher for EventBridge, backed by one for the function URL if it is set."""
@@ -277,9 +277,7 @@ class Agent:
 
     def shut_down(self) -> None:
         """Says goodbye; nothing is released."""
-        self._reporter.shut_down(
-            left=is_uninstalled(self._settings, self._store.peek(), self._system)
-        )
+        self._reporter.shut_down(left=is_uninstalled(self._store.peek(), self._system))
         if self._exporter:
             self._exporter.stop()
 

@@ -8,7 +8,6 @@ the agent ends, so that a restart changes nothing, and the next agent goes on fr
 
 from __future__ import annotations
 
-import shlex
 import socket
 import time
 from collections.abc import Sequence
@@ -65,7 +64,7 @@ class HealthMonitor:
         self, settings: Settings, say: Callable[..., None], system: System = REAL_SYSTEM
     ) -> None:
         self._settings, self._say, self._system = settings, say, system
-        self._command = [*shlex.split(settings.attrd_updater), "--name", HEALTH_ATTRIBUTE]
+        self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
         self._checks = checks(settings)
         self._judged: dict[str, Hysteresis] = {}
         self._begun = self._wanting = False
@@ -142,11 +141,10 @@ class HealthMonitor:
 
 def checks(settings: Settings) -> dict[str, Check]:
     """The configured checks by a name for people."""
-    systemctl = shlex.split(settings.systemctl)
     found: dict[str, Check] = {}
     for unit in settings.health_units:
         found[f"unit {unit}"] = partial(
-            _is_active, [*systemctl, "is-active", "--quiet", "--", unit]
+            _is_active, ["systemctl", "is-active", "--quiet", "--", unit]
         )
     for place in settings.health_tcp:
         host, _, port = place.rpartition(":")

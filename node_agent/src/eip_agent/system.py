@@ -25,7 +25,6 @@ from __future__ import annotations
 import os
 import queue
 import re
-import shlex
 import socket
 import struct
 import subprocess
@@ -117,8 +116,8 @@ def check_command(
     seconds: float = QUERY_TIMEOUT_SECONDS,
     environment: Mapping[str, str] | None = None,
 ) -> CommandResult:
-    """Runs a program as the settings name it; raises `CommandError` unless its status is good."""
-    done = run_command([*shlex.split(program), *arguments], seconds, environment)
+    """Runs a program from PATH; raises `CommandError` unless its status is good."""
+    done = run_command([program, *arguments], seconds, environment)
     if done.status not in good:
         raise CommandError(done.describe_error(" ".join(_ERROR.findall(done.output))))
     if len(done.output) > _LONGEST_ANSWER:

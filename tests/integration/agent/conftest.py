@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.agent.fake_commands import FakeCommands
 from support.agent.fake_node import FakeNode
 
 
@@ -16,3 +17,8 @@ def node(tmp_path: Path) -> Iterator[FakeNode]:
         yield fake
     finally:
         fake.close()
+
+
+@pytest.fixture
+def commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCommands:
+    return FakeCommands(tmp_path, monkeypatch)

@@ -211,7 +211,7 @@ def test_an_unreachable_control_plane_is_never_a_lost_address(node: FakeNode, an
 
 def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) -> None:
     node.region.grants = False
-    node.write_config(crm_simulate="false")
+    node.replace_command("crm_simulate", "exit 1")
     node.start()
     far = int(time.time() * 1000) + 60_000
     # Forced, since no scheduler answers.

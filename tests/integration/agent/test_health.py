@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor, Hysteresis, answers, connects
+from support.agent.fake_commands import FakeCommands
 from support.agent.fake_node import FakeNode, wait_until
 
 
@@ -39,8 +40,8 @@ def test_only_outcomes_in_a_row_change_a_judgement(outcomes: str, red: bool) -> 
 class Pacemaker:
     """A folder with programs that stand in for Pacemaker's and systemd's."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, commands: FakeCommands) -> None:
+        self.folder, self.commands = folder, commands
         self.said: list[dict[str, Any]] = []
         self.write(
             "attrd_updater",
@@ -50,8 +51,7 @@ class Pacemaker:
         (folder / "up").touch()
 
     def write(self, name: str, text: str) -> None:
-        (self.folder / name).write_text(f"#!/bin/sh\n{text}\n")
-        (self.folder / name).chmod(0o755)
+        self.commands.install(name, text)
 
     def calls(self) -> list[str]:
         """What attrd_updater was asked for since the last question."""
@@ -62,8 +62,6 @@ class Pacemaker:
 
     def health(self, **changes: Any) -> HealthMonitor:
         settings = Settings(
-            attrd_updater=str(self.folder / "attrd_updater"),
-            systemctl=str(self.folder / "systemctl"),
             health_failures=2,
             health_successes=2,
             **changes,
@@ -72,8 +70,8 @@ class Pacemaker:
 
 
 @pytest.fixture
-def pacemaker(tmp_path: Path) -> Pacemaker:
-    return Pacemaker(tmp_path)
+def pacemaker(tmp_path: Path, commands: FakeCommands) -> Pacemaker:
+    return Pacemaker(tmp_path, commands)
 
 
 QUERY = "--name #health-eip-agent --query"
@@ -114,7 +112,7 @@ def test_what_could_not_be_asked_is_no_bad_health(
 ) -> None:
     health = pacemaker.health(health_units=("web.service",), health_timeout_seconds=0.1)
     if systemctl is None:
-        (pacemaker.folder / "systemctl").unlink()
+        pacemaker.commands.hide("systemctl")
     else:
         pacemaker.write("systemctl", systemctl)
     for _ in range(4):

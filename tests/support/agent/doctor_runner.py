@@ -11,6 +11,7 @@ from eip_agent.tools.doctor.main import examine
 from needs import needed
 
 from support.agent.doctor_samples import SAMPLES
+from support.agent.fake_commands import FakeCommands
 from support.agent.offline_cluster import listed
 
 _TOOLS = ("cibadmin", "crm_mon", "crm_simulate", "crm_resource", "crm_verify", "crm_attribute")
@@ -27,8 +28,9 @@ class Doctored:
             needed(tool, there=shutil.which(tool) is not None)
         (folder / "shadow").mkdir()
         monkeypatch.setenv("CIB_shadow_dir", str(folder / "shadow"))
-        self._program("crm_node", "exit 102")
-        self._program("quorumtool", f"cat {SAMPLES}/quorumtool.txt")
+        self.commands = FakeCommands(folder, monkeypatch)
+        self.commands.install("crm_node", "exit 102")
+        self.commands.install("corosync-quorumtool", f"cat {SAMPLES}/quorumtool.txt")
         self.fencer("fence")
 
     def finds(
@@ -47,9 +49,6 @@ class Doctored:
             "resources": resources,
             "metadata_endpoint": "http://127.0.0.1:1",
             "endpoint_url": "http://127.0.0.1:1",
-            "corosync_quorumtool": self._folder / "quorumtool",
-            "crm_node": self._folder / "crm_node",
-            "stonith_admin": self._folder / "stonith_admin",
             **settings,
         }
         lines = [f"{name} = {value}" for name, value in values.items()]
@@ -59,11 +58,7 @@ class Doctored:
 
     def fencer(self, devices: str) -> None:
         """The devices that this node's fencer has for each node."""
-        self._program("stonith_admin", f"cat <<'END'\n{listed(devices)}\nEND")
-
-    def _program(self, name: str, script: str) -> None:
-        (self._folder / name).write_text(f"#!/bin/sh\n{script}\n")
-        (self._folder / name).chmod(0o755)
+        self.commands.install("stonith_admin", f"cat <<'END'\n{listed(devices)}\nEND")
 
 
 def lines(findings: list[Finding]) -> str:

@@ -263,7 +263,7 @@ class FakeNode:
         self.peer_runs, self.peer_expected, self.start_failed = False, True, False
         self.links_up = True
         self.write_cluster()
-        for name in ("crm_mon", "crm_resource", "cfgtool", "quorumtool", "attrd_updater"):
+        for name in ("crm_mon", "crm_resource", "cfgtool", "corosync-quorumtool", "attrd_updater"):
             self._command(name)
         # A scheduler that leaves everything as it is: no node that fails is missed.
         for name in ("cibadmin", "crm_simulate"):
@@ -288,18 +288,16 @@ class FakeNode:
             "claim_seconds": 0.2,
             "status_seconds": 0.5,
             "link_seconds": 0.1,
-            "crm_mon": self.folder / "crm_mon",
-            "crm_resource": self.folder / "crm_resource",
-            "crm_simulate": self.folder / "crm_simulate",
-            "cibadmin": self.folder / "cibadmin",
             "corosync_cfgtool": self.folder / "cfgtool",
-            "corosync_quorumtool": self.folder / "quorumtool",
-            "attrd_updater": self.folder / "attrd_updater",
-            "systemctl": self.folder / "systemctl",
             **more,
         }
         lines = [f"{name} = {value}" for name, value in values.items()]
         self.config.write_text("[agent]\n" + "\n".join(lines) + "\n")
+
+    def replace_command(self, name: str, script: str) -> None:
+        """Make the command `name` run a shell script for this node's agent."""
+        (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (self.folder / name).chmod(0o755)
 
     def _command(self, name: str) -> None:
         path = self.folder / name
@@ -330,7 +328,7 @@ class FakeNode:
         )
         reach = "reachable" if self.links_up else "not reachable"
         self._replace("cfgtool.out", f"Local node ID 1, transport knet\nnodeid: 2 {reach}\n")
-        self._replace("quorumtool.out", "Flags:            2Node Quorate WaitForAll\n")
+        self._replace("corosync-quorumtool.out", "Flags:            2Node Quorate WaitForAll\n")
 
     def _replace(self, name: str, text: str) -> None:
         (self.folder / f"{name}.new").write_text(text)
@@ -338,7 +336,8 @@ class FakeNode:
 
     def environment(self) -> dict[str, str]:
         paths = ":".join(str(ROOT / part) for part in PARTS)
-        return {"PATH": os.environ["PATH"], "PYTHONPATH": paths, **self.more_environment}
+        command_path = f"{self.folder}{os.pathsep}{os.environ['PATH']}"
+        return {"PATH": command_path, "PYTHONPATH": paths, **self.more_environment}
 
     def start(self) -> None:
         with (self.folder / "agent.log").open("ab") as log:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.scheduler import predict_placements
@@ -13,6 +13,7 @@ from eip_agent.state import Placement
 from needs import needed
 
 from support.agent.cibs import primitive
+from support.agent.fake_commands import FakeCommands
 
 TOOLS = ("crm_simulate", "crm_mon")
 EIP = primitive("eip")
@@ -50,25 +51,18 @@ def listed(devices: str) -> str:
 class Files:
     """A node whose CIB and quorum are in files; the tools that read them are the real ones."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.folder = folder
         self.scratch = folder / "scratch"
         self.scratch.mkdir()
+        self.commands = FakeCommands(folder, monkeypatch)
+        self.commands.install("cibadmin", f"cat {folder}/cib")
+        self.commands.install("corosync-quorumtool", f"cat {folder}/quorum")
+        devices = f"{folder}/devices-$2"
+        self.commands.install("stonith_admin", f"[ -e {devices} ] && cat {devices}")
 
     def settings(self, node: str, resources: tuple[str, ...]) -> Settings:
-        show = {name: f"cat {self.folder / name}" for name in ("cib", "quorum")}
-        show["fencer"] = f"[ -e {self.folder}/devices-$2 ] && cat {self.folder}/devices-$2"
-        for name, text in show.items():
-            (self.folder / f"show-{name}").write_text(f"#!/bin/sh\n{text}\n")
-            (self.folder / f"show-{name}").chmod(0o755)
-        return replace(
-            Settings(),
-            node_name=node,
-            resources=resources,
-            cibadmin=str(self.folder / "show-cib"),
-            corosync_quorumtool=str(self.folder / "show-quorum"),
-            stonith_admin=str(self.folder / "show-fencer"),
-        )
+        return Settings(node_name=node, resources=resources)
 
     def ask(
         self,

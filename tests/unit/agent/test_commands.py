@@ -42,4 +42,4 @@ def test_an_environment_is_added_to_the_agents_own() -> None:
 )
 def test_a_failure_or_a_flood_is_no_answer(script: str, why: str) -> None:
     with pytest.raises(CommandError, match=why):
-        check_command("sh -c", script)
+        check_command("sh", "-c", script)

@@ -38,8 +38,10 @@ CIBS = {
 
 
 @pytest.mark.parametrize("code", CIBS, ids=lambda code: code.value)
-def test_agent_reports_the_code_that_matches_the_cib(tmp_path: Path, code: ReasonCode) -> None:
-    result = Files(tmp_path).ask(CIBS[code])
+def test_agent_reports_the_code_that_matches_the_cib(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: ReasonCode
+) -> None:
+    result = Files(tmp_path, monkeypatch).ask(CIBS[code])
     assert (result.could_run, result.reason_code) == (False, code)
 
 

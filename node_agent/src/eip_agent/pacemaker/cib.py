@@ -67,7 +67,7 @@ class Cib:
     @classmethod
     def live(cls, settings: Settings, folder: str) -> Cib:
         """A copy of what the cluster has now; of a large one, what bears on the resources."""
-        root = parse_xml(check_command(settings.cibadmin, "--query").output, "cibadmin")
+        root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
         if _size(root) > _FEW:
             _leave_out_unrelated(root, settings.resources)
         return cls(settings, folder, "cib", root)
@@ -80,7 +80,7 @@ class Cib:
     @cached_property
     def crm_mon(self) -> str:
         """What `crm_mon` prints of it."""
-        return self.ask(self.settings.crm_mon, "-1", "--output-as=xml").output
+        return self.ask("crm_mon", "-1", "--output-as=xml").output
 
     @cached_property
     def shown(self) -> ET.Element:
@@ -99,7 +99,7 @@ class Cib:
     def parameter(self, resource: str, name: str, *options: str) -> str:
         """A resource's parameter in force; empty where it is not set."""
         query = "--resource", resource, *options, "--get-parameter", name
-        return self._value(self.settings.crm_resource, *query)
+        return self._value("crm_resource", *query)
 
     def meta(self, resource: str, name: str) -> str:
         """The same for a meta attribute."""
@@ -125,7 +125,7 @@ class Cib:
             after = Cib(self.settings, self._folder, f"after-{number % 2}")
             files = f"--xml-file={before.path}", f"--save-output={after.path}"
             graph = f"--save-graph={after.path}.graph"
-            before.ask(self.settings.crm_simulate, *options, *files, graph, *failing)
+            before.ask("crm_simulate", *options, *files, graph, *failing)
             yield after
             before, failing = after, []
 

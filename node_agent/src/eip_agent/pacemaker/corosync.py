@@ -13,12 +13,10 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Callable
 
-from eip_agent.config import Settings
 from eip_agent.log import CallStatus
 from eip_agent.pacemaker.crm_mon import parse_quorum_mode
 from eip_agent.state import NEVER, ClusterView
@@ -252,11 +250,9 @@ def is_quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | Non
 class QuorumMode:
     """Asks for one thread; a nodelist that is loaded anew changes the members or their ids."""
 
-    def __init__(
-        self, settings: Settings, say: Callable[..., None], system: System = REAL_SYSTEM
-    ) -> None:
+    def __init__(self, say: Callable[..., None], system: System = REAL_SYSTEM) -> None:
         self._system = system
-        self._command = [*shlex.split(settings.corosync_quorumtool), "-s"]
+        self._command = ["corosync-quorumtool", "-s"]
         self._asking = CallStatus("Asking Corosync for its quorum", say, system)
         self._asked: tuple[object, float] = (None, NEVER)
 

@@ -24,7 +24,6 @@ from __future__ import annotations
 
 import dataclasses
 import os
-import shlex
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Mapping
 from typing import Any, Callable
@@ -104,7 +103,7 @@ class CrmMonCommand:
 
     def poll(self, node_name: str) -> tuple[ClusterView, str]:
         """What `crm_mon` shows, and its text; `node_name` counts until Pacemaker says another."""
-        command = [*shlex.split(self._settings.crm_mon), "-1", "--output-as=xml"]
+        command = ["crm_mon", "-1", "--output-as=xml"]
         done = run_command(command, QUERY_TIMEOUT_SECONDS)
         seen = parse_crm_mon(done.output, node_name, self._settings.resources)
         if seen.state == "offline":
@@ -121,7 +120,7 @@ class CrmMonCommand:
         return seen, done.output
 
     def _ask_name(self) -> str:
-        done = run_command([*shlex.split(self._settings.crm_node), "--name"], QUERY_TIMEOUT_SECONDS)
+        done = run_command(["crm_node", "--name"], QUERY_TIMEOUT_SECONDS)
         name = done.output.strip() if done.status == 0 else ""
         if name:
             self.naming.record_success()
@@ -145,8 +144,8 @@ _UNDER_WAY = "-1"
 class Probes:
     """Asks the CIB about what ran here a moment ago and is shown as stopped."""
 
-    def __init__(self, settings: Settings, system: System = REAL_SYSTEM) -> None:
-        self._settings, self._system = settings, system
+    def __init__(self, system: System = REAL_SYSTEM) -> None:
+        self._system = system
         self._doubted_since: dict[str, float] = {}
 
     def checked(self, look: Look, before: NodeState) -> tuple[ClusterView, str]:
@@ -172,7 +171,7 @@ class Probes:
     def _unprobed(self, names: Collection[str], crm_mon: str, node: str) -> list[str] | None:
         """Those that have yet to be probed, None where the CIB cannot be read."""
         xpath = f"//node_state[@uname='{node}']//lrm_resource"
-        command = [*shlex.split(self._settings.cibadmin), "--query", "--xpath", xpath]
+        command = ["cibadmin", "--query", "--xpath", xpath]
         done = self._system.run(command, QUERY_TIMEOUT_SECONDS)
         if done.status not in (0, _NO_MATCH):
             return None
@@ -201,11 +200,11 @@ def is_ours(crm_mon: str, name: str) -> bool:
     return any(copy.get("resource_agent", "").endswith(_OURS) for copy in copies)
 
 
-def is_uninstalled(settings: Settings, snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
+def is_uninstalled(snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
     """Whether Pacemaker shows now that it has no resource of ours; a stop waits little for that."""
     if snapshot.cluster_error or snapshot.pacemaker.state == "offline":
         return False
-    command = [*shlex.split(settings.crm_mon), "-1", "--inactive", "--output-as=xml"]
+    command = ["crm_mon", "-1", "--inactive", "--output-as=xml"]
     shown = system.run(command, 2.0)
     return shown.status == 0 and "<node " in shown.output and _OURS not in shown.output
 
@@ -257,8 +256,8 @@ class ClusterMonitor:
         self._store, self._settings, self._say = store, settings, say
         self._sources, self._system = sources, store.system
         self._asking_corosync = CallStatus("Asking Corosync for its links", say, store.system)
-        self._quorum = QuorumMode(settings, say, store.system)
-        self._probes = Probes(settings, store.system)
+        self._quorum = QuorumMode(say, store.system)
+        self._probes = Probes(store.system)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
         self._first_look_at: float | None = None
         self._links_at = self._joined_at = NEVER

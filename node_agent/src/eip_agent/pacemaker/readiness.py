@@ -16,7 +16,6 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-import shlex
 import shutil
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
@@ -87,7 +86,7 @@ class ReadinessCheck:
         self._store, self._settings = store, settings
         self._system, self._copy_cib = store.system, copy
         self._asking = CallStatus("Asking Pacemaker's scheduler", say, store.system)
-        self._quorumtool = [*shlex.split(settings.corosync_quorumtool), "-s"]
+        self._quorumtool = ["corosync-quorumtool", "-s"]
         self._text = self._shown = self._asked_in_state = ""
         self._holders: dict[str, str] = {}
         self._votes: tuple[object, ...] = ()
@@ -142,7 +141,7 @@ class ReadinessCheck:
         if not (is_long_ago or (is_last and is_next_look and self._version)):
             return
         self._version_at = now
-        command = [*shlex.split(self._settings.cibadmin), "--query", "--no-children"]
+        command = ["cibadmin", "--query", "--no-children"]
         found = _version_of(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
         if found and found != self._version and self._changed_at < now:
             self._changed_at, self._is_restless = now, True

@@ -297,9 +297,7 @@ class FencingForecast:
         if target not in self._listed and not self._trouble:
             query = "--list", target, f"--timeout={_FENCER_SECONDS - 3:.0f}", "--output-as=xml"
             try:
-                text = check_command(
-                    self._cib.settings.stonith_admin, *query, seconds=_FENCER_SECONDS
-                ).output
+                text = check_command("stonith_admin", *query, seconds=_FENCER_SECONDS).output
                 found = parse_xml(text, "stonith_admin").iter("item")
                 self._listed[target] = frozenset((item.text or "").strip() for item in found)
             except CommandError as error:
@@ -383,13 +381,13 @@ class _Question:
         self._simulation = Simulation(cib, self._root, set().union(*self._parts.values()))
         self._fencers = FencingForecast(self._simulation)
         # It exits with an error where the cluster is not quorate, which is an answer too.
-        self._quorumtool = check_command(settings.corosync_quorumtool, "-s", good=(0, 1, 2)).output
+        self._quorumtool = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
 
     def _parts_of(self, name: str) -> tuple[str, ...]:
         """A resource, its group, and what is tied to it and runs with it now."""
         whole = find_group_or_self(self._root, name)
         query = "--resource", name, "--stack", "--output-as=xml"
-        done = self._cib.ask(self._cib.settings.crm_resource, *query, good=(0, _NO_SUCH, _USAGE))
+        done = self._cib.ask("crm_resource", *query, good=(0, _NO_SUCH, _USAGE))
         # Pacemaker 2.0 cannot say it so: there only the group counts.
         text = "" if done.status == _USAGE else done.output
         stack = parse_xml(text or "<none/>", "crm_resource")

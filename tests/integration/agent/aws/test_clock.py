@@ -27,7 +27,7 @@ def test_a_switchover_to_a_node_whose_clock_is_ahead_is_followed(node: FakeNode)
     node.region.grants = False
     node.region.grant(PEER)
     node.region.order = order(ME)
-    node.write_config(crm_simulate="false")
+    node.replace_command("crm_simulate", "exit 1")
     node.start()
     wait_until(lambda: len(node.calls()) >= 2, "Pacemaker is asked")
     assert node.calls()[1].startswith("--move --resource eip")

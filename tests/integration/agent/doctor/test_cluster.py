@@ -94,5 +94,6 @@ def test_tools_that_say_nothing_are_a_failure(text: str) -> None:
 
 @pytest.mark.parametrize("cibadmin", ["true", "false"])
 def test_a_cib_that_cannot_be_read_is_a_failure(doctored: Doctored, cibadmin: str) -> None:
-    said = lines(doctored.finds("", cibadmin=cibadmin))
+    doctored.commands.install("cibadmin", cibadmin)
+    said = lines(doctored.finds(""))
     assert "failure: Pacemaker: its configuration cannot be read" in said

@@ -75,28 +75,23 @@ def examined(node: FakeNode, *options: str, **more: object) -> subprocess.Comple
     Pacemaker's tools are the real ones, and read a CIB from a file.
     """
     needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
+    commands = node.folder / "doctor-bin"  # The running agent keeps its own fake commands.
+    commands.mkdir(exist_ok=True)
     for name, sample in (
         ("corosync-cmapctl", "cmapctl.txt"),
         ("corosync", "corosync_version.txt"),
     ):
-        program(node.folder / name, f"cat {SAMPLES / sample}")
-    program(node.folder / "systemctl", "echo enabled")
+        program(commands / name, f"cat {SAMPLES / sample}")
+    program(commands / "systemctl", "echo enabled")
     program(
-        node.folder / "mon",
+        commands / "crm_mon",
         f'case "$1" in --version) exec cat {SAMPLES}/crm_mon_version.txt;; esac\n'
         f'exec {shutil.which("crm_mon")} "$@"',
     )
-    program(node.folder / "crm_node", "echo n1")
-    node.write_config(
-        crm_mon=node.folder / "mon",
-        crm_resource=shutil.which("crm_resource"),
-        crm_simulate=shutil.which("crm_simulate"),
-        cibadmin=shutil.which("cibadmin"),
-        crm_node=node.folder / "crm_node",
-        corosync_quorumtool=f"cat {SAMPLES}/quorumtool.txt --",
-        **more,
-    )
-    path = f"{node.folder}{os.pathsep}{os.environ['PATH']}"
+    program(commands / "crm_node", "echo n1")
+    program(commands / "corosync-quorumtool", f"cat {SAMPLES}/quorumtool.txt")
+    node.write_config(**more)
+    path = f"{commands}{os.pathsep}{os.environ['PATH']}"
     return subprocess.run(
         [sys.executable, "-m", "eip_agent", "doctor", "--config", node.config, *options],
         env=node.environment() | {"PATH": path, "CIB_file": str(SAMPLES / "cib.xml")},

@@ -128,7 +128,8 @@ def test_an_old_failure_is_a_note_and_the_scheduler_says_whether_it_counts(
 
 
 def test_where_the_scheduler_cannot_be_asked_nothing_is_called_well(doctored: Doctored) -> None:
-    found = doctored.finds(whole(), crm_simulate="/nonexistent/crm_simulate")
+    doctored.commands.hide("crm_simulate")
+    found = doctored.finds(whole())
     said = lines(found)
     assert "warning: Failover of eip: nobody knows whether n2 could take eip over" in said
     assert "warning: Resource eip: not all of it could be checked: crm_simulate: cannot" in said

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from pathlib import Path
 
 import pytest
 from eip_agent.tools.doctor.findings import worst
@@ -88,20 +87,17 @@ def test_a_device_that_fences_nobody_is_no_fencing(
 
 def test_a_fencer_that_cannot_be_asked_is_only_a_warning(doctored: Doctored) -> None:
     text = whole(ours() + DEVICES, options="stonith-enabled=true")
-    said = lines(doctored.finds(text, stonith_admin="/nonexistent/stonith_admin"))
+    doctored.commands.hide("stonith_admin")
+    said = lines(doctored.finds(text))
     assert "warning: Pacemaker fencing: whether n1 can be fenced is not known" in said
 
 
-def test_a_pacemaker_that_shows_the_newer_name_is_taken_by_it(
-    doctored: Doctored, tmp_path: Path
-) -> None:
+def test_a_pacemaker_that_shows_the_newer_name_is_taken_by_it(doctored: Doctored) -> None:
     """As 3.0.2 and later print it, whatever the former name says."""
     newer = 's/stonith-enabled="true"/fencing-enabled="false" &/'
-    crm_mon = tmp_path / "newer_crm_mon"
-    crm_mon.write_text(f"#!/bin/sh\n{shutil.which('crm_mon')} \"$@\" | sed '{newer}'\n")
-    crm_mon.chmod(0o755)
+    doctored.commands.install("crm_mon", f"{shutil.which('crm_mon')} \"$@\" | sed '{newer}'")
     text = whole(options="stonith-enabled=true fencing-enabled=false")
-    found = [f for f in doctored.finds(text, crm_mon=crm_mon) if f.check == "Pacemaker fencing"]
+    found = [f for f in doctored.finds(text) if f.check == "Pacemaker fencing"]
     assert [f.level for f in found] == ["note"]
 
 

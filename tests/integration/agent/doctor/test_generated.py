@@ -18,6 +18,7 @@ from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.tools.doctor.resources import chances_of, judge_chance
 from needs import needed
+from support.agent.fake_commands import FakeCommands
 from support.agent.random_cibs import TWISTS, cib_of, drawn
 
 pytestmark = pytest.mark.long
@@ -34,7 +35,6 @@ def could_take_over(cib: Path, node: str, resource: str) -> str:
         Settings(),
         node_name=node,
         resources=(resource,),
-        corosync_quorumtool=str(cib.with_name("quorumtool")),
     )
     folder = cib.with_name(node)
     folder.mkdir()
@@ -72,8 +72,7 @@ def test_the_doctors_verdict_is_the_schedulers(
 ) -> None:
     needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
-    (tmp_path / "quorumtool").write_text("#!/bin/sh\nexit 1\n")
-    (tmp_path / "quorumtool").chmod(0o755)
+    FakeCommands(tmp_path, monkeypatch).install("corosync-quorumtool", "exit 1")
     draw, cib = drawn(seed), tmp_path / "cib.xml"
     cib.write_text(cib_of(draw))
     monkeypatch.setenv("CIB_file", str(cib))

@@ -128,7 +128,7 @@ def test_a_device_that_fails_to_start_for_ever_is_no_yes(files: Files) -> None:
 def test_a_fencer_that_cannot_be_asked_is_no_yes(files: Files) -> None:
     found = files.ask(cib(EIP + device(), options=FENCING), fencer=None)
     assert (found.could_run, found.next_node) == (True, None)
-    assert "whether n1 can be fenced is not known: show-fencer: exit status 1" in found.why_not
+    assert "whether n1 can be fenced is not known: stonith_admin: exit status 1" in found.why_not
 
 
 def test_without_fencing_nobody_asks_the_fencer(files: Files) -> None:

@@ -14,6 +14,7 @@ from eip_agent.state import ClusterView, LastAction, NodeState
 from eip_agent.system import System
 from needs import needed
 from support.agent.cibs import cib, group, primitive, ran
+from support.agent.fake_commands import FakeCommands
 from support.agent.offline_cluster import EIP, TOOLS
 from unit.agent.test_report_fields import sight
 
@@ -28,6 +29,7 @@ class Cluster:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         for tool in (*TOOLS, "cibadmin"):
             needed(tool, there=shutil.which(tool) is not None)
+        self.commands = FakeCommands(folder, monkeypatch)
         self._path = folder / "cib.xml"
         monkeypatch.setenv("CIB_file", str(self._path))
         monkeypatch.setenv("CIB_shadow_dir", str(folder))
@@ -54,7 +56,7 @@ class Cluster:
                 self.remembers(between)
             return seen
 
-        role = (probes or Probes(settings)).checked(look, before)[0].roles[watched]
+        role = (probes or Probes()).checked(look, before)[0].roles[watched]
         assert first[0] == "stopped", "what crm_mon alone would say"
         return role
 
@@ -133,25 +135,27 @@ def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_
 def test_nobody_asks_about_what_did_not_run_here(cluster: Cluster, before: NodeState) -> None:
     """A node that has just booted says so at once: a start elsewhere may wait for that word."""
     cluster.remembers("")
-    assert cluster.role(before, replace(SETTINGS, cibadmin="/nonexistent/cibadmin")) == "stopped"
+    cluster.commands.hide("cibadmin")
+    assert cluster.role(before) == "stopped"
 
 
 @pytest.mark.parametrize(
-    ("cibadmin", "patience"),
-    [("/nonexistent/cibadmin", SETTLING_SECONDS), ("cibadmin", UNPROBED_SECONDS)],
+    ("has_cibadmin", "patience"),
+    [(False, SETTLING_SECONDS), (True, UNPROBED_SECONDS)],
     ids=["a CIB that cannot be read", "a cluster that probes nothing"],
 )
 def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, cibadmin: str, patience: float
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_cibadmin: bool, patience: float
 ) -> None:
     now = [100.0]
     system = System()
     monkeypatch.setattr(system, "monotonic", lambda: now[0])
-    settings = replace(SETTINGS, cibadmin=cibadmin)
-    probes = Probes(settings, system)
+    if not has_cibadmin:
+        cluster.commands.hide("cibadmin")
+    probes = Probes(system)
     cluster.remembers("")
     for later, role in ((0.0, "unknown"), (patience - 1, "unknown"), (1.0, "stopped")):
         now[0] += later
-        assert cluster.role(settings=settings, probes=probes) == role
-    assert cluster.role(sight(last_actions={}), settings, probes) == "stopped"
-    assert cluster.role(settings=settings, probes=probes) == "unknown"
+        assert cluster.role(probes=probes) == role
+    assert cluster.role(sight(last_actions={}), probes=probes) == "stopped"
+    assert cluster.role(probes=probes) == "unknown"

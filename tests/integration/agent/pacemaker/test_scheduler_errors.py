@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.scheduler import build_unknown_placements
@@ -13,17 +11,16 @@ from support.agent.offline_cluster import EIP, Files
 
 
 def test_a_command_that_fails_is_no_answer_and_says_so_in_its_own_words(files: Files) -> None:
-    refused = files.folder / "cibadmin"
-    refused.write_text("#!/bin/sh\necho 'Call failed (-13): Permission denied' >&2\nexit 4\n")
-    refused.chmod(0o755)
-    settings = replace(files.settings("n2", ("eip", "web")), cibadmin=str(refused))
+    files.commands.install("cibadmin", "echo 'Call failed (-13): Permission denied' >&2; exit 4")
+    settings = files.settings("n2", ("eip", "web"))
     why = r"^cibadmin: exit status 4: Call failed \(-13\): Permission denied$"
     with pytest.raises(CommandError, match=why):
         Cib.live(settings, str(files.scratch))
 
 
 def test_a_missing_command_is_no_answer(files: Files) -> None:
-    settings = replace(files.settings("n2", ("eip",)), cibadmin="/nowhere/cibadmin")
+    files.commands.hide("cibadmin")
+    settings = files.settings("n2", ("eip",))
     with pytest.raises(CommandError, match=r"^cibadmin: cannot be run: No such file or directory$"):
         Cib.live(settings, str(files.scratch))
 

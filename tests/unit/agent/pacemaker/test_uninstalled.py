@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from eip_agent.pacemaker.monitor import is_uninstalled
+from support.agent.fake_commands import FakeCommands
 
 SHOWN = '<nodes><node name="n1"/></nodes><resources><resource resource_agent="{}"/></resources>'
 AWSEIP = SHOWN.format("ocf:heartbeat:awseip")
@@ -23,8 +25,8 @@ AWSEIP = SHOWN.format("ocf:heartbeat:awseip")
     ],
 )
 def test_it_has_left_only_if_pacemaker_shows_no_resource_of_ours(
-    shown: str, status: int, left: bool
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shown: str, status: int, left: bool
 ) -> None:
-    settings: Any = SimpleNamespace(crm_mon=f"sh -c 'echo \"$0\"; exit {status}' '{shown}'")
+    FakeCommands(tmp_path, monkeypatch).install("crm_mon", f"echo '{shown}'; exit {status}")
     sight: Any = SimpleNamespace(cluster_error="", pacemaker=SimpleNamespace(state="online"))
-    assert is_uninstalled(settings, sight) is left
+    assert is_uninstalled(sight) is left

@@ -23,7 +23,6 @@ import dataclasses
 import email.utils
 import os
 import re
-import shlex
 import socket
 import sys
 import time
@@ -205,14 +204,14 @@ def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Ite
         if is_overlay and not ip.startswith("pl-"):  # only EC2 knows what is in a prefix list
             yield _overlay(ip, resource, holder, is_holder=address.holder == here)
     if not all(address.metadata_ip for address in status.addresses.values()):
-        yield from judge_network_services(settings.systemctl)
+        yield from judge_network_services()
     for text in describe_problems(
         {"endangered_ip": status.node(here).endangered_ip}, "endangered_ip"
     ):
         yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
 
 
-def judge_network_services(systemctl: str, etc: str = "/etc") -> Iterator[Finding]:
+def judge_network_services(etc: str = "/etc") -> Iterator[Finding]:
     """The services of cloud images that remove each address which EC2 has not assigned."""
     check, does = "Network service", "removes the overlay address from its interface"
     for name, (files, switch) in _BY_FILE.items():
@@ -222,10 +221,7 @@ def judge_network_services(systemctl: str, etc: str = "/etc") -> Iterator[Findin
                 todo = f"sed -i 's/^{switch}=.*/{switch}=no/' {path}"
                 yield warning(check, f"{name} {does}", todo)
     for name, timer in _BY_TIMER.items():
-        if (
-            run_command([*shlex.split(systemctl), "is-active", timer], QUERY_TIMEOUT_SECONDS).status
-            == 0
-        ):
+        if run_command(["systemctl", "is-active", timer], QUERY_TIMEOUT_SECONDS).status == 0:
             units = timer.replace("*", ""), timer.replace("*", "").replace(".timer", ".service")
             todo = f"systemctl stop '{timer}'; systemctl mask {' '.join(units)}"
             yield warning(check, f"{name} {does}", todo)

@@ -9,7 +9,6 @@ import dataclasses
 import grp
 import json
 import os
-import shlex
 import sys
 import tempfile
 from collections import Counter
@@ -56,7 +55,7 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
     except SettingsError as error:
         findings.append(failure("Settings", str(error), f"edit {config}: see eip-agent.conf(5)"))
         settings, usable = Settings(node_name=os.uname().nodename), False
-    versions = _ask(settings.crm_mon, "--version"), _ask("corosync", "-v")
+    versions = _ask("crm_mon", "--version"), _ask("corosync", "-v")
     findings += node.check_versions(*versions)
     looking = CrmMonCommand(settings, lambda *_, **__: None)
     view, _ = looking.poll(settings.node_name)
@@ -91,7 +90,7 @@ def _about_the_cluster(
         except (system.CommandError, OSError) as error:
             todo = "systemctl start pacemaker; run doctor as root"
             found = [failure("Pacemaker", f"its configuration cannot be read: {error}", todo)]
-    cmap, quorum = _ask("corosync-cmapctl"), _ask(settings.corosync_quorumtool, "-s")
+    cmap, quorum = _ask("corosync-cmapctl"), _ask("corosync-quorumtool", "-s")
     return [*cluster.check_corosync(cmap, quorum, policy, has_parts), *found]
 
 
@@ -102,9 +101,7 @@ def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _ask(program: str, *arguments: str) -> str:
-    return system.run_command(
-        [*shlex.split(program), *arguments], system.QUERY_TIMEOUT_SECONDS
-    ).output
+    return system.run_command([program, *arguments], system.QUERY_TIMEOUT_SECONDS).output
 
 
 def _about_the_socket(path: str) -> list[Finding]:

@@ -177,7 +177,7 @@ def judge_acls(cib: Cib) -> Iterator[Finding]:
     check = "Pacemaker ACLs"
     if not cib.option("enable-acl").lower().startswith(TRUE_VALUES):
         return
-    access = cib.ask(cib.settings.cibadmin, "--query", "--user", USER, "--show-access=namespace")
+    access = cib.ask("cibadmin", "--query", "--user", USER, "--show-access=namespace")
     marked = parse_xml(access.output, "cibadmin")
     hidden = (e.tag for e in marked.iter() if e.tag.startswith(f"{{{_NAMESPACE}denied}}"))
     denied = next(hidden, "").rpartition("}")[2]

@@ -140,7 +140,7 @@ class Setup:
             raise RefusedError(done.describe_error(done.combined_output))
 
     def _cib(self) -> Cib:
-        root = parse_xml(check_command(self._settings.cibadmin, "--query").output, "cibadmin")
+        root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
         return Cib(self._settings, self._folder, "cib", root)
 
     def _steps(self) -> Steps:
@@ -150,7 +150,7 @@ class Setup:
             NoAnswerError: for what may be right in a moment.
         """
         cib, status, settings = self._cib(), self._status(), self._settings
-        here = check_command(settings.crm_node, "--name").output.strip()
+        here = check_command("crm_node", "--name").output.strip()
         addresses, options = status.get("addresses", {}), dict(self._arguments.option)
         about = self._shell, _default_nic(), options, settings.cluster_id
         plan = Plan(cib.root, settings.resources, addresses, *about)
@@ -164,12 +164,11 @@ class Setup:
 
     def _farewell(self, status: Mapping[str, Any]) -> list[Command]:
         """Ends the agent, and takes back what it and the resource agent have left on this node."""
-        systemctl = shlex.split(self._settings.systemctl)
         is_on = (
             status
-            or run_command([*systemctl, "is-enabled", "eip-agent"], _WAIT_SECONDS).status == 0
+            or run_command(["systemctl", "is-enabled", "eip-agent"], _WAIT_SECONDS).status == 0
         )
-        last = [[*systemctl, "disable", "--now", "eip-agent"]] if is_on else []
+        last = [["systemctl", "disable", "--now", "eip-agent"]] if is_on else []
         if self._settings.health_units + self._settings.health_tcp + self._settings.health_http:
             last.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
         marks = [f"/run/resource-agents/eip-arbiter-{n}.state" for n in self._settings.resources]
@@ -384,7 +383,7 @@ class QuorumDeviceSetup(Setup):
             )
 
     def _quorum(self) -> str:
-        quorum = check_command(self._settings.corosync_quorumtool, "-s", good=(0, 1, 2)).output
+        quorum = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
         if len(parse_member_ids(quorum)) < TWO_NODES:
             raise CommandError("The cluster is not whole.\nStart or reconnect the other node.")
         return quorum
