@@ -145,25 +145,44 @@ def test_a_power_loss_does_as_well(overlaid: Overlaid, active: str) -> None:
         overlaid.serves(standby)
 
 
+def is_stopped_after_failed_start(cluster: RealCluster, node: str) -> bool:
+    """Return True if `vip` failed to start on the node, and Pacemaker has since stopped it."""
+    view = cluster.view(node)
+    if view is None or (vip := view.resource("vip")) is None:
+        return False
+    has_failed = any((f.operation, f.node) == ("vip_start_0", node) for f in view.failures)
+    return has_failed and node not in vip.running_on
+
+
 @pytest.mark.parametrize("seconds", [0.0, SPLIT_SECONDS])
 def test_a_partition_and_its_heal_move_and_restart_nothing(
     overlaid: Overlaid, active: str, seconds: float
 ) -> None:
-    cluster = overlaid.cluster
+    """The partition heals `seconds` after Pacemaker has stopped the refused resource.
+
+    If the partition heals before that stop, Pacemaker finds `vip` active on multiple nodes and
+    failed, and stops the rest of the group on the active node. `docs/nodes.md` states this limit.
+    """
+    cluster, standby = overlaid.cluster, other_than(overlaid, active)
     time.sleep(LINK_REST_SECONDS)
     log = cluster.node(active).disk / "var/log/pacemaker/pacemaker.log"
     operations, began = PacemakerLogs({active: log}), overlaid.aws.journal.now()
     operations.news("vip-local")
     cluster.partition(active)
     try:
+        # `split_brain` can be true before the standby node has received the refusal.
+        cluster.wait_until(lambda: overlaid.address()["split_brain"], f"{standby} claims the IP")
         cluster.wait_until(
-            lambda: overlaid.address()["split_brain"], "the other node claims it, and is refused"
+            lambda: is_stopped_after_failed_start(cluster, standby),
+            f"Pacemaker stops vip on {standby} after the refused start",
         )
         time.sleep(seconds)
         assert overlaid.answered() == {active}
     finally:
         cluster.heal()
     cluster.wait_online()
+    # Pacemaker schedules its actions after the nodes are online, so a restart could still follow.
+    cluster.wait_until(lambda: EipArbiter().is_calm(overlaid.place), "the failure is cleared", 120)
     overlaid.serves(active)
     assert overlaid.aws.journal.reroutes(since=began) == []
     # What comes after the address in its group is what clients talk to.
