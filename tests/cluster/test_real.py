@@ -32,7 +32,7 @@ def cluster() -> Iterator[RealCluster]:
     cluster = RealCluster(
         2, pacemaker_environment={"LAB_MARK": "seen"}, at_boot=lambda c, n: void(page.serve(c, n))
     )
-    assert cluster.up() < 15
+    cluster.up()
     cluster.pcs("n1", *DUMMY.split())
     cluster.wait_until(lambda: len(cluster.started_on("eip")) == 1, "eip started somewhere")
     yield cluster

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.cluster.real import RealCluster
+from lab.contest.contenders import EipArbiter
 from lab.real_site import ALERT_AGENT, MARK, Place, install_agents, real_cluster
 from lab.rounds.pacemaker_log import PacemakerLogs
 from lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, status_of
@@ -142,8 +143,23 @@ def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Pla
     assert runs == [place.cluster.node(peer).path(mark).stat().st_mtime_ns for mark in MARKS]
 
 
+def is_ready_for_switchover(place: Place, active: str, target: str) -> bool:
+    """Return True if no failure remains, and the arbiter knows that `target` can take over."""
+    if not EipArbiter().is_calm(place):
+        return False
+    plan = place.aws.invoke("Api", {"action": "plan", "cluster": CLUSTER_ID, "node": active}).result
+    return any(
+        (ip["resource"], ip["from"], ip["to"], ip["reasons"]) == ("eip", active, target, [])
+        for ip in plan.get("addresses", [])
+    )
+
+
 def test_a_switchover_takes_the_group_along(place: Place) -> None:
     holder, peer = serving(place)
+    # A node that has just rejoined is online before it reports that it can run the service.
+    place.cluster.wait_until(
+        lambda: is_ready_for_switchover(place, holder, peer), f"{peer} can take over", 120
+    )
     order = {"action": "switchover", "cluster": CLUSTER_ID, "active_node": holder, "target": peer}
     answer = place.aws.invoke("Api", {**order, "resource": "eip"}).result
     assert answer["outcome"] in ("accepted", "moved"), answer

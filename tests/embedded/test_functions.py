@@ -8,7 +8,7 @@ import json
 import os
 import signal
 import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -61,12 +61,11 @@ def test_a_crash_is_told_as_lambda_tells_it(aws: EmbeddedAws) -> None:
 def test_the_functions_timeout_ends_its_process(aws: EmbeddedAws) -> None:
     listener = aws.functions.get("Listener")
     listener.recycle()
-    began = time.monotonic()
     ended = aws.invoke("Listener", {"detail": {"do": "sleep", "seconds": 30}})
     assert ended.error
     assert ended.error["errorType"] == "Sandbox.Timedout"
     assert "Task timed out after 1.00 seconds" in ended.error["errorMessage"]
-    assert time.monotonic() - began < 4
+    assert 1 <= ended.seconds < 4  # Excludes the cold start, which is slow on a busy machine.
     assert not listener.environments()
     assert aws.invoke("Listener", {}).cold
 
@@ -83,18 +82,20 @@ def test_a_module_that_cannot_be_imported_is_an_error_of_the_invocation(
         assert "no_such_module" in ended.error["errorMessage"]
 
 
-def test_four_at_once_run_in_four_environments(aws: EmbeddedAws) -> None:
-    results: list[Any] = []
-    threads = [
-        threading.Thread(target=lambda: results.append(aws.invoke("Worker", {"seconds": 0.3})))
-        for _ in range(4)
-    ]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert len({r.result["pid"] for r in results}) == 4
-    assert aws.invoke("Worker", {}).result["pid"] in {r.result["pid"] for r in results}
+def test_four_at_once_run_in_four_environments(aws: EmbeddedAws, tmp_path: Path) -> None:
+    # The invocations wait for a file, so that they overlap however slowly the environments start.
+    function, release = _function(aws, timeout_seconds=60), tmp_path / "release"
+    payload = json.dumps({"until_file": str(release)}).encode()
+    with ThreadPoolExecutor(4) as pool:
+        try:
+            invocations = pool.map(function.invoke, [payload] * 4)
+            eventually(lambda: len(function.environments()) == 4, seconds=30)
+            release.touch()
+            pids = {invocation.result["pid"] for invocation in invocations}
+            assert len(pids) == 4
+            assert function.invoke(b"{}").result["pid"] in pids
+        finally:
+            function.kill()
 
 
 def test_more_than_this_machine_bears_wait_for_a_free_environment(aws: EmbeddedAws) -> None:

@@ -126,12 +126,12 @@ class TestWithoutEc2:
         self, aws: EmbeddedAws, cluster: Cluster, operation: str
     ) -> None:
         cluster.settle_on_n1()
-        cluster.send(cluster.runs("n1"))
-        cluster.send(cluster.stands_by("n2"))
+        # No agent repeats these reports, so they must stay fresh throughout a slow test.
+        cluster.send(cluster.runs("n1", next_report_within_ms=60_000))
+        cluster.send(cluster.stands_by("n2", next_report_within_ms=60_000))
         aws.faults.set("blackhole", principal="Api", operation=operation)
-        since = aws.journal.now()
         invocation = aws.invoke("Api", {"action": "doctor", "cluster": cluster.id})
-        assert aws.journal.now() - since < 9
+        assert invocation.seconds < 9  # Allows one EC2 timeout, and excludes the cold start.
         response = invocation.result
         assert response["outcome"] == "problems"
         assert response["message"] == "Some EC2 checks did not complete: ReadTimeoutError."

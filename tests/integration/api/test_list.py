@@ -8,12 +8,10 @@ from unittest.mock import ANY
 
 import pytest
 from eip_arbiter.api.queries import DEFAULT_CLUSTERS
-from eip_arbiter.app import now_ms
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from eip_arbiter.health.problems import HealthChecker
 from support.cluster_driver import Cluster
-from support.fleet import Item, fleet
+from support.fleet import Item, build_recording_store, fleet
 from support.local_arbiter import Local
 
 from lab.embedded.cloud import EmbeddedAws
@@ -59,14 +57,13 @@ def list_clusters(cluster: Cluster, **request: Any) -> dict[str, Any]:
     return invocation.result
 
 
-def test_listing_300_clusters_takes_seven_dynamodb_calls(settled: Cluster, local: Local) -> None:
-    with fleet(settled, NAMES, {"c123": remove_holder}):
-        response = list_clusters(settled)
-        reader = DynamoDbFleetStore(local.dynamodb, settled.table_name)
-        # On a busy machine the client may retry a call. A retried call is counted once here.
-        local.calls.made.clear()
-        HealthChecker(local.arbiter.policy, now_ms).check_fleet(reader)
-    assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
+def test_listing_300_clusters_takes_seven_dynamodb_calls(cluster: Cluster, local: Local) -> None:
+    # The local clock is stopped, so `list` cannot reach its time limit and no report goes stale.
+    local.settle_on_n1(cluster)
+    store, calls = build_recording_store(cluster)
+    with fleet(cluster, NAMES, {"c123": remove_holder}):
+        response = local.dispatch({"action": "list"}, fleet=store)
+    assert collections.Counter(calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert len(response["clusters"]) == DEFAULT_CLUSTERS
     assert response["omitted"] == len(NAMES) - DEFAULT_CLUSTERS
     assert response["message"].startswith("DOWN: no node is serving c123 ")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import json
 import re
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import DESCRIPTION, Dashboard
 from eip_arbiter.health.models import WARNING, AlertState, CheckResult, Ec2Findings, Problem
 from support.cluster_driver import Cluster
-from support.fleet import fleet
+from support.fleet import build_recording_store, fleet
 from support.local_arbiter import Local
 
 from lab.embedded.cloud import EmbeddedAws
@@ -33,8 +34,9 @@ def invoke_widget(cluster: Cluster, /, **event: Any) -> str:
 @pytest.fixture
 def steady_cluster(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
-    cluster.send(cluster.runs("n1"))
-    cluster.send(cluster.stands_by("n2"))
+    # No agent repeats these reports, so they must stay fresh throughout a slow test.
+    cluster.send(cluster.runs("n1", next_report_within_ms=60_000))
+    cluster.send(cluster.stands_by("n2", next_report_within_ms=60_000))
     return cluster
 
 
@@ -59,13 +61,12 @@ def test_cluster_page_makes_three_calls_and_writes_nothing(
 
 
 def test_overview_of_300_clusters_makes_seven_calls(
-    steady_cluster: Cluster, local: Local, board: Dashboard
+    steady_cluster: Cluster, board: Dashboard
 ) -> None:
+    store, calls = build_recording_store(steady_cluster)
     with fleet(steady_cluster, [f"c{number:03d}" for number in range(300)]):
-        # On a busy machine the client may retry a call. Such a call is counted only once here.
-        local.calls.made.clear()
-        page = board.render({}, "arn:of:the:widget")
-    assert collections.Counter(local.calls.made) == {"GetItem": 1, "BatchGetItem": 6}
+        page = replace(board, reader=store).render({}, "arn:of:the:widget")
+    assert collections.Counter(calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert "300 clusters" in page
 
 

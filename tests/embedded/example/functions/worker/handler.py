@@ -2,6 +2,7 @@
 
 import os
 import time
+from pathlib import Path
 from typing import Any
 
 
@@ -13,5 +14,7 @@ def lambda_handler(event: dict[str, Any], context: Any) -> dict[str, Any]:
         os._exit(7)
     if event.get("do") == "segfault":
         os.kill(os.getpid(), 9)
+    while "until_file" in event and not Path(event["until_file"]).exists():
+        time.sleep(0.02)
     time.sleep(event.get("seconds", 0))
     return {"event": event, "pid": os.getpid(), "name": context.function_name}
