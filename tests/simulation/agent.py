@@ -40,6 +40,7 @@ class AgentProcess:
         node.incarnation = int(node.loop.now + EPOCH_SECONDS)
         self.node, self.loop = node, node.loop
         self.process = Process(f"{node.key} agent {node.incarnation}", node.clock_offset)
+        self.process.log = node.say
         self.waiting: list[Callable[[str], None]] = []
         self.settings = Settings(
             cluster_id=node.cluster_id,
@@ -62,7 +63,7 @@ class AgentProcess:
     def _main(self) -> None:
         node = self.node
         identity = Identity(node.instance_id, "eu-central-1", node.zone, "123456789012", "aws")
-        agent = self._agent = Agent(self.settings, identity, self._build_environment(), node.say)
+        agent = self._agent = Agent(self.settings, identity, self._build_environment())
         node.incarnation = product.get_incarnation(agent)
         agent.start(during=lambda step: step())
         while not self._is_stopping:

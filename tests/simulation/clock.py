@@ -26,7 +26,7 @@ Callback = Callable[[], Any]
 class Process:
     """Tasks that live, freeze and die together; what falls due while it is frozen waits."""
 
-    __slots__ = ("alive", "backlog", "clock_offset", "frozen", "name", "tasks")
+    __slots__ = ("alive", "backlog", "clock_offset", "frozen", "log", "name", "tasks")
 
     def __init__(self, name: str, clock_offset: float = 0.0) -> None:
         self.name = name
@@ -34,6 +34,7 @@ class Process:
         self.backlog: list[Callback] = []
         self.clock_offset = clock_offset
         self.tasks: list[Task] = []
+        self.log: Callable[[str], None] | None = None
 
     def kill(self) -> None:
         """Ends it where it stands."""

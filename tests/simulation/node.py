@@ -96,9 +96,9 @@ class Node:
         """Whether Pacemaker is yet to forget a refused start here."""
         return self.agent is not None and resource in self.agent.pending_cleanups
 
-    def say(self, sentence: str, **fields: Any) -> None:
-        """The agent's log."""
-        self._tell(f"{self.key}: {sentence} {fields or ''}")
+    def say(self, line: str) -> None:
+        """Add a line to the timeline under this node's name."""
+        self._tell(f"{self.key}: {line}")
 
     def wall_ms(self) -> int:
         """The node's wall clock."""

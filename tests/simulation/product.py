@@ -11,6 +11,7 @@ public interface between the agent and the arbiter.
 from __future__ import annotations
 
 import inspect
+import logging
 from functools import cache
 from pathlib import Path
 from typing import Literal
@@ -22,6 +23,7 @@ from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_agent.control import Handler
 from eip_agent.daemon import Agent, Environment
+from eip_agent.log import PACKAGE_LOGGER, format_record
 from eip_agent.pacemaker import qdevice
 from eip_agent.pacemaker.corosync import LinkQueryError
 from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
@@ -95,6 +97,7 @@ from eip_arbiter.ports import (
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
+from greenlet import getcurrent
 
 _EVENT_TYPES = {
     ADDRESS_MOVED: "moved",
@@ -173,3 +176,18 @@ def get_pending_cleanups(agent: Agent) -> list[str]:
 
 DIGEST_OUTCOMES = {"canceled": "cancelled", "removed": "forgotten"}
 """The earlier names of renamed outcomes, with which the digests were recorded."""
+
+
+class _TimelineHandler(logging.Handler):
+    """Passes each line to the simulated process that logged it, since all agents share loggers."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        process = getattr(getcurrent(), "process", None)
+        if process is not None and process.log is not None:
+            process.log(format_record(record))
+
+
+def configure_agent_log(*, enabled: bool) -> None:
+    """Send the agents' log to the timeline, or turn it off so that no records are created."""
+    PACKAGE_LOGGER.setLevel(logging.INFO if enabled else logging.CRITICAL)
+    PACKAGE_LOGGER.handlers = [_TimelineHandler()]

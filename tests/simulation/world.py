@@ -22,7 +22,7 @@ from simulation.invocation import Invocation
 from simulation.node import Node
 from simulation.pacemaker import PacemakerCluster
 from simulation.pacemaker_state import Peer
-from simulation.product import Address
+from simulation.product import Address, configure_agent_log
 from simulation.product import Node as NodeFacts
 from simulation.region import Region
 from simulation.setup import Setup
@@ -232,6 +232,7 @@ class World:
 
     def begin(self) -> None:
         """Powers the nodes on, and puts the schedule into the queue."""
+        configure_agent_log(enabled=self._keep_timeline)
         for cluster in self.clusters:
             for node in cluster.nodes:
                 if not node.stays_off:

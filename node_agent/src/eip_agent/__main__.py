@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import logging
 import os
 import sys
-from syslog import LOG_ERR
 
 from eip_agent import __version__, daemon
 from eip_agent.aws.client import read_environment_credentials
 from eip_agent.config import DEFAULT_PATH, Settings, SettingsError, load_settings
-from eip_agent.log import prefix
+from eip_agent.log import get_journal_prefix
 from eip_agent.tools.status import AgentUnavailableError
 
 EX_CONFIG, EX_UNAVAILABLE = 78, 69
@@ -70,7 +70,7 @@ def main() -> int:
         settings = load_settings(arguments.config, os.environ)
     except SettingsError as error:
         lines = f"eip-agent: {error}".splitlines()
-        sys.stderr.write("".join(f"{prefix(LOG_ERR)}{line}\n" for line in lines))
+        sys.stderr.write("".join(f"{get_journal_prefix(logging.ERROR)}{line}\n" for line in lines))
         return EX_CONFIG
     if arguments.command == "setup":
         return _setup(settings, arguments)

@@ -21,7 +21,6 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
-from syslog import LOG_WARNING
 from typing import Any, Callable
 
 from eip_contract.report import DETAIL_TYPE, NodeReport
@@ -41,9 +40,12 @@ from eip_agent.aws.client import AwsClock, CredentialProvider, ServiceClient
 from eip_agent.aws.errors import ErrorCode, classify_aws_error
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
+from eip_agent.log import Logger
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
 from eip_agent.state import NEVER, REAL_FILES, Files, NodeState, StateStore
-from eip_agent.system import CHANGE_TIMEOUT_SECONDS, Say
+from eip_agent.system import CHANGE_TIMEOUT_SECONDS
+
+logger = Logger(__name__)
 
 
 class AwsArbiterClient:
@@ -129,8 +131,8 @@ def parse_status_response(answer: Mapping[str, Any]) -> ClusterStatus | None:
 class StatusTracker:
     """Puts it on the board, with what follows from it; every method from any thread."""
 
-    def __init__(self, store: StateStore, settings: Settings, say: Callable[..., None]) -> None:
-        self._store, self._settings, self._say = store, settings, say
+    def __init__(self, store: StateStore, settings: Settings) -> None:
+        self._store, self._settings = store, settings
         self._unregistered_told = False
 
     def apply_response(self, status: ClusterStatus, began: float) -> None:
@@ -173,7 +175,7 @@ class StatusTracker:
             if old is None or (old.holder, old.term) != (address.holder, address.term):
                 self._store.metadata_wake.set()
                 holder = address.holder or "nobody"
-                self._say(
+                logger.info(
                     "The control plane says who holds the address",
                     resource=address.resource,
                     address=address.ip,
@@ -203,9 +205,8 @@ class StatusTracker:
         since = began if snapshot.unregistered_since is None else snapshot.unregistered_since
         if not self._unregistered_told and began - since >= REGISTRATION_GRACE_SECONDS:
             self._unregistered_told = True
-            self._say(
+            logger.warning(
                 "The control plane does not have this instance: what it reports counts for nothing",
-                priority=LOG_WARNING,
                 instance=snapshot.instance_id,
                 look_at=f"the instance's tag eip-arbiter:cluster = {self._settings.cluster_id}",
             )
@@ -327,8 +328,8 @@ _NOTE = "away", "arbiter"
 class OutageHook:
     """Runs `unreachable_command` when the arbiter becomes unreachable, and when it recovers."""
 
-    def __init__(self, store: StateStore, settings: Settings, say: Say) -> None:
-        self._store, self._settings, self._say = store, settings, say
+    def __init__(self, store: StateStore, settings: Settings) -> None:
+        self._store, self._settings = store, settings
         self._began_at, self._is_told = (
             store.system.monotonic(),
             store.runtime_files.has_flag(*_NOTE),
@@ -357,9 +358,7 @@ class OutageHook:
         command = shlex.split(self._settings.unreachable_command)
         done = self._store.system.run(command, CHANGE_TIMEOUT_SECONDS, told)
         if done.status != 0:
-            self._say(
-                "`unreachable_command` failed", priority=LOG_WARNING, reason=done.describe_error()
-            )
+            logger.warning("`unreachable_command` failed", reason=done.describe_error())
             return _AGAIN_SECONDS
         self._is_told = is_away
         (self._store.runtime_files.set_flag if is_away else self._store.runtime_files.clear_flag)(

@@ -27,6 +27,7 @@ ENVIRONMENT_PREFIX = "EIP_AGENT_"
 REGION_PATTERN = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
 _DOMAIN = re.compile(r"[a-z0-9-]+(\.[a-z0-9-]+)+\Z", re.ASCII)
 _ENDPOINTS = ("auto", "ipv4", "dualstack")
+_LOG_LEVELS = ("debug", "info", "warning", "error")
 _BUS = re.compile(r"(arn:[a-z-]+:events:[a-z0-9-]+:[0-9]{12}:event-bus/)?[A-Za-z0-9._/-]{1,256}\Z")
 _TABLE = re.compile(r"[A-Za-z0-9._-]{3,255}\Z", re.ASCII)
 _UNIT = re.compile(r"[A-Za-z0-9_][A-Za-z0-9:_.\\@-]*\.[a-z]+\Z", re.ASCII)
@@ -118,6 +119,7 @@ class Settings:
     unreachable_command: str = _checked("", _is_command, _A_COMMAND)
     metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
     metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
+    log_level: str = _checked("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
 
     def get_endpoint_url(self, service: str) -> str:
         """The URL that is set for a service or for all, "" for AWS's own names."""
@@ -228,6 +230,7 @@ def _unfitting(s: Settings) -> list[str]:
             f"connect_seconds + read_seconds: {call:g} is not less than report_seconds, {calm:g}",
         ),
         (len(os.fsencode(s.socket)) > _MAX_SOCKET_PATH, too_long),
+        (not s.log_level, f"log_level: must be one of {', '.join(_LOG_LEVELS)}"),
         (checks > _MAX_CHECKS, health),
     ]
     return [problem for is_so, problem in problems if is_so]

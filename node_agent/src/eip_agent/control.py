@@ -15,6 +15,7 @@ import contextlib
 import dataclasses
 import grp
 import json
+import logging
 import os
 import pwd
 import select
@@ -24,7 +25,6 @@ import threading
 import time
 from collections.abc import Mapping
 from enum import Enum
-from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Any, Callable
 
 from eip_contract.state import AddressStatus
@@ -34,11 +34,13 @@ from eip_agent import __version__
 from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Publisher, Reporter
-from eip_agent.log import CallStatus
+from eip_agent.log import NOTICE, CallStatus, Logger
 from eip_agent.ownership import Decision, decide_monitor, decide_start
 from eip_agent.pacemaker.actions import FailureCleanup
 from eip_agent.state import NEVER, ImdsObservation, LastAction, NodeState, StateStore
 from eip_agent.system import get_peer_credentials, read_until
+
+logger = Logger(__name__)
 
 # Increase this when a key of the status response is renamed or removed. After an upgrade, the
 # tools may query an agent that still runs the old code, and must not misread its response.
@@ -75,13 +77,13 @@ Handler = Callable[[Mapping[str, Any], ConnectionCheck], Mapping[str, Any]]
 class ControlServer(threading.Thread):
     """Listens on a unix socket and answers each connection in a thread of its own."""
 
-    def __init__(self, path: str, handle: Handler, say: Callable[..., None]) -> None:
+    def __init__(self, path: str, handle: Handler) -> None:
         super().__init__(name="server", daemon=True)
-        self._reply_to, self._say = handle, say
+        self._reply_to = handle
         self._slots = threading.BoundedSemaphore(_MAX_CONNECTIONS)
         self._asking: dict[socket.socket, None] = {}
         self._uids, self._gids = _allowed()
-        self.listening = CallStatus(f"Listening on {path}", say)
+        self.listening = CallStatus(f"Listening on {path}")
         self._path = path
         self._listener = self._listen()
 
@@ -151,8 +153,7 @@ class ControlServer(threading.Thread):
             return self._reply_to(request, lambda: not _hung_up(connection))
         except Exception as error:  # noqa: BLE001 - whoever asks gets an answer, whatever fails here
             reason = f"{type(error).__name__}: {error}"[:200]
-            text = "A request could not be answered"
-            self._say(text, priority=LOG_WARNING, op=request.get("op"), reason=reason)
+            logger.warning("A request could not be answered", op=request.get("op"), reason=reason)
             return build_error_response(RequestError.INTERNAL_ERROR, reason)
 
     def _may_ask(self, connection: socket.socket) -> bool:
@@ -206,9 +207,8 @@ class RequestHandler:
         publisher: Publisher,
         clean_up: FailureCleanup,
         health: HealthMonitor,
-        say: Callable[..., None],
     ) -> None:
-        self._store, self._settings, self._say = store, settings, say
+        self._store, self._settings = store, settings
         self._system = store.system
         self._health = health
         self._made_way: dict[str, float] = {}
@@ -265,9 +265,9 @@ class RequestHandler:
                     self._store.set_last_action(resource, LastAction("stopped", now))
             self._reporter.tick()
         self._store.metadata_wake.set()
-        self._say(
+        logger.log(
+            NOTICE if granted else logging.WARNING,
             "The start is granted" if granted else "The start is refused",
-            priority=LOG_NOTICE if granted else LOG_WARNING,
             resource=resource,
             term=verdict.term,
             reason=verdict.reason,
@@ -332,7 +332,7 @@ class RequestHandler:
             self._store.update(
                 imds_observations={**snapshot.imds_observations, **dict.fromkeys(told, came)}
             )
-        self._say("A person says that EC2 has moved the routes", resources=",".join(told))
+        logger.info("A person says that EC2 has moved the routes", resources=",".join(told))
         return {"outcome": "ok", "resources": told}
 
     def _stop(self, resource: str) -> Mapping[str, Any]:
@@ -345,7 +345,7 @@ class RequestHandler:
         """The last word says whether it runs; without one, the mark or what Pacemaker expects."""
         with self._store.changed:
             if self._store.runtime_files.clear_flag("released", resource):
-                self._say("The resource was stopped while the agent was away", resource=resource)
+                logger.info("The resource was stopped while the agent was away", resource=resource)
                 self._store.set_last_action(
                     resource, LastAction("stopped", self._system.monotonic())
                 )
@@ -360,7 +360,7 @@ class RequestHandler:
                 return {"outcome": "stopped"}
             lost = "" if word is None or _is_back(snapshot, resource, word) else word.lost
             if not lost and (word is None or word.state == "stopped"):
-                self._say("The resource agent says that it runs here", resource=resource)
+                logger.info("The resource agent says that it runs here", resource=resource)
                 self._store.set_last_action(
                     resource, LastAction("started", self._system.monotonic())
                 )
@@ -372,8 +372,7 @@ class RequestHandler:
         if verdict.outcome == "lost":
             # The resource agent now says "not running", so Pacemaker takes it for stopped here.
             # With migration-threshold=1 that failure would keep the node from ever taking over.
-            text = "The address is lost"
-            self._say(text, priority=LOG_WARNING, resource=resource, reason=verdict.reason)
+            logger.warning("The address is lost", resource=resource, reason=verdict.reason)
             self._ban(resource)
             self._store.set_last_action(
                 resource, LastAction("stopped", self._system.monotonic(), lost=verdict.reason)
@@ -455,11 +454,11 @@ class RequestHandler:
             "cache_writes": store.cache_writes.error or "ok",
             "duration_seconds": {
                 **self._reporter.lasts_seconds(),
-                "publishing": store.eventbridge_calls.lasts_seconds,
-                "cluster_polls": store.cluster_polls.lasts_seconds,
-                "state_reads": store.status_reads.lasts_seconds,
-                "metadata": store.imds_reads.lasts_seconds,
-                "credentials": store.credential_refreshes.lasts_seconds,
+                "publishing": store.eventbridge_calls.failing_seconds,
+                "cluster_polls": store.cluster_polls.failing_seconds,
+                "state_reads": store.status_reads.failing_seconds,
+                "metadata": store.imds_reads.failing_seconds,
+                "credentials": store.credential_refreshes.failing_seconds,
                 "unregistered": _lasts(snapshot, snapshot.unregistered_since),
             },
             "status_age_seconds": _lasts(snapshot, snapshot.status_at),

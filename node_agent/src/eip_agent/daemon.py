@@ -22,7 +22,6 @@ import threading
 import time
 from dataclasses import dataclass
 from functools import partial
-from syslog import LOG_CRIT, LOG_WARNING
 from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
 
 from eip_contract.envelope import build_event_source
@@ -40,14 +39,14 @@ from eip_agent.config import Settings
 from eip_agent.control import ControlServer, Handler, RequestHandler
 from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Publisher, Reporter
-from eip_agent.log import CallStatus, say
+from eip_agent.log import CallStatus, Logger, configure_logging, log_crash
 from eip_agent.pacemaker.actions import FailoverRequests, FailureCleanup, NodeAttribute, Reprobe
 from eip_agent.pacemaker.corosync import CommandLinks, LibraryLinks, read_qdevice_node_count
 from eip_agent.pacemaker.monitor import ClusterMonitor, Controller, CrmMonCommand, is_uninstalled
 from eip_agent.pacemaker.readiness import CibCopy, ReadinessCheck, copy_cib
 from eip_agent.source import ArbiterClient, ControllerProcess, CrmMon, Links, Sources
 from eip_agent.state import REAL_FILES, Files, RuntimeFiles, StateStore
-from eip_agent.system import REAL_SYSTEM, Say, System, ToolRunner
+from eip_agent.system import REAL_SYSTEM, System, ToolRunner
 
 if TYPE_CHECKING:
     from threading import Event
@@ -55,6 +54,8 @@ if TYPE_CHECKING:
     from eip_contract.report import NodeReport
 
     from eip_agent.metrics import Exporter
+
+logger = Logger(__name__)
 
 EX_SOFTWARE = 70
 _M_ARENA_MAX = -8  # as in malloc.h
@@ -103,30 +104,30 @@ class Environment:
 
 
 def build_environment(
-    settings: Settings, metadata: InstanceMetadata, credentials: Credentials | None, say: Say
+    settings: Settings, metadata: InstanceMetadata, credentials: Credentials | None
 ) -> Environment:
     """Return the environment of an agent on a real node."""
     return Environment(
         system=REAL_SYSTEM,
         files=REAL_FILES,
-        listen=partial(ControlServer, settings.socket, say=say),
+        listen=partial(ControlServer, settings.socket),
         metadata=metadata,
         credentials=credentials,
         connect=AwsArbiterClient,
-        crm_mon=CrmMonCommand(settings, say),
+        crm_mon=CrmMonCommand(settings),
         controller=Controller(),
         copy_cib=copy_cib,
-        links=_links(settings, say),
+        links=_links(settings),
         quorum_device_nodes=read_qdevice_node_count,
     )
 
 
-def _links(settings: Settings, say: Callable[..., None]) -> CommandLinks | LibraryLinks:
+def _links(settings: Settings) -> CommandLinks | LibraryLinks:
     if not settings.corosync_cfgtool:
         try:
             return LibraryLinks()
         except (OSError, AttributeError):  # Corosync's before 3.1.1 does not have the function
-            say("Corosync's library does not tell: corosync-cfgtool is asked instead")
+            logger.info("Corosync's library does not tell: corosync-cfgtool is asked instead")
     return CommandLinks(shlex.split(settings.corosync_cfgtool or "corosync-cfgtool"))
 
 
@@ -138,11 +139,9 @@ _LONGEST_WAIT_SECONDS = 5.0
 class Agent:
     """One node's agent, from its first look at the cluster to its last report."""
 
-    def __init__(
-        self, settings: Settings, identity: Identity, environment: Environment, say: Say
-    ) -> None:
+    def __init__(self, settings: Settings, identity: Identity, environment: Environment) -> None:
         self._settings = settings = _located(settings, identity)
-        self._environment, self._say = environment, say
+        self._environment = environment
         self._system = system = environment.system
         files, metadata = environment.files, environment.metadata
         run_dir = os.path.dirname(settings.socket)
@@ -154,24 +153,20 @@ class Agent:
         try:
             keyring.refresh()
         except AwsError as error:
-            say("There are no credentials yet", priority=LOG_WARNING, reason=error)
+            logger.warning("There are no credentials yet", reason=error)
         self._arbiter = arbiter = environment.connect(settings, keyring, self._clock)
         incarnation = _epoch_seconds(self._clock, metadata, arbiter)
 
         words = RuntimeFiles(run_dir, files)
-        self._store = store = StateStore(
-            settings.node_name, identity.instance_id, words, say, system
-        )
+        self._store = store = StateStore(settings.node_name, identity.instance_id, words, system)
         self._keeper = StatusCache(store, settings, self._clock.now_ms, files)
 
         crm_resource = self._tool("crm_resource")
-        self._clean_up = FailureCleanup(
-            words, settings.resources, crm_resource, say, system.monotonic()
-        )
-        self._losses = Reprobe(crm_resource, say)
-        self._orders = FailoverRequests(crm_resource, self._tool("crm_attribute"), say)
+        self._clean_up = FailureCleanup(words, settings.resources, crm_resource, system.monotonic())
+        self._losses = Reprobe(crm_resource)
+        self._orders = FailoverRequests(crm_resource, self._tool("crm_attribute"))
         self._introduction = NodeAttribute(
-            settings, self._tool("attrd_updater"), self._tool("cibadmin"), say
+            settings, self._tool("attrd_updater"), self._tool("cibadmin")
         )
 
         self._publisher = self._build_publisher(identity)
@@ -182,9 +177,8 @@ class Agent:
             incarnation=incarnation,
             publisher=self._publisher,
             orders=self._orders,
-            say=say,
         )
-        self._away = OutageHook(store, settings, say)
+        self._away = OutageHook(store, settings)
 
         sources = Sources(
             arbiter=arbiter,
@@ -194,9 +188,9 @@ class Agent:
             controller=environment.controller,
             links=environment.links,
         )
-        self._watchers = ClusterMonitor(store, settings, sources, say)
-        self._health = HealthMonitor(settings, say, system)
-        self._outlook = ReadinessCheck(store, settings, environment.copy_cib, say)
+        self._watchers = ClusterMonitor(store, settings, sources)
+        self._health = HealthMonitor(settings, system)
+        self._outlook = ReadinessCheck(store, settings, environment.copy_cib)
 
         operations = RequestHandler(
             store,
@@ -205,10 +199,9 @@ class Agent:
             publisher=self._publisher,
             clean_up=self._clean_up,
             health=self._health,
-            say=say,
         )
         self._server = environment.listen(operations.handle)
-        self._exporter = _exporter(store, settings, self._clock, say)
+        self._exporter = _exporter(store, settings, self._clock)
 
     def _tool(self, command: str) -> ToolRunner:
         return partial(self._system.try_command, [command])
@@ -292,7 +285,7 @@ class Agent:
         if self._store.peek().ballot is None and self._environment.quorum_device_nodes():
             from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
 
-            voter = QuorumDevice(self._store, self._settings, self._reporter, self._say)
+            voter = QuorumDevice(self._store, self._settings, self._reporter)
             self._system.start_thread(voter.run)
 
     def _follow_up(self) -> float:
@@ -332,14 +325,12 @@ def _epoch_seconds(clock: AwsClock, metadata: InstanceMetadata, arbiter: Arbiter
     return clock.now_ms() // 1000
 
 
-def _exporter(
-    store: StateStore, settings: Settings, clock: AwsClock, say: Callable[..., None]
-) -> Exporter | None:
+def _exporter(store: StateStore, settings: Settings, clock: AwsClock) -> Exporter | None:
     if not settings.metrics_file and not settings.metrics_port:
         return None
     from eip_agent.metrics import Exporter  # noqa: PLC0415
 
-    return Exporter(store, settings, clock, say)
+    return Exporter(store, settings, clock)
 
 
 def _repeat(step: Callable[[], float], wake: Event) -> None:
@@ -350,6 +341,8 @@ def _repeat(step: Callable[[], float], wake: Event) -> None:
 
 def run(settings: Settings) -> int:
     """The service, until SIGTERM or SIGINT."""
+    configure_logging(settings.log_level)
+    sys.excepthook = lambda _type, error, _traceback: log_crash(error)
     _be_the_only_one(f"{settings.socket}.lock")
     with contextlib.suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
         name.write("eip-agent")  # for `ps` and `pgrep`: it is Python that runs
@@ -367,11 +360,11 @@ def run(settings: Settings) -> int:
     metadata = ImdsClient(settings.metadata_endpoint)
     identity = watchdog.during(lambda: _identity(metadata))
     fixed = read_environment_credentials()
-    environment = watchdog.during(lambda: build_environment(settings, metadata, fixed, say))
-    agent = watchdog.during(lambda: Agent(settings, identity, environment, say))
+    environment = watchdog.during(lambda: build_environment(settings, metadata, fixed))
+    agent = watchdog.during(lambda: Agent(settings, identity, environment))
     agent.start(watchdog.during)
     _ask_glibc("malloc_trim", 0)  # gives back what it took to load all this
-    say(
+    logger.info(
         "The agent is ready",
         node=agent.node_name,
         instance=identity.instance_id,
@@ -384,7 +377,7 @@ def run(settings: Settings) -> int:
         watchdog.pat()
     notify("STOPPING=1")
     agent.shut_down()
-    say("The agent stops; the resources stay as they are")
+    logger.info("The agent stops; the resources stay as they are")
     return 0
 
 
@@ -442,7 +435,7 @@ class _Watchdog:
 
 def _identity(metadata: ImdsClient) -> Identity:
     """Who this instance is, asked until it is answered."""
-    asking = CallStatus("Asking the metadata service who this instance is", say)
+    asking = CallStatus("Asking the metadata service who this instance is")
     while True:
         try:
             return metadata.identity()
@@ -454,10 +447,7 @@ def _identity(metadata: ImdsClient) -> Identity:
 def _die(arguments: Any) -> None:
     """Ends the whole process when one thread fails, so that systemd starts it anew."""
     try:
-        reason = f"{arguments.exc_type.__name__}: {arguments.exc_value}"
-        say("The agent ends by a fault of its own", priority=LOG_CRIT, reason=reason)
-        threading.__excepthook__(arguments)
-        sys.stderr.flush()
+        log_crash(arguments.exc_value)
     finally:
         os._exit(EX_SOFTWARE)
 

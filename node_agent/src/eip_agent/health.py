@@ -8,18 +8,20 @@ the agent ends, so that a restart changes nothing, and the next agent goes on fr
 
 from __future__ import annotations
 
+import logging
 import socket
 import time
 from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
-from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Callable, Optional
 from urllib.parse import urlsplit
 
 from eip_agent.config import Settings
-from eip_agent.log import CallStatus
+from eip_agent.log import NOTICE, CallStatus, Logger
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, HttpHeadReader, System, run_command
+
+logger = Logger(__name__)
 
 HEALTH_ATTRIBUTE = "#health-eip-agent"
 GREEN, RED = "green", "red"
@@ -60,17 +62,15 @@ class Hysteresis:
 class HealthMonitor:
     """Runs the configured checks one after the other, and tells Pacemaker the outcome."""
 
-    def __init__(
-        self, settings: Settings, say: Callable[..., None], system: System = REAL_SYSTEM
-    ) -> None:
-        self._settings, self._say, self._system = settings, say, system
+    def __init__(self, settings: Settings, system: System = REAL_SYSTEM) -> None:
+        self._settings, self._system = settings, system
         self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
         self._checks = checks(settings)
         self._judged: dict[str, Hysteresis] = {}
         self._begun = self._wanting = False
         self._unasked: set[str] = set()
         self._told, self._told_at = "", float("-inf")
-        self._telling = CallStatus("Telling Pacemaker this node's health", say, system)
+        self._telling = CallStatus("Telling Pacemaker this node's health", system.monotonic)
 
     @property
     def failing(self) -> list[str]:
@@ -87,8 +87,8 @@ class HealthMonitor:
             if good is None:
                 continue  # what is missing is no evidence: the judgement stands
             if self._judged[name].take(good=good):
-                level = LOG_NOTICE if good else LOG_WARNING
-                self._say("The node's health changed", priority=level, check=name, is_well=good)
+                level = NOTICE if good else logging.WARNING
+                logger.log(level, "The node's health changed", check=name, is_well=good)
         if not self._checks:
             return _IDLE_SECONDS
         self._tell(RED if self.failing else GREEN)
@@ -96,8 +96,7 @@ class HealthMonitor:
 
     def _note_unasked(self, name: str, *, unasked: bool) -> None:
         if unasked and name not in self._unasked:
-            text = "A health check could not be made, and counts neither way"
-            self._say(text, priority=LOG_WARNING, check=name)
+            logger.warning("A health check could not be made, and counts neither way", check=name)
         (self._unasked.add if unasked else self._unasked.discard)(name)
 
     def _begin(self) -> bool:
@@ -110,7 +109,7 @@ class HealthMonitor:
         if done.status != 0 and _NO_VALUE not in known:
             if not self._wanting:
                 reason = done.describe_error()
-                self._say("Pacemaker does not say yet what this node's health was", reason=reason)
+                logger.info("Pacemaker does not say yet what this node's health was", reason=reason)
             self._wanting = True
             return False
         self._begun = True

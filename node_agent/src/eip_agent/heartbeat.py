@@ -12,7 +12,6 @@ Composes reports from the board and sends one when there is news or the promise 
 from __future__ import annotations
 
 import dataclasses
-from syslog import LOG_WARNING
 from typing import TYPE_CHECKING, Callable
 
 from eip_contract.report import (
@@ -28,9 +27,9 @@ from eip_contract.validation import MAX_COUNTER
 from eip_agent import ownership
 from eip_agent import report as contents
 from eip_agent.aws.http import AwsError
+from eip_agent.log import Logger
 from eip_agent.state import NEVER
 from eip_agent.system import REAL_SYSTEM, System
-from eip_contract.report import NodeReport
 
 if TYPE_CHECKING:
     from eip_agent.aws.imds import Identity
@@ -38,6 +37,8 @@ if TYPE_CHECKING:
     from eip_agent.log import CallStatus
     from eip_agent.pacemaker.actions import FailoverRequests
     from eip_agent.state import NodeState, StateStore
+
+logger = Logger(__name__)
 
 
 _CHANCE_SECONDS = 0.15
@@ -180,9 +181,8 @@ class Reporter:
         incarnation: int,
         publisher: Publisher,
         orders: FailoverRequests,
-        say: Callable[..., None],
     ) -> None:
-        self._store, self._settings, self._say = store, settings, say
+        self._store, self._settings = store, settings
         self._system = store.system
         self._identity, self._incarnation = identity, incarnation
         self._publisher, self._orders = publisher, orders
@@ -213,9 +213,8 @@ class Reporter:
         # An agent that restarts within a second finds its own last life there.
         if self._next_seq or known[0] > self._incarnation + 1:
             self.passed_over = f"{known[0]}.{known[1]}"
-            self._say(
+            logger.warning(
                 "The control plane has a later report of this node than this agent has sent",
-                priority=LOG_WARNING,
                 report=self.passed_over,
                 own=f"{self._incarnation}.{self._next_seq}",
             )
@@ -270,7 +269,7 @@ class Reporter:
         self._publisher.offer(report, urgent=urgent, repeated=repeated)
         if report.cause != "heartbeat":
             states = (f"{name}:{raw.state}" for name, raw in sorted(report.resources.items()))
-            self._say(
+            logger.info(
                 "Reporting",
                 cause=report.cause,
                 seq=report.seq,

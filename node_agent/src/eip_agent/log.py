@@ -1,79 +1,187 @@
-"""Whether the calls of one kind succeed, for the log, the status and the metrics.
+"""The daemon's log: line format, journald priorities, and tracking of repeated failures.
 
-Whether the calls of one kind succeed, for the log, the status and the metrics.
+Each module creates its own `logger = Logger(__name__)`. A line consists of a fixed message, which
+operators can search for, and `key=value` fields, which hold everything that varies.
+
+Nothing is printed until `configure_logging` is called. Only the daemon calls it, so the command
+line tools can use the daemon's components without printing their log lines.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import os
+import re
 import sys
-from syslog import LOG_INFO, LOG_WARNING
+import syslog
+import time
+import traceback
 from typing import Callable
 
-from eip_agent.system import REAL_SYSTEM, System
+NOTICE = 25
+"""The level for syslog's "normal but significant" events, between `INFO` and `WARNING`."""
 
-_SAY_AGAIN_SECONDS = 300.0
+PACKAGE_LOGGER = logging.getLogger("eip_agent")
+"""The parent of every module's logger."""
+# Without any handler, `logging` would print warnings to the standard error of the tools.
+PACKAGE_LOGGER.addHandler(logging.NullHandler())
+
+_PRIORITIES = {
+    logging.DEBUG: syslog.LOG_DEBUG,
+    logging.INFO: syslog.LOG_INFO,
+    NOTICE: syslog.LOG_NOTICE,
+    logging.WARNING: syslog.LOG_WARNING,
+    logging.ERROR: syslog.LOG_ERR,
+    logging.CRITICAL: syslog.LOG_CRIT,
+}
+_NEEDS_QUOTES = re.compile(r'[^!-~]|["\\]')
+# journald splits lines at 48 KiB (`LineMax` in journald.conf(5)). An escaped character takes up to
+# 12 bytes.
+_MAX_VALUE_LENGTH = 2000
+_FAILURE_LOG_INTERVAL_SECONDS = 300.0
+
+
+class Logger:
+    """A wrapper for a standard logger that takes fields as keyword arguments.
+
+    Handlers find the fields in the `fields` attribute of the `logging.LogRecord`.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._logger = logging.getLogger(name)
+
+    def log(self, level: int, message: str, /, **fields: object) -> None:
+        """Log a message at `NOTICE` or at one of the levels of `logging`."""
+        self._logger.log(level, message, extra={"fields": fields})
+
+    def debug(self, message: str, /, **fields: object) -> None:
+        """Log routine activity that is only useful for troubleshooting."""
+        self.log(logging.DEBUG, message, **fields)
+
+    def info(self, message: str, /, **fields: object) -> None:
+        """Log a normal change of state."""
+        self.log(logging.INFO, message, **fields)
+
+    def warning(self, message: str, /, **fields: object) -> None:
+        """Log a failure that the agent retries or works around."""
+        self.log(logging.WARNING, message, **fields)
+
+    def error(self, message: str, /, **fields: object) -> None:
+        """Log an unexpected error that does not stop the agent."""
+        self.log(logging.ERROR, message, **fields)
+
+    def critical(self, message: str, /, **fields: object) -> None:
+        """Log an error that stops the agent."""
+        self.log(logging.CRITICAL, message, **fields)
+
+
+logger = Logger(__name__)
+
+
+def format_record(record: logging.LogRecord) -> str:
+    """Return the message and its fields as one line, separated by two spaces.
+
+    Fields that are None or "" are omitted. Values may contain untrusted text, so long values are
+    truncated, and anything but a single word of printable ASCII is written as a JSON string.
+    """
+    parts = [record.getMessage()]
+    for key, value in getattr(record, "fields", {}).items():
+        text = "" if value is None else str(value)
+        if len(text) > _MAX_VALUE_LENGTH:
+            text = f"{text[:_MAX_VALUE_LENGTH]}..."
+        if text:
+            parts.append(f"{key}={json.dumps(text) if _NEEDS_QUOTES.search(text) else text}")
+    return "  ".join(parts)
+
+
+def get_journal_prefix(level: int) -> str:
+    """Return the priority prefix for a level, such as "<4>", or "" if stdout is not the journal.
+
+    See sd-daemon(3) for the prefix, and systemd.exec(5) for `JOURNAL_STREAM`.
+    """
+    with contextlib.suppress(OSError):
+        stdout = os.fstat(1)
+        if os.environ.get("JOURNAL_STREAM") == f"{stdout.st_dev}:{stdout.st_ino}":
+            return f"<{_PRIORITIES[level]}>"
+    return ""
+
+
+class _StdoutHandler(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        # The agent must keep running if the journal is gone, or stdout is closed or missing.
+        with contextlib.suppress(OSError, ValueError, AttributeError):
+            sys.stdout.write(f"{get_journal_prefix(record.levelno)}{format_record(record)}\n")
+            sys.stdout.flush()
+
+
+def configure_logging(level: str) -> None:
+    """Write the log to stdout. `level` is the `log_level` setting, such as "info"."""
+    PACKAGE_LOGGER.setLevel(level.upper())
+    PACKAGE_LOGGER.handlers = [_StdoutHandler()]
+
+
+def log_crash(error: BaseException) -> None:
+    """Log an unhandled exception, and then each line of its traceback, as critical."""
+    logger.critical(
+        "The agent ends by a fault of its own", reason=f"{type(error).__name__}: {error}"
+    )
+    text = "".join(traceback.format_exception(type(error), error, error.__traceback__))
+    for line in text.splitlines():
+        logger.critical("Traceback", line=line)
 
 
 class CallStatus:
-    """Whether calls of one kind succeed; says a sentence when that changes."""
+    """Tracks whether a repeated operation is failing, and logs when it fails and recovers.
 
-    def __init__(self, what: str, say: Callable[..., None], system: System = REAL_SYSTEM) -> None:
-        self._what, self._say, self._system = what, say, system
+    `eip-agent status` and the metrics show the same information. Times are seconds on `clock`.
+    Additional keyword arguments of the constructor become fields of each log line.
+
+    Attributes:
+        code: The error code of the last call, or "" if it succeeded.
+        error: The error message of the last call, or "" if it succeeded.
+        failing_since: When the most recent series of failures began.
+        succeeded_at: When a call last succeeded, or negative infinity if none has.
+        on_failure: Called after the first failure of each series.
+    """
+
+    def __init__(
+        self, operation: str, clock: Callable[[], float] = time.monotonic, **fields: object
+    ) -> None:
+        self._operation, self._clock, self._fields = operation, clock, fields
         self.code, self.error = "", ""
-        """The code and the message of the last call's error. Both are empty after a success."""
+        self.failing_since, self.succeeded_at = 0.0, float("-inf")
         self.on_failure: Callable[[], None] = lambda: None
-        """Called when the calls start to fail."""
-        self._kind, self._said_at = "", float("-inf")
-        self.since, self.succeeded_at = 0.0, float("-inf")
-        """When the present trouble began, and when a call succeeded last."""
+        self._logged_code, self._logged_at = "", float("-inf")
 
     @property
-    def lasts_seconds(self) -> float | None:
-        """For how long the calls have failed, None while they succeed."""
-        return round(self._system.monotonic() - self.since, 1) if self.error else None
+    def failing_seconds(self) -> float | None:
+        """How long the operation has been failing, or None if it is not failing."""
+        return round(self._clock() - self.failing_since, 1) if self.error else None
 
-    def record_failure(self, kind: str, message: str) -> None:
-        """Notes a failure; the first is said, and another kind of it now and then.
+    def record_failure(self, code: str, message: str) -> None:
+        """Record a failed call, and log it if it is the first of a series.
 
-        The kinds of one outage may alternate for a day.
+        A later failure is logged only if its code differs from the last logged one, and at most
+        every five minutes, because codes can alternate throughout a long outage.
         """
-        now = self._system.monotonic()
+        now = self._clock()
         is_first = not self.code
         if is_first:
-            self.since = now
-        if is_first or (kind != self._kind and now - self._said_at >= _SAY_AGAIN_SECONDS):
-            self._say(f"{self._what} fails", priority=LOG_WARNING, reason=message)
-            self._kind, self._said_at = kind, now
-        self.code, self.error = kind, message or "unknown error"
+            self.failing_since = now
+        is_due = now - self._logged_at >= _FAILURE_LOG_INTERVAL_SECONDS
+        if is_first or (code != self._logged_code and is_due):
+            logger.warning(f"{self._operation} fails", **self._fields, reason=message)
+            self._logged_code, self._logged_at = code, now
+        self.code, self.error = code, message or "unknown error"
         if is_first:
             self.on_failure()
 
     def record_success(self) -> None:
-        """Notes a success."""
+        """Record a successful call, and log the recovery if the previous call failed."""
         if self.error:
-            seconds = f"{self._system.monotonic() - self.since:.1f}"
-            self._say(f"{self._what} succeeds again", after_seconds=seconds)
+            seconds = f"{self._clock() - self.failing_since:.1f}"
+            logger.info(f"{self._operation} succeeds again", **self._fields, after_seconds=seconds)
         self.code = ""
-        self._kind, self.error, self.succeeded_at = "", "", self._system.monotonic()
-
-
-def say(sentence: str, *, priority: int = LOG_INFO, **fields: object) -> None:
-    """Writes one line for the journal: a sentence, then `key=value` for whatever has a value."""
-    words = [prefix(priority) + sentence]
-    for key, value in fields.items():
-        if value not in ("", None):
-            text = str(value)
-            words.append(f"{key}={json.dumps(text) if ' ' in text else text}")
-    with contextlib.suppress(OSError):  # The journal may end: who speaks has other things to do.
-        sys.stdout.write("  ".join(words) + "\n")
-        sys.stdout.flush()
-
-
-def prefix(priority: int) -> str:
-    """What the journal takes a line's priority from; nothing where something else reads it."""
-    written_to = os.fstat(1)
-    is_journal = os.environ.get("JOURNAL_STREAM") == f"{written_to.st_dev}:{written_to.st_ino}"
-    return f"<{priority}>" if is_journal else ""
+        self._logged_code, self.error, self.succeeded_at = "", "", self._clock()

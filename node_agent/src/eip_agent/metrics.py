@@ -170,9 +170,9 @@ _PAUSE_SECONDS = 0.1
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def serve(port: int, text: Callable[[], bytes], say: Callable[..., None]) -> None:
+def serve(port: int, text: Callable[[], bytes]) -> None:
     """The thread; while something else has the port, it tries again and the agent works on."""
-    listening = CallStatus(f"Listening on {LOOPBACK}:{port}", say)
+    listening = CallStatus(f"Listening on {LOOPBACK}:{port}")
     while True:
         try:
             server = socket.create_server((LOOPBACK, port))
@@ -213,14 +213,12 @@ _STOP_SECONDS = 1.0
 class Exporter:
     """Serves what `metrics_file` and `metrics_port` ask for, in one thread for each."""
 
-    def __init__(
-        self, store: StateStore, settings: Settings, clock: AwsClock, say: Callable[..., None]
-    ) -> None:
-        self._store, self._settings, self._clock, self._say = store, settings, clock, say
+    def __init__(self, store: StateStore, settings: Settings, clock: AwsClock) -> None:
+        self._store, self._settings, self._clock = store, settings, clock
         self._path, self._started_at = settings.metrics_file, clock.now_ms() / 1000
         self._node_name = store.peek().node_name
-        self._composing = CallStatus("Composing the metrics", say)
-        self._writing = CallStatus(f"Writing {self._path}", say)
+        self._composing = CallStatus("Composing the metrics")
+        self._writing = CallStatus(f"Writing {self._path}")
         self._stopping = threading.Event()
         self._writer = threading.Thread(target=self._write_on, name="metrics", daemon=True)
 
@@ -236,7 +234,7 @@ class Exporter:
         if self._path:
             self._writer.start()
         if self._settings.metrics_port:
-            serving = int(self._settings.metrics_port), self.text, self._say
+            serving = int(self._settings.metrics_port), self.text
             threading.Thread(target=serve, args=serving, name="metrics http", daemon=True).start()
 
     def stop(self) -> None:

@@ -21,8 +21,7 @@ import os
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
-from syslog import LOG_WARNING
-from typing import Any, Callable
+from typing import Any
 
 from eip_contract.reply import Reply
 from eip_contract.report import ReasonCode
@@ -30,8 +29,10 @@ from eip_contract.state import UNKNOWN_NODE, AddressStatus, ClusterStatus, NodeS
 from eip_contract.validation import NAME_PATTERN, parse_json_object
 from eip_contract.vote import Ballot
 
-from eip_agent.log import CallStatus
+from eip_agent.log import CallStatus, Logger
 from eip_agent.system import REAL_SYSTEM, System
+
+logger = Logger(__name__)
 
 NEVER = float("-inf")
 VOTE_PENDING = "open"
@@ -392,18 +393,17 @@ class StateStore:
         node_name: str,
         instance_id: str,
         words: RuntimeFiles,
-        say: Callable[..., None],
         system: System = REAL_SYSTEM,
     ) -> None:
         self.system, now = system, system.monotonic()
         self.changed = system.new_condition()
-        self.eventbridge_calls = CallStatus("Publishing", say, system)
-        self.function_url_calls = CallStatus("Calling the function's URL", say, system)
-        self.status_reads = CallStatus("Reading the state", say, system)
-        self.cluster_polls = CallStatus("Asking Pacemaker", say, system)
-        self.imds_reads = CallStatus("Asking the metadata service", say, system)
-        self.credential_refreshes = CallStatus("Refreshing credentials", say, system)
-        self.cache_writes = CallStatus("Writing to the state folder", say, system)
+        self.eventbridge_calls = CallStatus("Publishing", system.monotonic)
+        self.function_url_calls = CallStatus("Calling the function's URL", system.monotonic)
+        self.status_reads = CallStatus("Reading the state", system.monotonic)
+        self.cluster_polls = CallStatus("Asking Pacemaker", system.monotonic)
+        self.imds_reads = CallStatus("Asking the metadata service", system.monotonic)
+        self.credential_refreshes = CallStatus("Refreshing credentials", system.monotonic)
+        self.cache_writes = CallStatus("Writing to the state folder", system.monotonic)
         # A report that could not be sent is due again sooner, so the main thread must wake up.
         self.eventbridge_calls.on_failure = self.function_url_calls.on_failure = self.update
         self.cluster_wake = system.new_event()
@@ -412,7 +412,7 @@ class StateStore:
         self.action_wake = system.new_event()
         self.readiness_wake = system.new_event()
         self.report_interval_seconds = 1.0
-        self.runtime_files, self._say = words, say
+        self.runtime_files = words
         self._sight = NodeState(node_name, instance_id, now, last_actions=words.load(now))
 
     def snapshot(self) -> NodeState:
@@ -430,7 +430,7 @@ class StateStore:
         """Why nothing that this node says arrives; empty while EventBridge or the URL takes it."""
         trouble, calling = self.eventbridge_calls.error, self.function_url_calls
         if not trouble or (
-            not calling.error and calling.succeeded_at > self.eventbridge_calls.since
+            not calling.error and calling.succeeded_at > self.eventbridge_calls.failing_since
         ):
             return ""
         return f"{trouble}; the function's URL: {calling.error}" if calling.error else trouble
@@ -456,8 +456,7 @@ class StateStore:
                 self.runtime_files.save(words)
             except OSError as error:
                 # What was said counts now; only a restart would not know of it.
-                text = "The resource agent's word could not be kept"
-                self._say(text, priority=LOG_WARNING, reason=error)
+                logger.warning("The resource agent's word could not be kept", reason=error)
             seen = {
                 name: each
                 for name, each in self._sight.imds_observations.items()

@@ -35,7 +35,6 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Callable, Generic, TypeVar
 
-Say = Callable[..., None]
 ToolRunner = Callable[[list[str]], str]
 """`System.try_command` for one command."""
 

@@ -11,17 +11,18 @@ from typing import Any
 from eip_agent.control import ControlServer
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from support.agent.fake_node import FakeNode
+from support.agent.log import capture_log, format_without_details, get_fields
 from unit.agent.test_report_fields import ME
 
 
 def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
-    said: list[tuple[str, Any]] = []
+    said = capture_log(lambda record: (record.msg, get_fields(record)["reason"]))
 
     def fails(*_: object) -> Any:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     path = str(tmp_path / "s")
-    ControlServer(path, fails, lambda text, **more: said.append((text, more["reason"]))).start()
+    ControlServer(path, fails).start()
     with socket.socket(socket.AF_UNIX) as channel:
         channel.settimeout(5)
         channel.connect(path)
@@ -33,8 +34,8 @@ def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
 
 
 def test_a_word_that_cannot_be_kept_counts_all_the_same() -> None:
-    said: list[str] = []
-    board = StateStore("n1", ME, RuntimeFiles("/nowhere"), lambda text, **_: said.append(text))
+    said = capture_log(format_without_details)
+    board = StateStore("n1", ME, RuntimeFiles("/nowhere"))
     board.set_last_action("eip", LastAction("stopped", 1.0))
     assert board.snapshot().last_actions["eip"].state == "stopped"
     assert said == ["The resource agent's word could not be kept"]

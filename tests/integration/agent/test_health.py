@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import socket
 import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from syslog import LOG_NOTICE, LOG_WARNING
 from typing import Any
 
 import pytest
 from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor, Hysteresis, answers, connects
+from eip_agent.log import NOTICE
 from support.agent.fake_commands import FakeCommands
 from support.agent.fake_node import FakeNode, wait_until
+from support.agent.log import capture_log, get_fields
 
 
 @pytest.mark.parametrize(
@@ -42,7 +44,7 @@ class Pacemaker:
 
     def __init__(self, folder: Path, commands: FakeCommands) -> None:
         self.folder, self.commands = folder, commands
-        self.said: list[dict[str, Any]] = []
+        self.said = capture_log(get_fields)
         self.write(
             "attrd_updater",
             f'echo "$@" >> {folder}/calls; [ ! -e {folder}/known ] || cat {folder}/known',
@@ -66,7 +68,7 @@ class Pacemaker:
             health_successes=2,
             **changes,
         )
-        return HealthMonitor(settings, lambda _sentence, **fields: self.said.append(fields))
+        return HealthMonitor(settings)
 
 
 @pytest.fixture
@@ -97,8 +99,8 @@ def test_a_failing_unit_makes_the_node_red_and_a_working_one_green_again(
     health.step()
     assert pacemaker.calls() == [SET_GREEN]
     assert pacemaker.said == [
-        {"priority": LOG_WARNING, "check": "unit web.service", "is_well": False},
-        {"priority": LOG_NOTICE, "check": "unit web.service", "is_well": True},
+        {"level": logging.WARNING, "check": "unit web.service", "is_well": False},
+        {"level": NOTICE, "check": "unit web.service", "is_well": True},
     ]
 
 
@@ -118,7 +120,7 @@ def test_what_could_not_be_asked_is_no_bad_health(
     for _ in range(4):
         health.step()
     assert health.failing == []
-    assert pacemaker.said == [{"priority": LOG_WARNING, "check": "unit web.service"}], (
+    assert pacemaker.said == [{"level": logging.WARNING, "check": "unit web.service"}], (
         "it says so, once"
     )
     pacemaker.write("systemctl", "exit 4")

@@ -23,7 +23,7 @@ from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.aws.imds import CredentialCache, ImdsClient
 from eip_agent.daemon import EX_SOFTWARE, _die
-from eip_agent.log import say
+from eip_agent.log import PACKAGE_LOGGER, configure_logging, logger
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import LibraryLinks, is_corosync_stopped
 from eip_agent.tools.status import AgentUnavailableError, query_agent
@@ -239,7 +239,9 @@ def test_an_agent_whose_log_has_ended_goes_on_or_ends_as_a_whole(
     monkeypatch.setattr(os, "_exit", ended.append)
     monkeypatch.setattr(sys.stdout, "write", closed)
     monkeypatch.setattr(sys.stderr, "write", closed)
-    say("nobody reads this")
+    monkeypatch.setattr(PACKAGE_LOGGER, "handlers", [])
+    configure_logging("info")
+    logger.info("nobody reads this")
     failed = threading.ExceptHookArgs((ValueError, ValueError("x"), None, None))
     with suppress(OSError):
         _die(failed)

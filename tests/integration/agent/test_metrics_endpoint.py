@@ -10,6 +10,7 @@ import threading
 import pytest
 from eip_agent import metrics
 from support.agent.fake_node import wait_until
+from support.agent.log import capture_log, format_without_details
 
 
 @pytest.fixture(scope="module")
@@ -18,7 +19,7 @@ def port() -> int:
     with socket.socket() as probe:
         probe.bind((metrics.LOOPBACK, 0))
         free: int = probe.getsockname()[1]
-    serving = (free, lambda: b"# EOF\n", lambda *_, **__: None)
+    serving = (free, lambda: b"# EOF\n")
     threading.Thread(target=metrics.serve, args=serving, daemon=True).start()
     wait_until(lambda: is_open(free), "it listens")
     return free
@@ -64,12 +65,12 @@ def test_a_client_that_never_ends_its_request_delays_the_next_one_only(
 
 
 def test_a_port_that_is_taken_is_said_and_ends_nothing() -> None:
-    lines: list[str] = []
+    lines = capture_log(format_without_details)
     with socket.socket() as taken:
         taken.bind((metrics.LOOPBACK, 0))
         taken.listen()
         number = taken.getsockname()[1]
-        serving = number, lambda: b"", lambda text, **_: lines.append(text)
+        serving = number, lambda: b""
         threading.Thread(target=metrics.serve, args=serving, daemon=True).start()
         wait_until(lambda: lines, "it says so")
     assert lines == [f"Listening on 127.0.0.1:{number} fails"]

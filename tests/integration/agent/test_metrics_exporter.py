@@ -20,6 +20,7 @@ from eip_agent.state import ClusterView, RuntimeFiles, StateStore
 from eip_contract.state import NodeStatus
 from needs import needed
 from support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
+from support.agent.log import capture_log, format_without_details
 from support.agent.metrics import STATUS, free_port, scraped
 
 
@@ -85,21 +86,21 @@ def test_node_exporter_shows_them_through_a_link_while_pacemaker_is_dead(node: F
 
 @pytest.fixture
 def board(tmp_path: Path) -> StateStore:
-    return StateStore("n1", ME, RuntimeFiles(str(tmp_path)), lambda *_, **__: None)
+    return StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
 
 
 def test_nothing_is_served_unless_it_is_set(board: StateStore) -> None:
     before = threading.active_count()
-    exporter = Exporter(board, Settings(), AwsClock(), lambda *_, **__: None)
+    exporter = Exporter(board, Settings(), AwsClock())
     exporter.start()
     exporter.stop()
     assert threading.active_count() == before
 
 
 def test_a_node_has_its_name_of_before_until_pacemaker_answers(tmp_path: Path) -> None:
-    board = StateStore("ip-10-0-0-5", ME, RuntimeFiles(str(tmp_path)), lambda *_, **__: None)
+    board = StateStore("ip-10-0-0-5", ME, RuntimeFiles(str(tmp_path)))
     board.update(status=dataclasses.replace(STATUS, nodes={ME: NodeStatus("n1")}))
-    exporter = Exporter(board, Settings(), AwsClock(), lambda *_, **__: None)
+    exporter = Exporter(board, Settings(), AwsClock())
     exporter.start()
     assert b'node_name="n1"' in exporter.text()
     board.update(pacemaker=ClusterView(node_name="renamed"))
@@ -111,17 +112,17 @@ def test_a_node_has_its_name_of_before_until_pacemaker_answers(tmp_path: Path) -
 def test_a_fault_of_its_own_leaves_no_metrics_and_is_said(
     board: StateStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    lines: list[str] = []
-    exporter = Exporter(board, Settings(), AwsClock(), lambda text, **_: lines.append(text))
+    lines = capture_log(format_without_details)
+    exporter = Exporter(board, Settings(), AwsClock())
     monkeypatch.setattr(board, "snapshot", lambda: 1 / 0)
     assert [exporter.text(), exporter.text()] == [b"# EOF\n"] * 2
     assert lines == ["Composing the metrics fails"]
 
 
 def test_a_folder_that_cannot_be_written_is_said(board: StateStore, tmp_path: Path) -> None:
-    lines: list[str] = []
+    lines = capture_log(format_without_details)
     settings = Settings(metrics_file=str(tmp_path / "none/eip-agent.prom"))
-    exporter = Exporter(board, settings, AwsClock(), lambda text, **_: lines.append(text))
+    exporter = Exporter(board, settings, AwsClock())
     exporter.start()
     wait_until(lambda: lines, "it says so")
     exporter.stop()

@@ -140,7 +140,7 @@ def test_break_glass_says_what_it_could_not_check(node: FakeNode, typed: Typed) 
 def test_a_forged_answer_reaches_no_terminal_and_ends_no_command(
     node: FakeNode, typed: Typed, answer: dict[str, Any]
 ) -> None:
-    ControlServer(str(node.socket), lambda *_: answer, print).start()
+    ControlServer(str(node.socket), lambda *_: answer).start()
     start = node.act("start")
     ends = [
         typed("status"),

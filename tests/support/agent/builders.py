@@ -28,10 +28,6 @@ class Pacemaker:
         return self.error
 
 
-def quiet(_sentence: str, **_fields: object) -> None:
-    """Takes the place of the journal."""
-
-
 def at(now: float, **changes: Any) -> NodeState:
     refused = with_view(failed_here=frozenset({"eip"}))
     base = sight(
@@ -57,10 +53,9 @@ def operations_of(
         publisher=SimpleNamespace(),  # type: ignore[arg-type]
         clean_up=clean_up,
         health=SimpleNamespace(failing=[]),  # type: ignore[arg-type]
-        say=quiet,
     )
 
 
 def clean_up_in(folder: Path, run: ToolRunner) -> FailureCleanup:
     """The shipped clean-up of an agent that starts with this run folder."""
-    return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, quiet, 0.0)
+    return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, 0.0)

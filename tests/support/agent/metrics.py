@@ -49,7 +49,7 @@ WHOLE = NodeState(
 
 def export(folder: Path) -> str:
     """The text that is scraped."""
-    board = StateStore("n1", ME, RuntimeFiles(str(folder)), lambda *_, **__: None)
+    board = StateStore("n1", ME, RuntimeFiles(str(folder)))
     late = board.snapshot().now - WHOLE.now
     facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(NodeState)}
     times = {name: facts[name] + late for name in ("pacemaker_at", "placements_at", "status_at")}
@@ -64,7 +64,7 @@ def export(folder: Path) -> str:
     board.imds_reads.record_success()
     clock = AwsClock()
     clock.synchronize("Sun, 22 Nov 2026 21:00:00 GMT")
-    exporter = Exporter(board, Settings(cluster_id="web"), clock, lambda *_, **__: None)
+    exporter = Exporter(board, Settings(cluster_id="web"), clock)
     return exporter.text().decode()
 
 

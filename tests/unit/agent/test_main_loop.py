@@ -64,7 +64,7 @@ def test_change_between_a_report_and_the_wait_is_reported_without_delay() -> Non
     fakes: dict[str, Any] = {field.name: MagicMock() for field in dataclasses.fields(Environment)}
     fakes |= {"system": FakeSystem(), "credentials": None, "metadata": MagicMock(server_date="")}
     settings = Settings(cluster_id="web", node_name="n1")
-    agent = Agent(settings, IDENTITY, Environment(**fakes), lambda *_, **__: None)
+    agent = Agent(settings, IDENTITY, Environment(**fakes))
     board: Any = agent._store  # noqa: SLF001 - the test plays the thread that polls IMDS
     board.changed.queued.append(lambda: board.update(public_ips=("203.0.113.7",)))
 

@@ -98,7 +98,7 @@ def test_a_start_that_waits_and_an_instance_that_the_control_plane_does_not_have
 
 
 def test_calls_that_were_never_made_are_left_out() -> None:
-    never, failed, worked = (CallStatus("Calling", lambda *_, **__: None) for _ in range(3))
+    never, failed, worked = (CallStatus("Calling") for _ in range(3))
     failed.record_failure("timeout", "no answer")
     worked.succeeded_at = 95.0
     found = list(of_calls({"a": never, "b": failed, "c": worked}, 100.0, 5000.0))

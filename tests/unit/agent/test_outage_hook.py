@@ -20,8 +20,8 @@ class Node:
     def start(self) -> None:
         script = f"cd {self.folder} && [ ! -e broken ] && echo $EIP_EVENT $EIP_COMMAND >> told"
         settings = Settings(cluster_id="web", unreachable_command=f"sh -c '{script}'")
-        self.board = StateStore("n1", "i-1", RuntimeFiles(str(self.folder)), lambda *_, **__: None)
-        self.away = OutageHook(self.board, settings, lambda *_, **__: None)
+        self.board = StateStore("n1", "i-1", RuntimeFiles(str(self.folder)))
+        self.away = OutageHook(self.board, settings)
 
     def lasts(self, seconds: float, *, heard: bool) -> list[str]:
         end, told = self.now + seconds, self.folder / "told"

@@ -15,13 +15,10 @@ from eip_agent.state import ImdsObservation, LastAction, StateStore
 from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus
 from support.agent.fake_sources import FakeCommands, fake_sources
+from support.agent.log import capture_log
 from unit.agent.test_report_fields import PEER, status, with_reports, with_view
 
 HERE, ELSEWHERE = ("203.0.113.7",), ()
-
-
-def quiet(*_: Any, **__: Any) -> None:
-    """Takes the place of the journal."""
 
 
 def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
@@ -29,8 +26,8 @@ def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     sources = fake_sources(crm_mon=SimpleNamespace(poll=lambda _: (views.pop(0), "")))
     stopped = {"eip": LastAction("stopped", 0.0)}
     words: Any = SimpleNamespace(load=lambda _now: stopped, clear_flag=lambda *_: False)
-    board = StateStore("n1", "i-1", words, quiet, FakeCommands(lambda _: CommandResult("x", 0, "")))
-    watchers = ClusterMonitor(board, Settings(), sources, quiet)
+    board = StateStore("n1", "i-1", words, FakeCommands(lambda _: CommandResult("x", 0, "")))
+    watchers = ClusterMonitor(board, Settings(), sources)
     for _ in range(3):
         watchers.observe()
     board.update(links={2: False})
@@ -48,7 +45,7 @@ class Reader:
             load=lambda _now: {"eip": LastAction("started", 50.0, term=3, public_ip=HERE[0])},
             save=lambda _words: None,
         )
-        self.board = StateStore("n1", "i-1", words, quiet)
+        self.board = StateStore("n1", "i-1", words)
         settings = Settings(cluster_id="web")
         keyring: Any = SimpleNamespace(refresh=lambda: None)
         metadata: Any = SimpleNamespace(public_ips=self._public_ips)
@@ -59,12 +56,11 @@ class Reader:
         self.status: ClusterStatus | None = None
         sources = fake_sources(arbiter=arbiter, metadata=metadata, keyring=keyring)
         self.changes: list[float] = []
-        self.said: list[str] = []
+        self.said = capture_log()
         self.watchers = ClusterMonitor(
             self.board,
             settings,
             sources,
-            lambda sentence, **_: self.said.append(sentence),
         )
 
     def read(self, answer: tuple[str, ...] | None, after: float) -> tuple[float, float] | None:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
+import logging
 import threading
 from functools import partial
-from syslog import LOG_WARNING
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +16,7 @@ from eip_agent.daemon import _identity
 from eip_agent.heartbeat import Publisher
 from eip_agent.log import CallStatus
 from support.agent.fake_node import wait_until
+from support.agent.log import capture_log, format_without_details, get_fields
 from unit.agent.test_report_fields import report
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def test_a_report_that_is_overtaken_is_never_sent() -> None:
         sent.append(given.seq)
         gate.wait(5)
 
-    publisher = Publisher(put, CallStatus("Publishing", lambda *_a, **_k: None))
+    publisher = Publisher(put, CallStatus("Publishing"))
     publisher.start()
     publisher.offer(dataclasses.replace(report(), seq=1))
     wait_until(lambda: sent == [1], "the first is under way")
@@ -43,7 +44,7 @@ def test_a_report_that_is_overtaken_is_never_sent() -> None:
 
 
 def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -> None:
-    lines: list[str] = []
+    lines = capture_log(format_without_details)
     errors = [
         AwsError("dns", "a"),
         AwsError("dns", "b"),
@@ -61,7 +62,7 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
     def tried(left: int) -> bool:
         return len(errors) < left
 
-    outcome = CallStatus("Publishing", lambda sentence, **_fields: lines.append(sentence))
+    outcome = CallStatus("Publishing")
     publisher = Publisher(put, outcome)
     publisher.start()
     while errors:
@@ -75,12 +76,9 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
     assert outcome.error == ""
 
 
-def test_another_kind_of_failure_is_said_after_five_minutes(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    now, lines = [1_000.0], []
-    monkeypatch.setattr("eip_agent.system.time", SimpleNamespace(monotonic=lambda: now[0]))
-    outcome = CallStatus("Publishing", lambda _sentence, **fields: lines.append(fields))
+def test_another_kind_of_failure_is_said_after_five_minutes() -> None:
+    now, lines = [1_000.0], capture_log(get_fields)
+    outcome = CallStatus("Publishing", lambda: now[0])
     for _ in range(86_400):
         outcome.record_failure("connect", "a")
         outcome.record_failure("timeout", "b")
@@ -89,13 +87,16 @@ def test_another_kind_of_failure_is_said_after_five_minutes(
     assert len(lines) == 86_400 / 300
     outcome.record_success()
     outcome.record_failure("timeout", "b")
-    assert lines[-2:] == [{"after_seconds": "86400.0"}, {"priority": LOG_WARNING, "reason": "b"}]
+    assert lines[-2:] == [
+        {"level": logging.INFO, "after_seconds": "86400.0"},
+        {"level": logging.WARNING, "reason": "b"},
+    ]
 
 
 def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
     monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
 ) -> None:
+    lines = capture_log()
     kinds = ["timeout", "connect"] * 10
 
     found = Identity("i-1", "eu-central-1", "eu-central-1a", "123456789012", "aws")
@@ -108,7 +109,7 @@ def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
     monkeypatch.setattr("eip_agent.daemon.time", SimpleNamespace(sleep=lambda _seconds: None))
     metadata: Any = SimpleNamespace(identity=identity)
     assert _identity(metadata) is found
-    assert capsys.readouterr().out.count("\n") == 1
+    assert len(lines) == 1
 
 
 def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once() -> None:
@@ -122,7 +123,7 @@ def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once
         by_bus.append(given.seq)
 
     def outcome() -> CallStatus:
-        return CallStatus("Publishing", lambda *_a, **_k: None)
+        return CallStatus("Publishing")
 
     second = Publisher(lambda given: by_url.append(given.seq), outcome())
     publisher = Publisher(put, outcome(), second)
@@ -158,7 +159,7 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
         by_url.append(given.seq)
 
     def outcome() -> CallStatus:
-        return CallStatus("Publishing", lambda *_a, **_k: None)
+        return CallStatus("Publishing")
 
     second = Publisher(call, outcome())
     publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)
@@ -193,10 +194,8 @@ def test_a_calm_report_does_not_wait_for_a_url_that_is_busy_with_a_move() -> Non
         if given.seq > 1:
             moved.wait(60)
 
-    second = Publisher(call, CallStatus("Calling", print))
-    publisher = Publisher(
-        lambda given: by_bus.append(given.seq), CallStatus("Putting", print), second
-    )
+    second = Publisher(call, CallStatus("Calling"))
+    publisher = Publisher(lambda given: by_bus.append(given.seq), CallStatus("Putting"), second)
     publisher.start()
     second.start()
     publisher.offer(dataclasses.replace(report(), seq=1), repeated=True)
@@ -217,7 +216,7 @@ def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() 
         by_url.append(given.seq)
 
     def outcome() -> CallStatus:
-        return CallStatus("Publishing", lambda *_a, **_k: None)
+        return CallStatus("Publishing")
 
     second = Publisher(call, outcome())
     publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)

@@ -44,15 +44,14 @@ class Node:
     def __init__(self, folder: Path) -> None:
         self.sent = Sent()
         self.settings = Settings(cluster_id="classic", node_name="n1", report_seconds=7.0)
-        self.board = StateStore("n1", ME, RuntimeFiles(str(folder)), self._say)
+        self.board = StateStore("n1", ME, RuntimeFiles(str(folder)))
         self.reporter = Reporter(
             self.board,
             self.settings,
             identity=Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws"),
             incarnation=1,
             publisher=self.sent,  # type: ignore[arg-type]
-            orders=FailoverRequests(lambda _: "", lambda _: "", self._say),
-            say=self._say,
+            orders=FailoverRequests(lambda _: "", lambda _: ""),
         )
 
     def report(self, **facts: Any) -> NodeReport:
@@ -60,10 +59,6 @@ class Node:
         self.board.update(**facts)
         self.reporter.tick()
         return parse_report(self.sent.reports[-1].to_detail())
-
-    @staticmethod
-    def _say(*_: object, **__: object) -> None:
-        """Nobody reads it here."""
 
 
 @pytest.fixture

@@ -14,10 +14,6 @@ from eip_contract.state import NodeStatus
 from unit.agent.test_report_fields import ME, PEER, status
 
 
-def quiet(*_: Any, **__: Any) -> None:
-    """Takes the place of the journal."""
-
-
 @pytest.mark.parametrize(
     ("version", "table", "began", "holder", "status_at"),
     [
@@ -33,8 +29,8 @@ def test_an_answer_counts_by_its_version(
     version: int, table: str, began: float, holder: str, status_at: float
 ) -> None:
     words: Any = SimpleNamespace(load=lambda _now: {}, clear_flag=lambda *_: False)
-    board = StateStore("n1", ME, words, quiet)
-    state = StatusTracker(board, Settings(cluster_id="web"), quiet)
+    board = StateStore("n1", ME, words)
+    state = StatusTracker(board, Settings(cluster_id="web"))
     state.take(dataclasses.replace(status(PEER), version=5, table_id="t"), 10.0)
     answer = dataclasses.replace(status(ME), version=version, table_id=table)
     state.apply_response(answer, began)
@@ -46,8 +42,8 @@ def test_an_answer_counts_by_its_version(
 def test_a_new_order_is_looked_at_at_once() -> None:
     """It may be over within a second, and Pacemaker has moved the resource by then."""
     words: Any = SimpleNamespace(load=lambda _now: {}, clear_flag=lambda *_: False)
-    board = StateStore("n1", ME, words, quiet)
-    state = StatusTracker(board, Settings(cluster_id="web"), quiet)
+    board = StateStore("n1", ME, words)
+    state = StatusTracker(board, Settings(cluster_id="web"))
     state.take(status(ME), 1.0)
     assert not board.action_wake.is_set()
     ordered = dataclasses.replace(
@@ -62,8 +58,8 @@ def test_a_new_order_is_looked_at_at_once() -> None:
 @pytest.mark.parametrize(("late", "heard_at"), [(frozenset(), 20.0), (frozenset({PEER}), 10.0)])
 def test_a_late_report_is_no_sign_of_life(late: frozenset[str], heard_at: float) -> None:
     words: Any = SimpleNamespace(load=lambda _now: {})
-    board = StateStore("n1", ME, words, quiet)
-    state = StatusTracker(board, Settings(cluster_id="web"), quiet)
+    board = StateStore("n1", ME, words)
+    state = StatusTracker(board, Settings(cluster_id="web"))
     state.take(status(), 10.0)
     peer = NodeStatus("n2", (1, 6), is_late=PEER in late)
     state.take(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)

@@ -19,13 +19,13 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from syslog import LOG_WARNING
 
 from eip_contract.report import RequestProgress
 from eip_contract.state import AddressStatus
 from eip_contract.vote import REFUSED
 
 from eip_agent.config import Settings
+from eip_agent.log import Logger
 from eip_agent.ownership import (
     can_retry_start,
     get_resource_state,
@@ -40,7 +40,9 @@ from eip_agent.ownership import (
 from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, OUTVOTED_VALUE, UNREACHABLE_SUFFIX
 from eip_agent.report import is_arbiter_receiving
 from eip_agent.state import NEVER, NodeState, Placement, RuntimeFiles
-from eip_agent.system import Say, ToolRunner
+from eip_agent.system import ToolRunner
+
+logger = Logger(__name__)
 
 _STABLE_SECONDS = 2.0
 """After a join, Pacemaker needs so long to learn what runs on the holder. After an outage of AWS,
@@ -64,9 +66,9 @@ class FailureCleanup:
     """Remembers refused starts, and has Pacemaker forget each one when the arbiter says so."""
 
     def __init__(
-        self, words: RuntimeFiles, watched: tuple[str, ...], run: ToolRunner, say: Say, now: float
+        self, words: RuntimeFiles, watched: tuple[str, ...], run: ToolRunner, now: float
     ) -> None:
-        self._words, self._watched, self._run, self._say = words, watched, run, say
+        self._words, self._watched, self._run = words, watched, run
         self._debts = {
             name: _PendingCleanup(now) for name in watched if words.has_flag("failed", name)
         }
@@ -136,13 +138,14 @@ class FailureCleanup:
         if trouble := self._run(
             ["--cleanup", "--resource", resource, "--node", snapshot.node_name]
         ):
-            text = "Pacemaker did not forget the refused start"
-            self._say(text, priority=LOG_WARNING, resource=resource, why=trouble)
+            logger.warning(
+                "Pacemaker did not forget the refused start", resource=resource, why=trouble
+            )
         else:
             debt.noted_at, debt.cleaned = snapshot.now, True
             # Pacemaker may start it beside the holder's copy each time, as it does with a clone.
             self._pauses[resource] = min(2 * self._pauses[resource], _LONGEST_PAUSE_SECONDS)
-            self._say("Pacemaker forgets the refused start", resource=resource)
+            logger.info("Pacemaker forgets the refused start", resource=resource)
 
 
 _MONITORED_SECONDS, _LOOK_AGAIN_SECONDS = 20.0, 10.0
@@ -158,8 +161,8 @@ class Reprobe:
     Two reads must say so: in such a heal the address may be on its way back here already.
     """
 
-    def __init__(self, run: ToolRunner, say: Say) -> None:
-        self._run, self._say = run, say
+    def __init__(self, run: ToolRunner) -> None:
+        self._run = run
         self._noticed_at: dict[str, float] = {}
         self._look_at: dict[str, float] = {}
 
@@ -184,7 +187,7 @@ class Reprobe:
             return
         self._look_at[resource] = snapshot.now + _LOOK_AGAIN_SECONDS
         trouble = self._run(["--refresh", "--resource", resource, "--node", snapshot.node_name])
-        self._say("Pacemaker is asked to look at a lost copy", resource=resource, why=trouble)
+        logger.info("Pacemaker is asked to look at a lost copy", resource=resource, why=trouble)
 
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
@@ -214,8 +217,8 @@ class _Followed:
 class FailoverRequests:
     """Follows the orders to this node; the arbiter alone says when one is over."""
 
-    def __init__(self, crm_resource: ToolRunner, crm_attribute: ToolRunner, say: Say) -> None:
-        self._run, self._attribute, self._say = crm_resource, crm_attribute, say
+    def __init__(self, crm_resource: ToolRunner, crm_attribute: ToolRunner) -> None:
+        self._run, self._attribute = crm_resource, crm_attribute
         self._followed: dict[str, _Followed] = {}
         self.progress: RequestProgress | None = None
 
@@ -316,7 +319,7 @@ class FailoverRequests:
             return
         order, printable = followed.progress.id, re.sub("[^ -~]", " ", detail)[:120]
         followed.progress = RequestProgress(order, state, printable)
-        self._say("The operator's order goes on", order=order, state=state, detail=printable)
+        logger.info("The operator's order goes on", order=order, state=state, detail=printable)
 
 
 def _why_not_now(snapshot: NodeState, since: float) -> str:
@@ -352,10 +355,8 @@ hides all attributes of the node from the scheduler, even its wish to shut down.
 class NodeAttribute:
     """Sets the attribute whenever Pacemaker does not show it."""
 
-    def __init__(
-        self, settings: Settings, attrd_updater: ToolRunner, cibadmin: ToolRunner, say: Say
-    ) -> None:
-        self._settings, self._run, self._say = settings, attrd_updater, say
+    def __init__(self, settings: Settings, attrd_updater: ToolRunner, cibadmin: ToolRunner) -> None:
+        self._settings, self._run = settings, attrd_updater
         self._cibadmin, self._was_blind = cibadmin, False
         self._tried_at, self._lost_at, self._ban, self._trouble = NEVER, NEVER, (False, False), ""
         self._written_as_heard = False
@@ -395,5 +396,6 @@ class NodeAttribute:
             self._trouble = self._run(["--name", INSTANCE_ATTRIBUTE, "--update", value])
             self._ban = self._ban if self._trouble else ban
             if self._trouble and not before:
-                text = "The other nodes cannot learn this instance's id"
-                self._say(text, priority=LOG_WARNING, reason=self._trouble)
+                logger.warning(
+                    "The other nodes cannot learn this instance's id", reason=self._trouble
+                )

@@ -15,7 +15,6 @@ import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Callable
 
 from eip_agent.log import CallStatus
 from eip_agent.pacemaker.crm_mon import parse_quorum_mode
@@ -250,10 +249,10 @@ def is_quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | Non
 class QuorumMode:
     """Asks for one thread; a nodelist that is loaded anew changes the members or their ids."""
 
-    def __init__(self, say: Callable[..., None], system: System = REAL_SYSTEM) -> None:
+    def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
         self._command = ["corosync-quorumtool", "-s"]
-        self._asking = CallStatus("Asking Corosync for its quorum", say, system)
+        self._asking = CallStatus("Asking Corosync for its quorum", system.monotonic)
         self._asked: tuple[object, float] = (None, NEVER)
 
     def of(self, seen: ClusterView, known: str, now: float) -> str:

@@ -33,7 +33,7 @@ from eip_contract.report import MAX_NODES
 from eip_agent.arbiter import StatusTracker
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
-from eip_agent.log import CallStatus
+from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import (
     SETTLED_STATES,
     SETTLING_SECONDS,
@@ -59,6 +59,8 @@ from eip_agent.system import (
     identify_listener,
     run_command,
 )
+
+logger = Logger(__name__)
 
 _SOCKETS = (b"\0crmd".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/crmd")
 """Where the controller listens, by libqb's default and with its socket files."""
@@ -96,9 +98,9 @@ class Controller:
 class CrmMonCommand:
     """Asks Pacemaker how the cluster is; its name for this node, once in each life of Pacemaker."""
 
-    def __init__(self, settings: Settings, say: Callable[..., None]) -> None:
-        self._settings, self._say = settings, say
-        self.naming = CallStatus("Asking Pacemaker for this node's name", say)
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self.naming = CallStatus("Asking Pacemaker for this node's name")
         self._name_is_known = False
 
     def poll(self, node_name: str) -> tuple[ClusterView, str]:
@@ -113,7 +115,7 @@ class CrmMonCommand:
             seen = parse_crm_mon(done.output, name, self._settings.resources)
         if seen.node_name and seen.node_name != node_name:
             name = seen.node_name
-            self._say("Pacemaker gives this node another name", name=name, instead_of=node_name)
+            logger.info("Pacemaker gives this node another name", name=name, instead_of=node_name)
         if seen.state == "unknown" and done.status != 0:
             reason = seen.unreadable if is_xml(done.output) else ""
             seen = dataclasses.replace(seen, unreadable=done.describe_error(reason))
@@ -251,17 +253,16 @@ class ClusterMonitor:
         store: StateStore,
         settings: Settings,
         sources: Sources,
-        say: Callable[..., None],
     ) -> None:
-        self._store, self._settings, self._say = store, settings, say
+        self._store, self._settings = store, settings
         self._sources, self._system = sources, store.system
-        self._asking_corosync = CallStatus("Asking Corosync for its links", say, store.system)
-        self._quorum = QuorumMode(say, store.system)
+        self._asking_corosync = CallStatus("Asking Corosync for its links", store.system.monotonic)
+        self._quorum = QuorumMode(store.system)
         self._probes = Probes(store.system)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
         self._first_look_at: float | None = None
         self._links_at = self._joined_at = NEVER
-        self.state = StatusTracker(store, settings, say)
+        self.state = StatusTracker(store, settings)
 
     def observe(self) -> float:
         """Asks Pacemaker, and reads notes that the resource agent left while nobody answered."""
@@ -280,7 +281,7 @@ class ClusterMonitor:
             before = self._store.snapshot()
             for name in self._settings.resources:
                 if self._store.runtime_files.clear_flag("released", name):
-                    self._say("The resource was stopped while the agent was away", resource=name)
+                    logger.info("The resource was stopped while the agent was away", resource=name)
                     self._store.set_last_action(name, LastAction("stopped", began))
             self._note_reading(seen, gone=before.corosync_gone)
             if seen.state not in _UNREADABLE:
@@ -387,7 +388,7 @@ class ClusterMonitor:
     def _tell_membership(self, before: ClusterView, after: ClusterView) -> None:
         if (before.state, before.members) != (after.state, after.members):
             self._joined_at = self._system.monotonic()
-            self._say(
+            logger.info(
                 "Pacemaker's view changed",
                 state=after.state,
                 members=",".join(after.members),
@@ -406,7 +407,7 @@ class ClusterMonitor:
         links, gone = self._read_links(snapshot, names)
         if links != snapshot.links or gone != snapshot.corosync_gone:
             reached = ",".join(sorted(names.get(i, "?") for i, up in (links or {}).items() if up))
-            self._say("Corosync's links changed", reaches=reached, readable=links is not None)
+            logger.info("Corosync's links changed", reaches=reached, readable=links is not None)
             with self._store.changed:
                 seen = self._store.peek().pacemaker
                 if seen.state == "offline" and not gone:

@@ -18,12 +18,13 @@ from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED,
 
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
-from eip_agent.log import CallStatus
+from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import find_lost_peers
 from eip_agent.pacemaker.corosync import QDEVICE_MODEL, is_corosync_stopped, read_qdevice_node_count
 from eip_agent.report import is_arbiter_receiving
 from eip_agent.state import NEVER, VOTE_PENDING, NodeState, StateStore
-from eip_agent.system import Say
+
+logger = Logger(__name__)
 
 _OK, _NOT_REGISTERED, _OLD_RING = 1, 12, 22
 _TRACK_CURRENT_AND_CHANGES, _DISPATCH_ALL = 3, 2
@@ -140,9 +141,9 @@ class Lease:
 class QuorumDevice:
     """The device's thread. Should it hang, the vote lapses, and the reports say so."""
 
-    def __init__(self, store: StateStore, settings: Settings, reporter: Reporter, say: Say) -> None:
-        self._store, self._settings, self._reporter, self._say = store, settings, reporter, say
-        self._voting = CallStatus("Voting in Corosync", say)
+    def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
+        self._store, self._settings, self._reporter = store, settings, reporter
+        self._voting = CallStatus("Voting in Corosync")
         store.update(ballot=Ballot())
 
     def run(self) -> None:
@@ -189,6 +190,8 @@ class QuorumDevice:
         ):
             store.update(**facts, voted_at=snapshot.now)
         if (word, casts) != (snapshot.vote, snapshot.casts):
-            self._say("The third vote", casts=casts, answer=word or "none", ring=ring, members=size)
+            logger.info(
+                "The third vote", casts=casts, answer=word or "none", ring=ring, members=size
+            )
             for wake in (store.status_wake, store.action_wake, store.readiness_wake):
                 wake.set()

@@ -67,7 +67,7 @@ def break_glass(settings: Settings, as_json: bool) -> str:
             *_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines()
         )
     name = known.status.node(known.instance_id).name or settings.node_name
-    view, _ = CrmMonCommand(settings, lambda *_, **__: None).poll(name)
+    view, _ = CrmMonCommand(settings).poll(name)
     view = dataclasses.replace(view, node_name=view.node_name or name)
     links = _links(settings, view)
     here = {ip for each in interfaces or () for ip in each.public}

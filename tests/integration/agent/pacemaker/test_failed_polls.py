@@ -24,10 +24,6 @@ HUNG, DISCONNECTED = ClusterView(), ClusterView(state="offline")
 RUNS_HERE = with_view(roles={"eip": "started"}, running_on={"eip": frozenset({"n1"})})
 
 
-def quiet(*_: Any, **__: Any) -> None:
-    """Takes the place of the journal."""
-
-
 class Node:
     """The shipped watchers on a fake clock, before a scripted Pacemaker, Corosync and table."""
 
@@ -41,16 +37,14 @@ class Node:
         words: Any = SimpleNamespace(
             load=lambda _: {}, save=lambda _: None, clear_flag=lambda *_: False
         )
-        self.board = StateStore(
-            "n1", ME, words, quiet, FakeCommands(lambda _: CommandResult("x", 0, ""))
-        )
+        self.board = StateStore("n1", ME, words, FakeCommands(lambda _: CommandResult("x", 0, "")))
         self.table: Any = SimpleNamespace(get_status=None)
         sources = fake_sources(
             arbiter=self.table,
             crm_mon=SimpleNamespace(poll=lambda _: (self.shows, "")),
             links=SimpleNamespace(read=self._read),
         )
-        self.watchers = ClusterMonitor(self.board, Settings(), sources, quiet)
+        self.watchers = ClusterMonitor(self.board, Settings(), sources)
 
     def poll(self, shows: ClusterView, after: float = 0.0) -> NodeState:
         """One look at the links and at Pacemaker, so many seconds after the last one."""

@@ -50,7 +50,7 @@ class Cluster:
         first = []
 
         def look() -> tuple[ClusterView, str]:
-            seen = CrmMonCommand(settings, lambda *_, **__: None).poll("n1")
+            seen = CrmMonCommand(settings).poll("n1")
             first.append(seen[0].roles[watched])
             if between:
                 self.remembers(between)

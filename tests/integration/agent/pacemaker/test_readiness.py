@@ -17,6 +17,7 @@ from eip_agent.state import Placement, StateStore
 from eip_agent.system import CommandError, CommandResult
 from eip_contract.report import ReasonCode, ResourceState
 from support.agent.fake_sources import FakeCommands
+from support.agent.log import capture_log, format_without_details
 from support.agent.offline_cluster import TWO_NODES
 from unit.agent.test_report_fields import status, with_view
 
@@ -37,11 +38,10 @@ class Asked:
         self.cib, self.updates = "<cib/>", 0
         self.answer, self.holders = READY, dict[str, str]()
         words: Any = SimpleNamespace(load=lambda _now: {})
-        self.said: list[str] = []
-        say: Any = lambda text, **_: self.said.append(text)  # noqa: E731
-        self.board = StateStore("n1", "i-1", words, say, FakeCommands(self._show))
+        self.said = capture_log(format_without_details)
+        self.board = StateStore("n1", "i-1", words, FakeCommands(self._show))
         self.outlook = ReadinessCheck(
-            self.board, Settings(socket=str(folder / "agent.sock")), copy_cib, say
+            self.board, Settings(socket=str(folder / "agent.sock")), copy_cib
         )
         self.shows("calm")
 

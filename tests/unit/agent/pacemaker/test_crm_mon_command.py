@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 from pathlib import Path
-from typing import Any
 
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.monitor import CrmMonCommand
 from eip_agent.state import ClusterView
+from support.agent.log import capture_log
 
 HEALTHY = (Path(__file__).parents[3] / "support/agent/samples/healthy.n1.xml").read_text()
 NOT_CONNECTED = "<r><status code='102' message='Not connected'/></r>"
@@ -23,12 +23,12 @@ class Pacemaker:
     """Stand-ins of `crm_mon` and `crm_node`, which print what a test says."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder, self.said = folder, list[str]()
+        self.folder, self.said = folder, capture_log()
         self.shows(HEALTHY)
         self.calls_it("n1")
         commands = {name: str(folder / name) for name in ("crm_mon", "crm_node")}
         settings = dataclasses.replace(Settings(), **commands)  # type: ignore[arg-type]
-        self.cluster_polls = CrmMonCommand(settings, self._say)
+        self.cluster_polls = CrmMonCommand(settings)
 
     def shows(self, text: str, status: int = 0) -> None:
         (self.folder / "shown").write_text(text)
@@ -49,9 +49,6 @@ class Pacemaker:
     def _write(self, name: str, script: str) -> None:
         (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (self.folder / name).chmod(0o755)
-
-    def _say(self, sentence: str, **fields: Any) -> None:
-        self.said.append(f"{sentence} {fields}")
 
 
 @pytest.fixture

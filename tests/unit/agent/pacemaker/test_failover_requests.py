@@ -14,7 +14,7 @@ import pytest
 from eip_agent.pacemaker.actions import FailoverRequests
 from eip_agent.state import NodeState, Placement
 from needs import needed
-from support.agent.builders import Pacemaker, quiet
+from support.agent.builders import Pacemaker
 from unit.agent.test_report_fields import ME, PEER, sight, status, with_view
 
 CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"
@@ -52,7 +52,7 @@ def followed(*sights: NodeState, error: str = "") -> tuple[list[str], str]:
     """What Pacemaker is asked, and the last progress."""
     pacemaker = Pacemaker()
     pacemaker.error = error
-    orders = FailoverRequests(pacemaker.run, pacemaker.run, quiet)
+    orders = FailoverRequests(pacemaker.run, pacemaker.run)
     for each in sights:
         orders.step(each, 1_000)
     progress = orders.progress
@@ -192,7 +192,7 @@ def test_an_operators_own_ban_outlives_an_order(tmp_path: Path) -> None:
         return done.stderr.decode() if done.returncode else ""
 
     assert not run(["--ban", "--resource", "eip", "--node", "n3"])
-    orders, there = FailoverRequests(run, run, quiet), dataclasses.replace(THERE, top_level={})
+    orders, there = FailoverRequests(run, run), dataclasses.replace(THERE, top_level={})
     for now in (0, 5):
         orders.step(ordered(now, pacemaker=there), 1_000)
         assert "cli-ban-eip-on-n2" in cib.read_text()

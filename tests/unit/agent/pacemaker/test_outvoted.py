@@ -29,7 +29,7 @@ def written(*looks: Look) -> list[str]:
         values.insert(1, "repair")
         return ""
 
-    introduction = NodeAttribute(Settings(), attrd_updater, cibadmin, lambda *_, **__: None)
+    introduction = NodeAttribute(Settings(), attrd_updater, cibadmin)
     for now, facts in looks:
         shown = facts.get("shows", values[-1])
         view = ClusterView(

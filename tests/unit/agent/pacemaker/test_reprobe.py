@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker.actions import Reprobe
 from eip_agent.state import ClusterView, LastAction, NodeState
-from support.agent.builders import Pacemaker, at, quiet
+from support.agent.builders import Pacemaker, at
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 
@@ -21,7 +21,7 @@ def lost(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
 
 def losses() -> tuple[Pacemaker, Reprobe]:
     pacemaker = Pacemaker()
-    return pacemaker, Reprobe(pacemaker.run, quiet)
+    return pacemaker, Reprobe(pacemaker.run)
 
 
 def test_behind_a_cut_the_copys_monitor_has_time_to_tell_that_it_lost_its_address() -> None:

@@ -57,7 +57,7 @@ def examine(config: str, fixed: Credentials | None) -> list[Finding]:
         settings, usable = Settings(node_name=os.uname().nodename), False
     versions = _ask("crm_mon", "--version"), _ask("corosync", "-v")
     findings += node.check_versions(*versions)
-    looking = CrmMonCommand(settings, lambda *_, **__: None)
+    looking = CrmMonCommand(settings)
     view, _ = looking.poll(settings.node_name)
     try:
         with query_agent("status", settings.socket) as answer:
