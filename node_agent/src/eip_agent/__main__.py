@@ -1,4 +1,13 @@
-"""The command line: `run` is the service, the other commands are for people."""
+"""The `eip-agent` command line.
+
+`run` starts the daemon. The other subcommands are operator tools, which live in `eip_agent.tools`.
+
+To add a subcommand, write an `_add_<name>_command` function and a `_run_<name>` handler, call the
+first from `build_parser`, and describe the subcommand in `node_agent/man/eip-agent.8`.
+"""
+
+# Each handler imports its own tool, so that the daemon does not keep the tools in memory.
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
@@ -6,87 +15,217 @@ import argparse
 import logging
 import os
 import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Callable
 
 from eip_agent import __version__, daemon
 from eip_agent.aws.client import read_environment_credentials
-from eip_agent.config import DEFAULT_PATH, Settings, SettingsError, load_settings
+from eip_agent.config import DEFAULT_PATH, SettingsError, load_settings
 from eip_agent.log import get_journal_prefix
-from eip_agent.tools.status import AgentUnavailableError
 
-EX_CONFIG, EX_UNAVAILABLE = 78, 69
+if TYPE_CHECKING:
+    Subparsers = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001
+
+# A handler runs one subcommand and returns its exit status.
+Handler = Callable[[argparse.Namespace], int]
 
 
-def main() -> int:
-    """Runs the command line and returns its exit status."""
-    parser = argparse.ArgumentParser(prog="eip-agent", description=__doc__.splitlines()[0])
-    parser.add_argument("command", choices=["run", "setup", "status", "doctor", "break-glass"])
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the subcommand in `argv`, which defaults to `sys.argv[1:]`, and return its exit status.
+
+    Raises:
+        SystemExit: With status 2 after a usage error, or 0 after `--help` or `--version`.
+    """
+    arguments = build_parser().parse_args(argv)
+    if arguments.command != "run":
+        # The cluster's commands are in sbin, which some distributions put only on root's PATH.
+        os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"
+    handler: Handler = arguments.handler
+    try:
+        return handler(arguments)
+    except SettingsError as error:
+        for line in f"eip-agent: {error}".splitlines():
+            sys.stderr.write(f"{get_journal_prefix(logging.ERROR)}{line}\n")
+        return os.EX_CONFIG
+
+
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser for `eip-agent` and all its subcommands."""
+    parser = argparse.ArgumentParser(
+        prog="eip-agent",
+        description="Run and manage the EIP Arbiter node agent. EIP Arbiter keeps a floating IP "
+        "on the active node of a Pacemaker cluster on AWS.",
+        epilog="Run 'eip-agent COMMAND --help' for a command's options. See also eip-agent(8).",
+    )
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
-    parser.add_argument("--config", default=DEFAULT_PATH, help=f"default: {DEFAULT_PATH}")
-    parser.add_argument("--json", action="store_true", help="status, doctor, break-glass: as JSON")
+    commands = parser.add_subparsers(
+        title="commands", dest="command", metavar="COMMAND", required=True
+    )
+    _add_run_command(commands)
+    _add_setup_command(commands)
+    _add_status_command(commands)
+    _add_doctor_command(commands)
+    _add_break_glass_command(commands)
+    return parser
+
+
+def _add_run_command(commands: Subparsers) -> None:
+    parser = _add_command(
+        commands,
+        "run",
+        summary="run the agent in the foreground",
+        description=(
+            "Run the agent in the foreground until it receives SIGTERM or SIGINT. The agent\n"
+            "reports this node's state to the arbiter and serves the OCF resource agent.\n"
+            "Normally, eip-agent.service runs this command. Resources keep running while\n"
+            "the agent restarts."
+        ),
+        examples=[f"eip-agent run --config {DEFAULT_PATH}"],
+    )
+    parser.set_defaults(handler=_run_daemon)
+
+
+def _run_daemon(arguments: argparse.Namespace) -> int:
+    settings = load_settings(arguments.config, os.environ)
+    return daemon.run(settings)
+
+
+def _add_setup_command(commands: Subparsers) -> None:
+    parser = _add_command(
+        commands,
+        "setup",
+        summary="configure the cluster to use the arbiter, or undo that",
+        description=(
+            "Create the Pacemaker resources listed in the configuration file, or convert\n"
+            "existing awseip or aws-vpc-move-ip resources with those names. Setup shows its\n"
+            "commands and asks for confirmation before it changes anything. It does not stop\n"
+            "or move running services.\n\n"
+            "Run setup as root on the active node. If it is interrupted, run it again."
+        ),
+        examples=[
+            "eip-agent setup --with web",
+            "eip-agent setup --yes --option nic=eth0",
+            "eip-agent setup --leave awseip",
+        ],
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument(
-        "--moved", action="store_true", help="break-glass: says that EC2 has moved the routes"
+        "--with",
+        dest="service",
+        metavar="RESOURCE",
+        help="keep a new floating IP on the same node as this Pacemaker resource or group; "
+        "specify 'none' for a standalone IP",
     )
-    parser.add_argument("--verbose", action="store_true", help="doctor: also show passed checks")
-    setup = parser.add_argument_group("setup")
-    setup.add_argument("--yes", action="store_true", help="runs the commands without a question")
-    setup.add_argument(
-        "--with", dest="service", help="the resource that needs the address, or none"
-    )
-    olds = ["awseip", "aws-vpc-move-ip", "nothing", ""]
-    way = setup.add_mutually_exclusive_group()
-    policies = ["freeze", "stop", "off"]
-    way.add_argument(
-        "--quorum-device",
-        nargs="?",
-        const="freeze",
-        choices=policies,
-        help="experimental: use the arbiter as quorum device. Both partitions can have quorum "
-        "indefinitely; see man eip-agent (default: freeze)",
-    )
-    way.add_argument(
-        "--leave",
-        nargs="?",
-        const="",
-        choices=olds,
-        metavar="TO",
-        help=f"one of {', '.join(olds[:3])}; default: what it replaced",
-    )
-    setup.add_argument(
+    parser.add_argument(
         "--option",
         action="append",
         default=[],
-        type=_pair,
+        type=_parse_name_value,
         metavar="NAME=VALUE",
-        help="of IPaddr2, or with --leave of the other agent",
+        help="set a parameter of an overlay IP's IPaddr2 resource or, with --leave, of the "
+        "resource agent that takes over; can be repeated",
     )
-    setup.add_argument("--shell", choices=["pcs", "crm"], help="default: pcs if it is installed")
-    arguments = parser.parse_args()
-    if arguments.command != "run":
-        # The cluster's commands are in root's own PATH only, on some distributions.
-        os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"
-    if arguments.command == "doctor":
-        return _doctor(arguments)
-    try:
-        settings = load_settings(arguments.config, os.environ)
-    except SettingsError as error:
-        lines = f"eip-agent: {error}".splitlines()
-        sys.stderr.write("".join(f"{get_journal_prefix(logging.ERROR)}{line}\n" for line in lines))
-        return EX_CONFIG
-    if arguments.command == "setup":
-        return _setup(settings, arguments)
-    return daemon.run(settings) if arguments.command == "run" else _show(settings, arguments)
+    parser.add_argument(
+        "--shell",
+        choices=["pcs", "crm"],
+        help="use this cluster shell (default: pcs if it is installed, otherwise crm)",
+    )
+    _add_setup_modes(parser)
+    parser.set_defaults(handler=_run_setup)
 
 
-def _pair(text: str) -> tuple[str, str]:
-    name, equals, value = text.partition("=")
-    if not (name.isidentifier() and equals):
-        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
-    return name, value
+def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
+    """Add the options that make `setup` do something other than create the resources."""
+    modes = parser.add_mutually_exclusive_group()
+    # `arguments.leave` is None without the option, and "" if the option has no value.
+    modes.add_argument(
+        "--leave",
+        nargs="?",
+        const="",
+        choices=["awseip", "aws-vpc-move-ip", "nothing", ""],
+        metavar="TO",
+        help="stop using the arbiter, and disable the agent on this node. TO is the resource agent "
+        "that takes over the floating IP: 'awseip', 'aws-vpc-move-ip' or 'nothing' (default: the "
+        "resource agent that setup replaced). Run this on the active node first, then on each "
+        "other node.",
+    )
+    modes.add_argument(
+        "--quorum-device",
+        nargs="?",
+        const="freeze",
+        choices=["freeze", "stop", "off"],
+        help="use the arbiter as the quorum device of a two-node cluster (experimental). This "
+        "rewrites corosync.conf, keeps the previous file as corosync.conf.old, reloads Corosync, "
+        "and adds a location constraint and a placeholder systemd unit. Run it on both nodes. "
+        "The value sets Pacemaker's no-quorum-policy, which applies when a node can reach neither "
+        "its peer nor the arbiter: 'freeze' (the default) keeps running resources but starts no "
+        "others, and 'stop' stops all resources. 'off' removes the quorum device. "
+        "WARNING: Both partitions can have quorum indefinitely, so do not rely on this quorum "
+        "device to protect data. Read eip-agent(8) first.",
+    )
 
 
-def _doctor(arguments: argparse.Namespace) -> int:
-    from eip_agent.tools.doctor.main import run_doctor  # noqa: PLC0415
+def _run_setup(arguments: argparse.Namespace) -> int:
+    from eip_agent.tools.doctor.main import run_doctor
+    from eip_agent.tools.setup.main import QuorumDeviceSetup, Setup, setup
 
+    settings = load_settings(arguments.config, os.environ)
+    setup_class = QuorumDeviceSetup if arguments.quorum_device else Setup
+    exit_status = setup(setup_class, settings, arguments)
+    is_removal = arguments.leave is not None or arguments.quorum_device == "off"
+    if exit_status == os.EX_OK and not is_removal:
+        # The findings are informational. The exit status only shows whether setup succeeded.
+        run_doctor(arguments.config, read_environment_credentials(), as_json=False, verbose=False)
+    return exit_status
+
+
+def _add_status_command(commands: Subparsers) -> None:
+    parser = _add_command(
+        commands,
+        "status",
+        summary="show the status of the running agent",
+        description=(
+            "Show the problems that the running agent has detected, its view of the cluster,\n"
+            "its last report, and the active node of each floating IP.\n\n"
+            "The exit status is 0 even if there are problems, and 69 if the agent does not\n"
+            "respond."
+        ),
+        examples=["eip-agent status", "eip-agent status --json"],
+    )
+    parser.add_argument("--json", action="store_true", help="print the full status as JSON")
+    parser.set_defaults(handler=_run_status)
+
+
+def _run_status(arguments: argparse.Namespace) -> int:
+    from eip_agent.tools.status import run_status
+
+    settings = load_settings(arguments.config, os.environ)
+    return run_status(settings.socket, as_json=arguments.json)
+
+
+def _add_doctor_command(commands: Subparsers) -> None:
+    parser = _add_command(
+        commands,
+        "doctor",
+        summary="check whether a failover would work now",
+        description=(
+            "Check the agent, Corosync, Pacemaker and this node's access to AWS, and print a\n"
+            "remediation for each problem. This command changes nothing. Run it on each node,\n"
+            "as root or as a member of the haclient group.\n\n"
+            "The exit status is 0 if there are no problems, 1 if a check failed, and 2 if\n"
+            "there are only warnings."
+        ),
+        examples=["eip-agent doctor", "eip-agent doctor --verbose"],
+    )
+    parser.add_argument("--json", action="store_true", help="print all findings as JSON")
+    parser.add_argument("--verbose", action="store_true", help="also show the checks that passed")
+    parser.set_defaults(handler=_run_doctor)
+
+
+def _run_doctor(arguments: argparse.Namespace) -> int:
+    from eip_agent.tools.doctor.main import run_doctor
+
+    # The doctor loads the configuration itself, so that it can report an invalid file and continue.
     return run_doctor(
         arguments.config,
         read_environment_credentials(),
@@ -95,35 +234,73 @@ def _doctor(arguments: argparse.Namespace) -> int:
     )
 
 
-def _setup(settings: Settings, arguments: argparse.Namespace) -> int:
-    """The doctor has the last word, but the exit status says whether the change was made."""
-    from eip_agent.tools.setup.main import (
-        QuorumDeviceSetup,  # noqa: PLC0415
-        Setup,
-        setup,
+def _add_break_glass_command(commands: Subparsers) -> None:
+    parser = _add_command(
+        commands,
+        "break-glass",
+        summary="print the commands for a manual failover to this node",
+        description=(
+            "Print the Pacemaker and AWS CLI commands that move each floating IP to this\n"
+            "node, without running them. Use this command when the arbiter is unavailable.\n"
+            "It reads the agent's cache on disk, so it needs neither AWS nor a running agent.\n"
+            "Run it as root on the node that should take over."
+        ),
+        examples=["eip-agent break-glass", "eip-agent break-glass --moved"],
     )
+    modes = parser.add_mutually_exclusive_group()
+    modes.add_argument("--json", action="store_true", help="print the commands as JSON")
+    modes.add_argument(
+        "--moved",
+        action="store_true",
+        help="confirm to the running agent that all routes of an overlay IP now point to this "
+        "node, so that the pending resource start can finish",
+    )
+    parser.set_defaults(handler=_run_break_glass)
 
-    status = setup(QuorumDeviceSetup if arguments.quorum_device else Setup, settings, arguments)
-    if status == 0 and arguments.leave is None and arguments.quorum_device != "off":
-        _doctor(arguments)
-    return status
+
+def _run_break_glass(arguments: argparse.Namespace) -> int:
+    from eip_agent.tools.break_glass import confirm_routes_moved, run_break_glass
+
+    settings = load_settings(arguments.config, os.environ)
+    if arguments.moved:
+        return confirm_routes_moved(settings)
+    return run_break_glass(settings, as_json=arguments.json)
 
 
-def _show(settings: Settings, arguments: argparse.Namespace) -> int:
-    """Prints the page of `status` or `break-glass`, or why there is none."""
-    from eip_agent.tools import status as shown  # noqa: PLC0415 - the service needs none of it
-    from eip_agent.tools.break_glass import break_glass, moved  # noqa: PLC0415
+def _add_command(
+    commands: Subparsers, name: str, *, summary: str, description: str, examples: Sequence[str]
+) -> argparse.ArgumentParser:
+    """Add a subcommand with the common `--config` option, and return its parser.
 
-    try:
-        if arguments.command == "status":
-            page = shown.status(settings.socket, as_json=arguments.json)
-        else:
-            page = moved(settings) if arguments.moved else break_glass(settings, arguments.json)
-    except AgentUnavailableError as error:
-        sys.stderr.write("eip-agent: " + "\n".join(map(shown.sanitize, error.args)) + "\n")
-        return EX_UNAVAILABLE
-    sys.stdout.write(f"{page}\n")
-    return 0
+    Args:
+        commands: The main parser's subcommands.
+        name: The subcommand's name.
+        summary: Its line in `eip-agent --help`, starting with a verb.
+        description: The introduction of its own help. Wrap the text at 80 columns.
+        examples: Complete command lines for the end of its help.
+    """
+    parser = commands.add_parser(
+        name,
+        help=summary,
+        description=description,
+        epilog="examples:\n" + "\n".join(f"  {example}" for example in examples),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "--config",
+        default=DEFAULT_PATH,
+        metavar="FILE",
+        help="read this configuration file (default: %(default)s)",
+    )
+    return parser
+
+
+def _parse_name_value(text: str) -> tuple[str, str]:
+    """Split a `NAME=VALUE` argument at its first equals sign."""
+    name, separator, value = text.partition("=")
+    if not name.isidentifier() or not separator:
+        raise argparse.ArgumentTypeError(f"expected NAME=VALUE, got {text!r}")
+    return name, value
 
 
 if __name__ == "__main__":

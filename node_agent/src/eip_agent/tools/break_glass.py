@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import os
 import re
 import shlex
+import sys
 import time
 from collections.abc import Collection, Mapping
 
@@ -25,7 +27,13 @@ from eip_agent.config import REGION_PATTERN, Settings
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError
 from eip_agent.pacemaker.monitor import CrmMonCommand
 from eip_agent.state import ClusterView
-from eip_agent.tools.status import AgentUnavailableError, format_duration, query_agent, sanitize
+from eip_agent.tools.status import (
+    AgentUnavailableError,
+    format_duration,
+    print_error,
+    query_agent,
+    sanitize,
+)
 
 _NO_IDS = """this node knows no ids of cluster {cluster}: {why}.
 EC2 knows them:
@@ -50,6 +58,26 @@ class Advice:
     ec2: str = ""
     then: str = ""
     afterwards: str = ""
+
+
+def run_break_glass(settings: Settings, *, as_json: bool) -> int:
+    """Print the commands, and return the exit status."""
+    try:
+        sys.stdout.write(break_glass(settings, as_json) + "\n")
+    except AgentUnavailableError as error:
+        print_error(*error.args)
+        return os.EX_UNAVAILABLE
+    return os.EX_OK
+
+
+def confirm_routes_moved(settings: Settings) -> int:
+    """Notify the agent, and return the exit status."""
+    try:
+        sys.stdout.write(moved(settings) + "\n")
+    except AgentUnavailableError as error:
+        print_error(*error.args)
+        return os.EX_UNAVAILABLE
+    return os.EX_OK
 
 
 def break_glass(settings: Settings, as_json: bool) -> str:

@@ -13,6 +13,7 @@ import contextlib
 import json
 import os
 import socket
+import sys
 import time
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -196,6 +197,21 @@ def format_duration(seconds: int) -> str:
 
 _INDENT = " " * 13
 _REPORT = "report {incarnation}.{seq}, {cause}"
+
+
+def run_status(path: str, *, as_json: bool) -> int:
+    """Print the agent's status, and return the exit status."""
+    try:
+        sys.stdout.write(status(path, as_json=as_json) + "\n")
+    except AgentUnavailableError as error:
+        print_error(*error.args)
+        return os.EX_UNAVAILABLE
+    return os.EX_OK
+
+
+def print_error(*lines: str) -> None:
+    """Print an error message to standard error."""
+    sys.stderr.write("eip-agent: " + "\n".join(map(sanitize, lines)) + "\n")
 
 
 def status(path: str, *, as_json: bool) -> str:
