@@ -128,7 +128,9 @@ def alone(s: Stage, _number: int) -> None:
     s.begin("EC2 calls the standby off, then the arbiter is away for 25 s")
     aws.set_instance_state(peer, "stopped")
     if s.has_vote:
-        kept = s.wait(lambda: s.logged(s.active, "answer=kept"), "the survivor may keep the vote")
+        kept = s.wait(
+            lambda: s.logged(s.active, "arbiter_response=kept"), "the survivor may keep the vote"
+        )
         s.note("seconds until the vote is kept", kept)
         time.sleep(_SYNC_SECONDS)  # the survivor confirms it with its next report
     s.arbiter(away=True)

@@ -30,10 +30,10 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
     told = [
         f"EC2 takes {seconds:g} s: {o.scene}: started at {o.started_seconds} s" for o in outcomes
     ]
-    print(*told, *re.findall(".* fails .*", logs), sep="\n")  # noqa: T201 - for -rP
+    print(*told, *re.findall(".*Operation failed.*", logs), sep="\n")  # noqa: T201 - for -rP
     assert [each.moves for each in outcomes] == [1] * len(SCENES)
     assert all(each.started_seconds for each in outcomes)
-    assert "URL fails" not in logs
+    assert "Operation failed  operation=call_function_url" not in logs
 
 
 @pytest.mark.timeout(300)

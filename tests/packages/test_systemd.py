@@ -114,10 +114,10 @@ def test_pacemakers_shared_memory_outlives_a_restart(machine: Booted, removes: b
 def test_the_journal_tells_what_is_wrong_from_what_is_not(machine: Booted) -> None:
     for _ in range(100):
         wrong = machine.run("journalctl", "-u", "eip-agent", "-p", "warning", "-o", "cat").stdout
-        if "metadata service" in wrong:
+        if "read_instance_identity" in wrong:
             break
         time.sleep(0.2)
-    assert "Asking the metadata service who this instance is fails" in wrong
+    assert "Operation failed  operation=read_instance_identity" in wrong
     assert "<4>" not in wrong
 
 
@@ -147,7 +147,7 @@ def test_the_agent_works_within_all_that_its_unit_denies(machine: Booted) -> Non
     assert said["cache_writes"] == "ok"
     assert said["report"]["instance_id"] == FACTS["instance_id"]
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
-    assert "library does not tell" not in log
+    assert "Corosync library unavailable" not in log
     assert "Traceback" not in log
 
 

@@ -174,12 +174,12 @@ class StatusTracker:
             old = snapshot.address(address.resource)
             if old is None or (old.holder, old.term) != (address.holder, address.term):
                 self._store.metadata_wake.set()
-                holder = address.holder or "nobody"
+                holder = address.holder or "none"
                 logger.info(
-                    "The control plane says who holds the address",
+                    "Floating IP assignment changed",
                     resource=address.resource,
                     address=address.ip,
-                    holder=(status.node(holder).name or holder) if status else holder,
+                    active_node=(status.node(holder).name or holder) if status else holder,
                     term=address.term,
                 )
         self._store.update(
@@ -206,9 +206,9 @@ class StatusTracker:
         if not self._unregistered_told and began - since >= REGISTRATION_GRACE_SECONDS:
             self._unregistered_told = True
             logger.warning(
-                "The control plane does not have this instance: what it reports counts for nothing",
+                "Instance is not registered with the arbiter; its reports are ignored",
                 instance=snapshot.instance_id,
-                look_at=f"the instance's tag eip-arbiter:cluster = {self._settings.cluster_id}",
+                required_tag=f"eip-arbiter:cluster={self._settings.cluster_id}",
             )
         return since
 
@@ -358,7 +358,9 @@ class OutageHook:
         command = shlex.split(self._settings.unreachable_command)
         done = self._store.system.run(command, CHANGE_TIMEOUT_SECONDS, told)
         if done.status != 0:
-            logger.warning("`unreachable_command` failed", reason=done.describe_error())
+            logger.warning(
+                "The unreachable_command failed; will retry", reason=done.describe_error()
+            )
             return _AGAIN_SECONDS
         self._is_told = is_away
         (self._store.runtime_files.set_flag if is_away else self._store.runtime_files.clear_flag)(

@@ -83,7 +83,7 @@ class ControlServer(threading.Thread):
         self._slots = threading.BoundedSemaphore(_MAX_CONNECTIONS)
         self._asking: dict[socket.socket, None] = {}
         self._uids, self._gids = _allowed()
-        self.listening = CallStatus(f"Listening on {path}")
+        self.listening = CallStatus("listen_on_socket", path=path)
         self._path = path
         self._listener = self._listen()
 
@@ -153,7 +153,9 @@ class ControlServer(threading.Thread):
             return self._reply_to(request, lambda: not _hung_up(connection))
         except Exception as error:  # noqa: BLE001 - whoever asks gets an answer, whatever fails here
             reason = f"{type(error).__name__}: {error}"[:200]
-            logger.warning("A request could not be answered", op=request.get("op"), reason=reason)
+            logger.warning(
+                "Internal error while handling a request", action=request.get("op"), reason=reason
+            )
             return build_error_response(RequestError.INTERNAL_ERROR, reason)
 
     def _may_ask(self, connection: socket.socket) -> bool:
@@ -267,7 +269,7 @@ class RequestHandler:
         self._store.metadata_wake.set()
         logger.log(
             NOTICE if granted else logging.WARNING,
-            "The start is granted" if granted else "The start is refused",
+            "Resource start allowed" if granted else "Resource start refused",
             resource=resource,
             term=verdict.term,
             reason=verdict.reason,
@@ -332,7 +334,7 @@ class RequestHandler:
             self._store.update(
                 imds_observations={**snapshot.imds_observations, **dict.fromkeys(told, came)}
             )
-        logger.info("A person says that EC2 has moved the routes", resources=",".join(told))
+        logger.info("Operator confirmed that the routes were moved", resources=",".join(told))
         return {"outcome": "ok", "resources": told}
 
     def _stop(self, resource: str) -> Mapping[str, Any]:
@@ -345,7 +347,9 @@ class RequestHandler:
         """The last word says whether it runs; without one, the mark or what Pacemaker expects."""
         with self._store.changed:
             if self._store.runtime_files.clear_flag("released", resource):
-                logger.info("The resource was stopped while the agent was away", resource=resource)
+                logger.info(
+                    "Resource was stopped while the agent was unavailable", resource=resource
+                )
                 self._store.set_last_action(
                     resource, LastAction("stopped", self._system.monotonic())
                 )
@@ -360,7 +364,9 @@ class RequestHandler:
                 return {"outcome": "stopped"}
             lost = "" if word is None or _is_back(snapshot, resource, word) else word.lost
             if not lost and (word is None or word.state == "stopped"):
-                logger.info("The resource agent says that it runs here", resource=resource)
+                logger.info(
+                    "Resource agent reports that the resource is running", resource=resource
+                )
                 self._store.set_last_action(
                     resource, LastAction("started", self._system.monotonic())
                 )
@@ -372,7 +378,9 @@ class RequestHandler:
         if verdict.outcome == "lost":
             # The resource agent now says "not running", so Pacemaker takes it for stopped here.
             # With migration-threshold=1 that failure would keep the node from ever taking over.
-            logger.warning("The address is lost", resource=resource, reason=verdict.reason)
+            logger.warning(
+                "This node lost the floating IP", resource=resource, reason=verdict.reason
+            )
             self._ban(resource)
             self._store.set_last_action(
                 resource, LastAction("stopped", self._system.monotonic(), lost=verdict.reason)

@@ -127,7 +127,7 @@ def _links(settings: Settings) -> CommandLinks | LibraryLinks:
         try:
             return LibraryLinks()
         except (OSError, AttributeError):  # Corosync's before 3.1.1 does not have the function
-            logger.info("Corosync's library does not tell: corosync-cfgtool is asked instead")
+            logger.info("Corosync library unavailable; using corosync-cfgtool")
     return CommandLinks(shlex.split(settings.corosync_cfgtool or "corosync-cfgtool"))
 
 
@@ -153,7 +153,7 @@ class Agent:
         try:
             keyring.refresh()
         except AwsError as error:
-            logger.warning("There are no credentials yet", reason=error)
+            logger.warning("AWS credentials are not available yet", reason=error)
         self._arbiter = arbiter = environment.connect(settings, keyring, self._clock)
         incarnation = _epoch_seconds(self._clock, metadata, arbiter)
 
@@ -377,7 +377,7 @@ def run(settings: Settings) -> int:
         watchdog.pat()
     notify("STOPPING=1")
     agent.shut_down()
-    logger.info("The agent stops; the resources stay as they are")
+    logger.info("The agent is exiting; resources are left unchanged")
     return 0
 
 
@@ -435,7 +435,7 @@ class _Watchdog:
 
 def _identity(metadata: ImdsClient) -> Identity:
     """Who this instance is, asked until it is answered."""
-    asking = CallStatus("Asking the metadata service who this instance is")
+    asking = CallStatus("read_instance_identity")
     while True:
         try:
             return metadata.identity()

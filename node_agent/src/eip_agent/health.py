@@ -70,7 +70,7 @@ class HealthMonitor:
         self._begun = self._wanting = False
         self._unasked: set[str] = set()
         self._told, self._told_at = "", float("-inf")
-        self._telling = CallStatus("Telling Pacemaker this node's health", system.monotonic)
+        self._telling = CallStatus("set_health_attribute", system.monotonic)
 
     @property
     def failing(self) -> list[str]:
@@ -88,7 +88,7 @@ class HealthMonitor:
                 continue  # what is missing is no evidence: the judgement stands
             if self._judged[name].take(good=good):
                 level = NOTICE if good else logging.WARNING
-                logger.log(level, "The node's health changed", check=name, is_well=good)
+                logger.log(level, "Health check state changed", check=name, healthy=good)
         if not self._checks:
             return _IDLE_SECONDS
         self._tell(RED if self.failing else GREEN)
@@ -96,7 +96,7 @@ class HealthMonitor:
 
     def _note_unasked(self, name: str, *, unasked: bool) -> None:
         if unasked and name not in self._unasked:
-            logger.warning("A health check could not be made, and counts neither way", check=name)
+            logger.warning("Cannot run health check; keeping its previous state", check=name)
         (self._unasked.add if unasked else self._unasked.discard)(name)
 
     def _begin(self) -> bool:
@@ -109,7 +109,7 @@ class HealthMonitor:
         if done.status != 0 and _NO_VALUE not in known:
             if not self._wanting:
                 reason = done.describe_error()
-                logger.info("Pacemaker does not say yet what this node's health was", reason=reason)
+                logger.info("Waiting for Pacemaker to return the health attribute", reason=reason)
             self._wanting = True
             return False
         self._begun = True

@@ -214,9 +214,9 @@ class Reporter:
         if self._next_seq or known[0] > self._incarnation + 1:
             self.passed_over = f"{known[0]}.{known[1]}"
             logger.warning(
-                "The control plane has a later report of this node than this agent has sent",
-                report=self.passed_over,
-                own=f"{self._incarnation}.{self._next_seq}",
+                "The arbiter has a newer report for this node than this agent has sent",
+                arbiter_report=self.passed_over,
+                next_report=f"{self._incarnation}.{self._next_seq}",
             )
         self._incarnation, self._next_seq = known[0] + 1, 0
         return True
@@ -270,7 +270,7 @@ class Reporter:
         if report.cause != "heartbeat":
             states = (f"{name}:{raw.state}" for name, raw in sorted(report.resources.items()))
             logger.info(
-                "Reporting",
+                "Sending report",
                 cause=report.cause,
                 seq=report.seq,
                 resources=",".join(states),

@@ -124,9 +124,7 @@ def configure_logging(level: str) -> None:
 
 def log_crash(error: BaseException) -> None:
     """Log an unhandled exception, and then each line of its traceback, as critical."""
-    logger.critical(
-        "The agent ends by a fault of its own", reason=f"{type(error).__name__}: {error}"
-    )
+    logger.critical("Exiting after an internal error", reason=f"{type(error).__name__}: {error}")
     text = "".join(traceback.format_exception(type(error), error, error.__traceback__))
     for line in text.splitlines():
         logger.critical("Traceback", line=line)
@@ -136,7 +134,8 @@ class CallStatus:
     """Tracks whether a repeated operation is failing, and logs when it fails and recovers.
 
     `eip-agent status` and the metrics show the same information. Times are seconds on `clock`.
-    Additional keyword arguments of the constructor become fields of each log line.
+    `operation`, such as "publish_report", and any additional keyword arguments of the constructor
+    become fields of each log line.
 
     Attributes:
         code: The error code of the last call, or "" if it succeeded.
@@ -149,7 +148,8 @@ class CallStatus:
     def __init__(
         self, operation: str, clock: Callable[[], float] = time.monotonic, **fields: object
     ) -> None:
-        self._operation, self._clock, self._fields = operation, clock, fields
+        self._clock = clock
+        self._fields = {"operation": operation, **fields}
         self.code, self.error = "", ""
         self.failing_since, self.succeeded_at = 0.0, float("-inf")
         self.on_failure: Callable[[], None] = lambda: None
@@ -172,7 +172,7 @@ class CallStatus:
             self.failing_since = now
         is_due = now - self._logged_at >= _FAILURE_LOG_INTERVAL_SECONDS
         if is_first or (code != self._logged_code and is_due):
-            logger.warning(f"{self._operation} fails", **self._fields, reason=message)
+            logger.warning("Operation failed", **self._fields, reason=message)
             self._logged_code, self._logged_at = code, now
         self.code, self.error = code, message or "unknown error"
         if is_first:
@@ -182,6 +182,6 @@ class CallStatus:
         """Record a successful call, and log the recovery if the previous call failed."""
         if self.error:
             seconds = f"{self._clock() - self.failing_since:.1f}"
-            logger.info(f"{self._operation} succeeds again", **self._fields, after_seconds=seconds)
+            logger.info("Operation recovered", **self._fields, after_seconds=seconds)
         self.code = ""
         self._logged_code, self.error, self.succeeded_at = "", "", self._clock()

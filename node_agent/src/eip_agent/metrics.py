@@ -172,7 +172,7 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 def serve(port: int, text: Callable[[], bytes]) -> None:
     """The thread; while something else has the port, it tries again and the agent works on."""
-    listening = CallStatus(f"Listening on {LOOPBACK}:{port}")
+    listening = CallStatus("serve_metrics", address=f"{LOOPBACK}:{port}")
     while True:
         try:
             server = socket.create_server((LOOPBACK, port))
@@ -217,8 +217,8 @@ class Exporter:
         self._store, self._settings, self._clock = store, settings, clock
         self._path, self._started_at = settings.metrics_file, clock.now_ms() / 1000
         self._node_name = store.peek().node_name
-        self._composing = CallStatus("Composing the metrics")
-        self._writing = CallStatus(f"Writing {self._path}")
+        self._composing = CallStatus("render_metrics")
+        self._writing = CallStatus("write_metrics", path=self._path)
         self._stopping = threading.Event()
         self._writer = threading.Thread(target=self._write_on, name="metrics", daemon=True)
 

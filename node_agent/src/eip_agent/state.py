@@ -397,13 +397,13 @@ class StateStore:
     ) -> None:
         self.system, now = system, system.monotonic()
         self.changed = system.new_condition()
-        self.eventbridge_calls = CallStatus("Publishing", system.monotonic)
-        self.function_url_calls = CallStatus("Calling the function's URL", system.monotonic)
-        self.status_reads = CallStatus("Reading the state", system.monotonic)
-        self.cluster_polls = CallStatus("Asking Pacemaker", system.monotonic)
-        self.imds_reads = CallStatus("Asking the metadata service", system.monotonic)
-        self.credential_refreshes = CallStatus("Refreshing credentials", system.monotonic)
-        self.cache_writes = CallStatus("Writing to the state folder", system.monotonic)
+        self.eventbridge_calls = CallStatus("publish_report", system.monotonic)
+        self.function_url_calls = CallStatus("call_function_url", system.monotonic)
+        self.status_reads = CallStatus("read_arbiter_state", system.monotonic)
+        self.cluster_polls = CallStatus("poll_pacemaker", system.monotonic)
+        self.imds_reads = CallStatus("read_instance_metadata", system.monotonic)
+        self.credential_refreshes = CallStatus("refresh_credentials", system.monotonic)
+        self.cache_writes = CallStatus("write_state_cache", system.monotonic)
         # A report that could not be sent is due again sooner, so the main thread must wake up.
         self.eventbridge_calls.on_failure = self.function_url_calls.on_failure = self.update
         self.cluster_wake = system.new_event()
@@ -456,7 +456,7 @@ class StateStore:
                 self.runtime_files.save(words)
             except OSError as error:
                 # What was said counts now; only a restart would not know of it.
-                logger.warning("The resource agent's word could not be kept", reason=error)
+                logger.warning("Cannot save the last resource action", reason=error)
             seen = {
                 name: each
                 for name, each in self._sight.imds_observations.items()

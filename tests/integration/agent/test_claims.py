@@ -154,7 +154,7 @@ def test_monitors_at_the_same_time_all_report_a_loss(node: FakeNode) -> None:
     started(node)
     node.region.grants = False
     node.region.grant(PEER)
-    wait_until(lambda: "holder=n2" in node.log(), "the loss is read")
+    wait_until(lambda: "active_node=n2" in node.log(), "the loss is read")
     question = b'{"resource":"eip","op":"monitor"}\n'
     outcomes: set[str] = set()
 
@@ -187,7 +187,7 @@ def test_a_loss_that_was_read_before_is_none_while_the_table_does_not_answer(
     started(node)
     node.region.grants = False
     node.region.grant(PEER)
-    wait_until(lambda: "holder=n2" in node.log(), "the loss is read")
+    wait_until(lambda: "active_node=n2" in node.log(), "the loss is read")
     node.region.answer = "drop"
     assert node.act("monitor").returncode == 0
     node.region.answer = "ok"
@@ -198,7 +198,10 @@ def test_a_loss_that_was_read_before_is_none_while_the_table_does_not_answer(
 def test_an_unreachable_control_plane_is_never_a_lost_address(node: FakeNode, answer: str) -> None:
     started(node)
     node.region.answer = answer
-    wait_until(lambda: "Reading the state fails" in node.log(), "the outage is noticed")
+    wait_until(
+        lambda: "Operation failed  operation=read_arbiter_state" in node.log(),
+        "the outage is noticed",
+    )
     assert node.act("monitor").returncode == 0
     began = time.monotonic()
     assert node.act("stop").returncode == 0
@@ -255,7 +258,7 @@ def test_a_loss_is_told_though_nothing_can_be_written(node: FakeNode) -> None:
     node.region.grants = False
     node.region.grant(PEER)
     wait_until(lambda: node.act("monitor").returncode == 7, "the monitor says that it is lost")
-    said = "Writing to the state folder fails"
+    said = "Operation failed  operation=write_state_cache"
     wait_until(lambda: said in node.log(), "what cannot be kept is said")
     assert node.status()["refused_starts"] == ["eip"]
 

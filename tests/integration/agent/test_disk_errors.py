@@ -30,7 +30,7 @@ def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
         answer = json.loads(channel.recv(4096))
     reason = "OSError: [Errno 28] No space left on device"
     assert answer == {"outcome": "error", "error_code": "internal_error", "reason": reason}
-    assert said == [("A request could not be answered", reason)]
+    assert said == [("Internal error while handling a request", reason)]
 
 
 def test_a_word_that_cannot_be_kept_counts_all_the_same() -> None:
@@ -38,7 +38,7 @@ def test_a_word_that_cannot_be_kept_counts_all_the_same() -> None:
     board = StateStore("n1", ME, RuntimeFiles("/nowhere"))
     board.set_last_action("eip", LastAction("stopped", 1.0))
     assert board.snapshot().last_actions["eip"].state == "stopped"
-    assert said == ["The resource agent's word could not be kept"]
+    assert said == ["Cannot save the last resource action"]
 
 
 def test_an_agent_starts_though_its_state_folder_cannot_be_made(tmp_path: Path) -> None:

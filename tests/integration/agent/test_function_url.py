@@ -55,9 +55,11 @@ def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode)
         return sum(report.cause == "heartbeat" for report in node.region.by_url[before:])
 
     wait_until(lambda: count_heartbeats() > 1, "heartbeats arrive via the function URL")
-    assert "Publishing fails" in node.log()
+    assert "Operation failed  operation=publish_report" in node.log()
     node.region.dead = ()
-    wait_until(lambda: "Publishing succeeds again" in node.log(), "EventBridge is back")
+    wait_until(
+        lambda: "Operation recovered  operation=publish_report" in node.log(), "EventBridge is back"
+    )
 
 
 def test_without_a_url_there_is_one_way(node: FakeNode) -> None:

@@ -151,7 +151,7 @@ def test_the_agent_needs_no_memory_that_is_writable_and_executable(node: FakeNod
     node.write_config(corosync_cfgtool="")
     node.start()
     assert node.act("monitor").returncode == 7
-    assert "library does not tell" not in node.log()
+    assert "Corosync library unavailable" not in node.log()
 
 
 def test_the_agent_starts_where_an_older_libffi_is_denied_its_memory(node: FakeNode) -> None:

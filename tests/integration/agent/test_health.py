@@ -272,7 +272,7 @@ def test_a_running_agent_tells_pacemaker_of_its_checks(
             return [call for call in node.calls("attrd_updater") if "#health" in call]
 
         wait_until(lambda: SET_RED in node.calls("attrd_updater"), "the node is red")
-        assert f"check=http://127.0.0.1:{number}/up?now=1  is_well=False" in node.log()
+        assert f"check=http://127.0.0.1:{number}/up?now=1  healthy=False" in node.log()
         to_send[0] = b"HTTP/1.1 200 OK\r\n"
         wait_until(lambda: health()[-1] == SET_GREEN, "it is green again")
         told = health()

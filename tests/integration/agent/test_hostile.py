@@ -162,10 +162,12 @@ def test_without_a_place_for_its_socket_the_node_reports_and_listens_once_there_
     in_the_way = node.socket
     in_the_way.mkdir(parents=True)
     node.start()
-    assert "Listening on" in node.log()
+    assert "Operation failed  operation=listen_on_socket" in node.log()
     assert node.region.reports[-1].instance_id == ME
     in_the_way.rmdir()
-    wait_until(lambda: "succeeds again" in node.log(), "it listens")
+    wait_until(
+        lambda: "Operation recovered  operation=listen_on_socket" in node.log(), "it listens"
+    )
     assert node.status()["outcome"] == "ok"
 
 
@@ -177,9 +179,9 @@ def test_each_line_has_its_priority_in_the_journal(node: FakeNode) -> None:
     found = log.stat()
     node.more_environment["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}"
     node.start()
-    wait_until(lambda: "Publishing fails" in node.log(), "it says so")
+    wait_until(lambda: "Operation failed  operation=publish_report" in node.log(), "it says so")
     for line in node.log().splitlines():
-        assert line.startswith("<4>" if " fails" in line else "<6>"), line
+        assert line.startswith("<4>" if "Operation failed" in line else "<6>"), line
 
 
 @pytest.mark.parametrize("parts", [slowly, quickly])

@@ -62,7 +62,7 @@ def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -
     assert passed in status_page(answer, 0)
     (told,) = [f for f in check_agent(answer) if passed in f.found]
     assert told.level == "warning"
-    assert "a later report of this node" in node.log()
+    assert "a newer report for this node" in node.log()
 
 
 @pytest.mark.parametrize("days", [-30, 30])

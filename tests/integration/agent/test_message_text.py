@@ -85,7 +85,10 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
     for name, text in {"original": "", **TEXTS}.items():
         replace_text(node, text)
         node.start()
-        wait_until(lambda: "Publishing fails" in node.log(), "a report is rejected")
+        wait_until(
+            lambda: "Operation failed  operation=publish_report" in node.log(),
+            "a report is rejected",
+        )
         assert not text or node.status()["state_reads"] == text, "the text was not replaced"
         results[name] = run_doctor(node)
         node.stop()
@@ -105,7 +108,9 @@ def test_resource_agent_exit_codes_do_not_depend_on_message_text(node: FakeNode,
     assert node.act("monitor").returncode == OCF_SUCCESS
 
     node.region.answer = "drop"
-    wait_until(lambda: "Reading the state fails" in node.log(), "AWS is unreachable")
+    wait_until(
+        lambda: "Operation failed  operation=read_arbiter_state" in node.log(), "AWS is unreachable"
+    )
     assert node.act("monitor").returncode == OCF_SUCCESS
 
     node.region.answer, node.region.grants = "ok", False

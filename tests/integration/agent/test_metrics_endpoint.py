@@ -73,7 +73,7 @@ def test_a_port_that_is_taken_is_said_and_ends_nothing() -> None:
         serving = number, lambda: b""
         threading.Thread(target=metrics.serve, args=serving, daemon=True).start()
         wait_until(lambda: lines, "it says so")
-    assert lines == [f"Listening on 127.0.0.1:{number} fails"]
+    assert lines == [f"Operation failed  operation=serve_metrics  address=127.0.0.1:{number}"]
 
 
 @pytest.mark.parametrize(

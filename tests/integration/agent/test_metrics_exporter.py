@@ -116,7 +116,7 @@ def test_a_fault_of_its_own_leaves_no_metrics_and_is_said(
     exporter = Exporter(board, Settings(), AwsClock())
     monkeypatch.setattr(board, "snapshot", lambda: 1 / 0)
     assert [exporter.text(), exporter.text()] == [b"# EOF\n"] * 2
-    assert lines == ["Composing the metrics fails"]
+    assert lines == ["Operation failed  operation=render_metrics"]
 
 
 def test_a_folder_that_cannot_be_written_is_said(board: StateStore, tmp_path: Path) -> None:
@@ -126,4 +126,4 @@ def test_a_folder_that_cannot_be_written_is_said(board: StateStore, tmp_path: Pa
     exporter.start()
     wait_until(lambda: lines, "it says so")
     exporter.stop()
-    assert lines == [f"Writing {settings.metrics_file} fails"]
+    assert lines == [f"Operation failed  operation=write_metrics  path={settings.metrics_file}"]

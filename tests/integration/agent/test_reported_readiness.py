@@ -31,4 +31,4 @@ def test_a_report_says_what_the_scheduler_would_do_and_why_it_does_not_know(
         "reason": "cibadmin: exit status 4: Permission denied",
     }
     wait_until(lambda: said(node) == unknown, "that it cannot be asked is told")
-    assert "Asking Pacemaker's scheduler fails" in node.log()
+    assert "Operation failed  operation=query_scheduler" in node.log()

@@ -132,7 +132,7 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
         return reader.board.snapshot().unregistered_since
 
     with_me = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
-    told = "The control plane does not have this instance"
+    told = "Instance is not registered with the arbiter"
     without = with_reports(with_me, {PEER: (1, 1)})
     assert since(None, 1.0) == 101.0, "its first report is yet to be taken in"
     assert since(with_me, 1.0) is None

@@ -31,7 +31,7 @@ def test_a_report_that_is_overtaken_is_never_sent() -> None:
         sent.append(given.seq)
         gate.wait(5)
 
-    publisher = Publisher(put, CallStatus("Publishing"))
+    publisher = Publisher(put, CallStatus("publish_report"))
     publisher.start()
     publisher.offer(dataclasses.replace(report(), seq=1))
     wait_until(lambda: sent == [1], "the first is under way")
@@ -62,7 +62,7 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
     def tried(left: int) -> bool:
         return len(errors) < left
 
-    outcome = CallStatus("Publishing")
+    outcome = CallStatus("publish_report")
     publisher = Publisher(put, outcome)
     publisher.start()
     while errors:
@@ -71,14 +71,14 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
         wait_until(partial(tried, left), "it was tried")
     assert publisher.wait_sent(5, 5)
     wait_until(lambda: publisher.sent_count == 2, "both were sent")
-    fails = "Publishing fails"
-    assert lines == [fails, "Publishing succeeds again"]
+    fails = "Operation failed  operation=publish_report"
+    assert lines == [fails, "Operation recovered  operation=publish_report"]
     assert outcome.error == ""
 
 
 def test_another_kind_of_failure_is_said_after_five_minutes() -> None:
     now, lines = [1_000.0], capture_log(get_fields)
-    outcome = CallStatus("Publishing", lambda: now[0])
+    outcome = CallStatus("publish_report", lambda: now[0])
     for _ in range(86_400):
         outcome.record_failure("connect", "a")
         outcome.record_failure("timeout", "b")
@@ -88,8 +88,8 @@ def test_another_kind_of_failure_is_said_after_five_minutes() -> None:
     outcome.record_success()
     outcome.record_failure("timeout", "b")
     assert lines[-2:] == [
-        {"level": logging.INFO, "after_seconds": "86400.0"},
-        {"level": logging.WARNING, "reason": "b"},
+        {"level": logging.INFO, "operation": "publish_report", "after_seconds": "86400.0"},
+        {"level": logging.WARNING, "operation": "publish_report", "reason": "b"},
     ]
 
 
@@ -123,7 +123,7 @@ def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once
         by_bus.append(given.seq)
 
     def outcome() -> CallStatus:
-        return CallStatus("Publishing")
+        return CallStatus("publish_report")
 
     second = Publisher(lambda given: by_url.append(given.seq), outcome())
     publisher = Publisher(put, outcome(), second)
@@ -159,7 +159,7 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
         by_url.append(given.seq)
 
     def outcome() -> CallStatus:
-        return CallStatus("Publishing")
+        return CallStatus("publish_report")
 
     second = Publisher(call, outcome())
     publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)
@@ -216,7 +216,7 @@ def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() 
         by_url.append(given.seq)
 
     def outcome() -> CallStatus:
-        return CallStatus("Publishing")
+        return CallStatus("publish_report")
 
     second = Publisher(call, outcome())
     publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)

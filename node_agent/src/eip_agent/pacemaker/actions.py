@@ -138,14 +138,12 @@ class FailureCleanup:
         if trouble := self._run(
             ["--cleanup", "--resource", resource, "--node", snapshot.node_name]
         ):
-            logger.warning(
-                "Pacemaker did not forget the refused start", resource=resource, why=trouble
-            )
+            logger.warning("Cannot clean up failed start", resource=resource, reason=trouble)
         else:
             debt.noted_at, debt.cleaned = snapshot.now, True
             # Pacemaker may start it beside the holder's copy each time, as it does with a clone.
             self._pauses[resource] = min(2 * self._pauses[resource], _LONGEST_PAUSE_SECONDS)
-            logger.info("Pacemaker forgets the refused start", resource=resource)
+            logger.info("Cleaned up failed start", resource=resource)
 
 
 _MONITORED_SECONDS, _LOOK_AGAIN_SECONDS = 20.0, 10.0
@@ -187,7 +185,9 @@ class Reprobe:
             return
         self._look_at[resource] = snapshot.now + _LOOK_AGAIN_SECONDS
         trouble = self._run(["--refresh", "--resource", resource, "--node", snapshot.node_name])
-        logger.info("Pacemaker is asked to look at a lost copy", resource=resource, why=trouble)
+        logger.info(
+            "Requested a probe after losing the floating IP", resource=resource, reason=trouble
+        )
 
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
@@ -319,7 +319,7 @@ class FailoverRequests:
             return
         order, printable = followed.progress.id, re.sub("[^ -~]", " ", detail)[:120]
         followed.progress = RequestProgress(order, state, printable)
-        logger.info("The operator's order goes on", order=order, state=state, detail=printable)
+        logger.info("Failover request state changed", request=order, state=state, details=printable)
 
 
 def _why_not_now(snapshot: NodeState, since: float) -> str:
@@ -397,5 +397,5 @@ class NodeAttribute:
             self._ban = self._ban if self._trouble else ban
             if self._trouble and not before:
                 logger.warning(
-                    "The other nodes cannot learn this instance's id", reason=self._trouble
+                    "Cannot share this node's instance ID through Pacemaker", reason=self._trouble
                 )

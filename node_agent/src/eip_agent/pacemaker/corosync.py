@@ -252,7 +252,7 @@ class QuorumMode:
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
         self._command = ["corosync-quorumtool", "-s"]
-        self._asking = CallStatus("Asking Corosync for its quorum", system.monotonic)
+        self._asking = CallStatus("poll_corosync_quorum", system.monotonic)
         self._asked: tuple[object, float] = (None, NEVER)
 
     def of(self, seen: ClusterView, known: str, now: float) -> str:

@@ -100,7 +100,7 @@ class CrmMonCommand:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self.naming = CallStatus("Asking Pacemaker for this node's name")
+        self.naming = CallStatus("read_node_name")
         self._name_is_known = False
 
     def poll(self, node_name: str) -> tuple[ClusterView, str]:
@@ -115,7 +115,7 @@ class CrmMonCommand:
             seen = parse_crm_mon(done.output, name, self._settings.resources)
         if seen.node_name and seen.node_name != node_name:
             name = seen.node_name
-            logger.info("Pacemaker gives this node another name", name=name, instead_of=node_name)
+            logger.info("Using the node name from Pacemaker", name=name, previous_name=node_name)
         if seen.state == "unknown" and done.status != 0:
             reason = seen.unreadable if is_xml(done.output) else ""
             seen = dataclasses.replace(seen, unreadable=done.describe_error(reason))
@@ -256,7 +256,7 @@ class ClusterMonitor:
     ) -> None:
         self._store, self._settings = store, settings
         self._sources, self._system = sources, store.system
-        self._asking_corosync = CallStatus("Asking Corosync for its links", store.system.monotonic)
+        self._asking_corosync = CallStatus("poll_corosync_links", store.system.monotonic)
         self._quorum = QuorumMode(store.system)
         self._probes = Probes(store.system)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
@@ -281,7 +281,9 @@ class ClusterMonitor:
             before = self._store.snapshot()
             for name in self._settings.resources:
                 if self._store.runtime_files.clear_flag("released", name):
-                    logger.info("The resource was stopped while the agent was away", resource=name)
+                    logger.info(
+                        "Resource was stopped while the agent was unavailable", resource=name
+                    )
                     self._store.set_last_action(name, LastAction("stopped", began))
             self._note_reading(seen, gone=before.corosync_gone)
             if seen.state not in _UNREADABLE:
@@ -389,7 +391,7 @@ class ClusterMonitor:
         if (before.state, before.members) != (after.state, after.members):
             self._joined_at = self._system.monotonic()
             logger.info(
-                "Pacemaker's view changed",
+                "Pacemaker membership changed",
                 state=after.state,
                 members=",".join(after.members),
                 lost=",".join(sorted(after.lost)),
@@ -407,7 +409,9 @@ class ClusterMonitor:
         links, gone = self._read_links(snapshot, names)
         if links != snapshot.links or gone != snapshot.corosync_gone:
             reached = ",".join(sorted(names.get(i, "?") for i, up in (links or {}).items() if up))
-            logger.info("Corosync's links changed", reaches=reached, readable=links is not None)
+            logger.info(
+                "Corosync links changed", reachable_nodes=reached, readable=links is not None
+            )
             with self._store.changed:
                 seen = self._store.peek().pacemaker
                 if seen.state == "offline" and not gone:

@@ -143,7 +143,7 @@ class QuorumDevice:
 
     def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
         self._store, self._settings, self._reporter = store, settings, reporter
-        self._voting = CallStatus("Voting in Corosync")
+        self._voting = CallStatus("cast_quorum_vote")
         store.update(ballot=Ballot())
 
     def run(self) -> None:
@@ -191,7 +191,11 @@ class QuorumDevice:
             store.update(**facts, voted_at=snapshot.now)
         if (word, casts) != (snapshot.vote, snapshot.casts):
             logger.info(
-                "The third vote", casts=casts, answer=word or "none", ring=ring, members=size
+                "Quorum device vote changed",
+                voting=casts,
+                arbiter_response=word or "none",
+                ring=ring,
+                members=size,
             )
             for wake in (store.status_wake, store.action_wake, store.readiness_wake):
                 wake.set()

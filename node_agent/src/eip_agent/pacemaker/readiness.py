@@ -84,7 +84,7 @@ class ReadinessCheck:
     ) -> None:
         self._store, self._settings = store, settings
         self._system, self._copy_cib = store.system, copy
-        self._asking = CallStatus("Asking Pacemaker's scheduler", store.system.monotonic)
+        self._asking = CallStatus("query_scheduler", store.system.monotonic)
         self._quorumtool = ["corosync-quorumtool", "-s"]
         self._text = self._shown = self._asked_in_state = ""
         self._holders: dict[str, str] = {}

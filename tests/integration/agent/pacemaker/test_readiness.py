@@ -208,11 +208,11 @@ def test_without_an_answer_it_is_unknown_with_the_reason_and_asked_again(asked: 
     assert asked.board.snapshot().placements == {
         "eip": Placement(None, None, asked.refuses, ReasonCode.SCHEDULER_UNAVAILABLE)
     }
-    assert asked.said == ["Asking Pacemaker's scheduler fails"]
+    assert asked.said == ["Operation failed  operation=query_scheduler"]
     asked.refuses = ""
     asked.for_seconds(10)
     assert asked.board.snapshot().placements == READY
-    assert asked.said[1:] == ["Asking Pacemaker's scheduler succeeds again"]
+    assert asked.said[1:] == ["Operation recovered  operation=query_scheduler"]
 
 
 @pytest.mark.parametrize("could_run", [True, False, None])

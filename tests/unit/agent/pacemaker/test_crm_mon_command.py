@@ -59,7 +59,7 @@ def pacemaker(tmp_path: Path) -> Pacemaker:
 def test_pacemakers_own_name_counts_where_the_machine_has_another(pacemaker: Pacemaker) -> None:
     view = pacemaker.poll("ip-10-0-1-11")
     assert (view.state, view.node_name) == ("online", "n1")
-    assert "another name" in pacemaker.said[0]
+    assert "node name from Pacemaker" in pacemaker.said[0]
     assert pacemaker.poll("n1").node_name == "n1"
     assert (len(pacemaker.said), pacemaker.asked) == (1, 1), "asked once, and said once"
 
