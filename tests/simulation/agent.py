@@ -18,7 +18,7 @@ from simulation.clock import EPOCH_SECONDS, Process
 from simulation.fake_aws import FakeArbiterClient, FakeMetadataService
 from simulation.fake_machine import FakeServer, FakeSystem
 from simulation.fake_tools import FakeController, FakeLinks, FakeTools
-from simulation.product import Agent, Environment, Identity, Settings
+from simulation.product import Agent, Environment, Identity, PacemakerEnvironment, Settings
 
 if TYPE_CHECKING:
     from simulation.node import Node
@@ -67,7 +67,7 @@ class AgentProcess:
         node.incarnation = product.get_incarnation(agent)
         agent.start(during=lambda step: step())
         while not self._is_stopping:
-            agent.beat()
+            agent.report_and_wait()
         agent.shut_down()
         self.kill()
         self._on_exit()
@@ -81,17 +81,19 @@ class AgentProcess:
             metadata=FakeMetadataService(node),
             credentials=None,
             connect=partial(FakeArbiterClient, node),
-            crm_mon=tools,
-            controller=FakeController(node),
-            copy_cib=tools.copy_cib,
-            links=FakeLinks(node),
-            quorum_device_nodes=lambda: 0,
+            pacemaker=PacemakerEnvironment(
+                crm_mon=tools,
+                controller=FakeController(node),
+                copy_cib=tools.copy_cib,
+                links=FakeLinks(node),
+                quorum_device_nodes=lambda: 0,
+            ),
         )
 
     def terminate(self, on_exit: Callable[[], None] = lambda: None) -> None:
         """Send SIGTERM, and call `on_exit` when the process has exited.
 
-        A running agent first finishes its current `beat` and sends its last report. An agent that
+        A running agent first finishes its current wait and sends its last report. An agent that
         is still starting exits immediately, and systemd kills one that is frozen.
         """
         if self.serves and not self.process.frozen:

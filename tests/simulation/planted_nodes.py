@@ -7,7 +7,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from eip_agent import control, ownership, report
+from eip_agent import ownership, report, resources
 from eip_agent.pacemaker import monitor
 from eip_agent.pacemaker.actions import FailoverRequests, FailureCleanup
 from eip_arbiter.decision import replies
@@ -27,7 +27,7 @@ def grant_believed_from_an_old_read() -> list[Patch]:
         return original(s, resource, lag_seconds)
 
     original = ownership.decide_start
-    return [(control, "decide_start", verdict)]
+    return [(resources, "decide_start", verdict)]
 
 
 @mutant
@@ -70,7 +70,7 @@ def no_answer_is_a_loss() -> list[Patch]:
     def verdict(s: Any, *rest: Any) -> Any:
         return ownership.Decision("lost", "") if s.status_error else original(s, *rest)
 
-    return [(control, "decide_monitor", verdict)]
+    return [(resources, "decide_monitor", verdict)]
 
 
 @mutant

@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from eip_agent import control, ownership
+from eip_agent import ownership, resources
 from eip_agent.pacemaker import actions
 from eip_arbiter.api import commands, requests
 from eip_arbiter.api import failover as verbs
@@ -141,7 +141,7 @@ def lost_copy_is_never_told() -> list[Patch]:
     original = ownership.decide_monitor
     return [
         (actions, "has_lost_grant", lambda s, resource: False),
-        (control, "decide_monitor", verdict),
+        (resources, "decide_monitor", verdict),
     ]
 
 

@@ -29,6 +29,7 @@ from eip_agent.pacemaker.corosync import LinkQueryError
 from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
 from eip_agent.pacemaker.qdevice import Lease
 from eip_agent.pacemaker.readiness import CibCopy
+from eip_agent.pacemaker.source import PacemakerEnvironment
 from eip_agent.state import NEVER, VOTE_PENDING, ClusterView, Files, NodeState, Placement
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, System
 from eip_arbiter.api.handler import ApiHandler
@@ -171,7 +172,7 @@ def get_status(agent: Agent) -> ClusterStatus | None:
 
 def get_pending_cleanups(agent: Agent) -> list[str]:
     """Return the resources whose refused start the agent still has to clean up."""
-    return agent._clean_up.resources
+    return agent._source.list_pending_cleanups()
 
 
 DIGEST_OUTCOMES = {"canceled": "cancelled", "removed": "forgotten"}

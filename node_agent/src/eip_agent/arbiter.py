@@ -21,7 +21,7 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Callable
+from typing import Any, Callable, Protocol
 
 from eip_contract.report import DETAIL_TYPE, NodeReport
 from eip_contract.state import (
@@ -41,11 +41,30 @@ from eip_agent.aws.errors import ErrorCode, classify_aws_error
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_agent.log import Logger
-from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
-from eip_agent.state import NEVER, REAL_FILES, Files, NodeState, StateStore
+from eip_agent.ownership import REGISTRATION_GRACE_SECONDS, is_any_resource_starting
+from eip_agent.state import NEVER, REAL_FILES, VOTE_PENDING, Files, NodeState, StateStore
 from eip_agent.system import CHANGE_TIMEOUT_SECONDS
 
 logger = Logger(__name__)
+
+
+_STATUS_STARTING_SECONDS = 0.1
+
+
+class ArbiterClient(Protocol):
+    """Sends reports to the arbiter and reads its state. A failed call raises `ExchangeError`."""
+
+    def put_report(self, source: str, report: NodeReport) -> None:
+        """Send a report via EventBridge."""
+
+    def call_function(self, report: NodeReport) -> ClusterStatus | None:
+        """Send a report to the function URL, and return the state in the response."""
+
+    def get_status(self, *, consistent: bool) -> ClusterStatus | None:
+        """Read the cluster's state; return None if the arbiter does not know the cluster."""
+
+    def close_ipv4_connections(self) -> None:
+        """Stop reusing the open IPv4 connections."""
 
 
 class AwsArbiterClient:
@@ -144,16 +163,18 @@ class StatusTracker:
             known, read_at = self._store.peek().status, self._store.peek().status_at
             same = known is not None and known.table_id == status.table_id
             if known is None or not same or status.version > known.version:
-                self.take(status, max(began, read_at))
+                self.apply_status(status, max(began, read_at))
             elif status.version == known.version and began > read_at:
-                self.take(status, began)
+                self.apply_status(status, began)
 
-    def take(self, status: ClusterStatus | None, began: float) -> None:
+    def apply_status(self, status: ClusterStatus | None, began: float) -> None:
         """Takes in a state that was asked for at that time; None for a cluster that has none."""
         with self._store.changed:
-            self._take(self._store.snapshot(), status, began)
+            self._apply_status(self._store.snapshot(), status, began)
 
-    def _take(self, snapshot: NodeState, status: ClusterStatus | None, began: float) -> None:
+    def _apply_status(
+        self, snapshot: NodeState, status: ClusterStatus | None, began: float
+    ) -> None:
         same = (
             snapshot.status is not None
             and status is not None
@@ -239,6 +260,38 @@ class StatusTracker:
                 self._store.set_last_action(resource, new)
 
 
+class StatusPoller:
+    """Polls the arbiter's table, and passes the cluster's status to a `StatusTracker`."""
+
+    def __init__(
+        self, store: StateStore, settings: Settings, arbiter: ArbiterClient, tracker: StatusTracker
+    ) -> None:
+        self._store, self._settings, self._system = store, settings, store.system
+        self._arbiter, self._tracker = arbiter, tracker
+
+    def poll(self) -> float:
+        """Reads the cluster's state from the table."""
+        began = self._system.monotonic()
+        try:
+            status = self._arbiter.get_status(
+                consistent=is_any_resource_starting(self._store.peek())
+            )
+        except AwsError as error:
+            self._store.status_reads.record_failure(error.code, str(error))
+        else:
+            self._store.status_reads.record_success()
+            self._tracker.apply_status(status, began)
+        if (
+            is_any_resource_starting(snapshot := self._store.snapshot())
+            or snapshot.vote == VOTE_PENDING
+        ):
+            return _STATUS_STARTING_SECONDS
+        # What an order had Pacemaker do is taken back once it is over.
+        ordered = self._store.peek().orders
+        calm = not ordered and self._store.report_interval_seconds >= self._settings.report_seconds
+        return self._settings.status_seconds if calm else self._settings.fast_report_seconds
+
+
 _CACHE_POLL_SECONDS, _KEEP_SECONDS = 5.0, 60.0
 
 
@@ -284,7 +337,7 @@ class StatusCache:
         self._kept: object = None
         self._kept_at = NEVER
 
-    def recall(self) -> None:
+    def load(self) -> None:
         """Puts on the board what an earlier agent of this instance knew, as an old reading."""
         known = read_cached_status(self._path, self._settings.cluster_id, self._files)
         if known is not None and known.instance_id == self._store.peek().instance_id:

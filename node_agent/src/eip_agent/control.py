@@ -15,7 +15,6 @@ import contextlib
 import dataclasses
 import grp
 import json
-import logging
 import os
 import pwd
 import select
@@ -32,12 +31,12 @@ from eip_contract.validation import parse_json_object
 
 from eip_agent import __version__
 from eip_agent.config import Settings
-from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Publisher, Reporter
-from eip_agent.log import NOTICE, CallStatus, Logger
-from eip_agent.ownership import Decision, decide_monitor, decide_start
-from eip_agent.pacemaker.actions import FailureCleanup
-from eip_agent.state import NEVER, ImdsObservation, LastAction, NodeState, StateStore
+from eip_agent.log import CallStatus, Logger
+from eip_agent.ownership import Decision
+from eip_agent.resources import ResourceStateMachine
+from eip_agent.source import RoleSource
+from eip_agent.state import NEVER, LastAction, NodeState, StateStore
 from eip_agent.system import get_peer_credentials, read_until
 
 logger = Logger(__name__)
@@ -190,11 +189,7 @@ def _allowed() -> tuple[frozenset[int], frozenset[int]]:
     return frozenset(uids), frozenset(gids)
 
 
-_RELEASE_SECONDS = 0.3
-_LOOK_AGAIN_SECONDS = 1.0
 _DEFAULT_START_SECONDS, _LONGEST_START_SECONDS = 18.0, 600.0
-_OVERTAKEN = Decision("refused", "another operation took this start's place")
-"""A stop came in meanwhile, or another start: its word is the last one."""
 
 
 class RequestHandler:
@@ -207,14 +202,12 @@ class RequestHandler:
         *,
         reporter: Reporter,
         publisher: Publisher,
-        clean_up: FailureCleanup,
-        health: HealthMonitor,
+        resources: ResourceStateMachine,
+        source: RoleSource,
     ) -> None:
         self._store, self._settings = store, settings
-        self._system = store.system
-        self._health = health
-        self._made_way: dict[str, float] = {}
-        self._reporter, self._publisher, self._clean_up = reporter, publisher, clean_up
+        self._reporter, self._publisher = reporter, publisher
+        self._resources, self._source = resources, source
 
     def handle(self, request: Mapping[str, Any], alive: ConnectionCheck) -> Mapping[str, Any]:
         """Answers one request; `alive` tells whether the asker still waits."""
@@ -222,196 +215,42 @@ class RequestHandler:
         if operation == "alert":
             self._store.cluster_wake.set()
             return {"outcome": "ok"}
-        if operation in ("status", "moved"):
-            return self._describe() if operation == "status" else self._moved()
+        if operation == "status":
+            return self._describe()
+        if operation == "moved":
+            return {"outcome": "ok", "resources": self._resources.confirm_routes_moved()}
         if operation not in ("start", "stop", "monitor", "recall"):
             return build_error_response(RequestError.UNKNOWN_OPERATION, "no such operation")
         if not isinstance(resource, str) or resource not in self._settings.resources:
             known = ", ".join(self._settings.resources)
             text = f"the agent watches {known}, not {resource!a}: see `resources` in its settings"
             return build_error_response(RequestError.UNKNOWN_RESOURCE, text)
-        if operation == "start":
-            return self._start(resource, _seconds(request.get("timeout_ms")), alive)
-        # `recall` is the monitor of a resource agent that has no mark.
-        marked, expected = operation == "monitor", request.get("expected") is True
-        return (
-            self._stop(resource)
-            if operation == "stop"
-            else self._monitor(resource, marked=marked, expected=expected)
+        return self._run_action(resource, request, alive)
+
+    def _run_action(
+        self, resource: str, request: Mapping[str, Any], is_connected: ConnectionCheck
+    ) -> Mapping[str, Any]:
+        """Pass an action of the resource agent to the state machine, and build the response."""
+        if request["op"] == "start":
+            timeout_seconds = _seconds(request.get("timeout_ms"))
+            return self._format_decision(
+                self._resources.start(resource, timeout_seconds, is_connected)
+            )
+        if request["op"] == "stop":
+            self._resources.stop(resource)
+            return {"outcome": "released"}
+        # The resource agent sends `recall` instead of `monitor` if it has no state file.
+        decision = self._resources.monitor(
+            resource,
+            has_state_file=request["op"] == "monitor",
+            is_expected=request.get("expected") is True,
         )
+        return {"outcome": "stopped"} if decision is None else self._format_decision(decision)
 
-    def _start(self, resource: str, seconds: float, alive: ConnectionCheck) -> Mapping[str, Any]:
-        with self._store.changed:
-            began = self._system.monotonic()
-            self._store.runtime_files.clear_flag("released", resource)
-            word = LastAction("starting", began, claim=self._reporter.next_report_number)
-            self._store.set_last_action(resource, word)
-            self._reporter.tick()
-        self._store.status_wake.set()
-        self._store.cluster_wake.set()
-        self._store.metadata_wake.set()
-        verdict = self._await_grant(resource, word, began + seconds, alive)
-        with self._store.changed:
-            now = self._system.monotonic()
-            if self._store.snapshot().last_actions.get(resource) is not word:
-                verdict = _OVERTAKEN
-            granted = verdict.outcome == "granted"
-            if granted:
-                grant = verdict.term, verdict.public_ip, verdict.table_id
-                word = LastAction("started", now, word.claim, *grant, unread=verdict.unread)
-                self._store.set_last_action(resource, word)
-            else:
-                # Pacemaker remembers it as failed in either case, by our answer or by its time-out.
-                self._ban(resource)
-                if verdict is not _OVERTAKEN:
-                    self._store.set_last_action(resource, LastAction("stopped", now))
-            self._reporter.tick()
-        self._store.metadata_wake.set()
-        logger.log(
-            NOTICE if granted else logging.WARNING,
-            "Resource start allowed" if granted else "Resource start refused",
-            resource=resource,
-            term=verdict.term,
-            reason=verdict.reason,
-            after_seconds=f"{now - began:.2f}",
-        )
-        return {**self._told(verdict), "outcome": "granted" if granted else "refused"}
-
-    def _ban(self, resource: str) -> None:
-        """Pacemaker bans this node for what it is told now: the next report must go on asking."""
-        with self._store.changed:
-            self._clean_up.note(resource, self._system.monotonic())
-            self._store.update(pending_cleanups=frozenset(self._clean_up.resources))
-
-    def _await_grant(
-        self, resource: str, word: LastAction, deadline: float, alive: ConnectionCheck
-    ) -> Decision:
-        """Waits for a final verdict; a refusal must outlive one more look at the state."""
-        refused_at = NEVER
-        while True:
-            with self._store.changed:
-                snapshot = self._store.snapshot()
-                if snapshot.last_actions.get(resource) is not word:
-                    return _OVERTAKEN
-                verdict = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
-                # Only once: a start that comes back unheard is that of a person who breaks glass.
-                heard_at = snapshot.advanced_at.get(snapshot.instance_id, NEVER)
-                if verdict.outcome == "unheard" and self._made_way.get(resource) != heard_at:
-                    self._made_way[resource] = heard_at
-                    return verdict
-                if verdict.outcome == "granted" or snapshot.now >= deadline:
-                    return verdict
-                if verdict.outcome != "refused":
-                    refused_at = NEVER
-                elif refused_at == NEVER:
-                    refused_at = snapshot.status_at
-                elif snapshot.status_at > refused_at:
-                    return verdict
-                self._store.changed.wait(min(0.25, deadline - snapshot.now))
-            if not alive():
-                return Decision("refused", f"the resource agent went away; {verdict.reason}")
-
-    def _moved(self) -> Mapping[str, Any]:
-        """A person says that routes lead here, of which no node can tell.
-
-        It is for the starts that wait now, and counts only while the state cannot be read.
-        """
-        with self._store.changed:
-            snapshot = self._store.snapshot()
-            shown = {
-                name: address.metadata_ip
-                for name in snapshot.last_actions
-                if (address := snapshot.address(name))
-            }
-            told = [
-                name
-                for name, ip in shown.items()
-                if not ip and snapshot.last_actions[name].state == "starting"
-            ]
-            came = ImdsObservation(
-                is_here=True, since=snapshot.now, at=snapshot.now, is_change=True
-            )
-            self._store.update(
-                imds_observations={**snapshot.imds_observations, **dict.fromkeys(told, came)}
-            )
-        logger.info("Operator confirmed that the routes were moved", resources=",".join(told))
-        return {"outcome": "ok", "resources": told}
-
-    def _stop(self, resource: str) -> Mapping[str, Any]:
-        self._store.runtime_files.clear_flag("released", resource)
-        self._store.set_last_action(resource, LastAction("stopped", self._system.monotonic()))
-        self._reporter.flush(_RELEASE_SECONDS)
-        return {"outcome": "released"}
-
-    def _monitor(self, resource: str, *, marked: bool, expected: bool) -> Mapping[str, Any]:
-        """The last word says whether it runs; without one, the mark or what Pacemaker expects."""
-        with self._store.changed:
-            if self._store.runtime_files.clear_flag("released", resource):
-                logger.info(
-                    "Resource was stopped while the agent was unavailable", resource=resource
-                )
-                self._store.set_last_action(
-                    resource, LastAction("stopped", self._system.monotonic())
-                )
-            snapshot = self._store.snapshot()
-            word = snapshot.last_actions.get(resource)
-            if word is None:
-                runs = marked or expected
-            else:
-                # A mark after a loss: the resource agent has not acted on it, and is told again.
-                runs = word.state == "started" or (marked and bool(word.lost))
-            if not runs:
-                return {"outcome": "stopped"}
-            lost = "" if word is None or _is_back(snapshot, resource, word) else word.lost
-            if not lost and (word is None or word.state == "stopped"):
-                logger.info(
-                    "Resource agent reports that the resource is running", resource=resource
-                )
-                self._store.set_last_action(
-                    resource, LastAction("started", self._system.monotonic())
-                )
-            snapshot = self._store.snapshot()
-        verdict = self._judge(snapshot, resource)
-        if verdict.outcome == "lost" and not lost:
-            # The last read may be older than a grant to this node: nothing is lost by it alone.
-            verdict = self._judge_anew(resource)
-        if verdict.outcome == "lost":
-            # The resource agent now says "not running", so Pacemaker takes it for stopped here.
-            # With migration-threshold=1 that failure would keep the node from ever taking over.
-            logger.warning(
-                "This node lost the floating IP", resource=resource, reason=verdict.reason
-            )
-            self._ban(resource)
-            self._store.set_last_action(
-                resource, LastAction("stopped", self._system.monotonic(), lost=verdict.reason)
-            )
-        return self._told(verdict)
-
-    def _told(self, verdict: Decision) -> dict[str, Any]:
+    def _format_decision(self, verdict: Decision) -> dict[str, Any]:
         """A verdict, and what the resource agent needs to judge for itself while this is away."""
         lag_seconds = self._settings.metadata_lag_seconds
         return {**dataclasses.asdict(verdict), "metadata_lag_seconds": lag_seconds}
-
-    def _judge(self, snapshot: NodeState, resource: str) -> Decision:
-        # A monitor that Pacemaker has ended may have found the loss while this one waited.
-        lost, lag = snapshot.last_actions[resource].lost, self._settings.metadata_lag_seconds
-        return Decision("lost", lost) if lost else decide_monitor(snapshot, resource, lag)
-
-    def _judge_anew(self, resource: str) -> Decision:
-        """The verdict once the table was read again; what it said before does not count here.
-
-        If that takes longer than a second, the metadata service alone can tell.
-        """
-        began = self._system.monotonic()
-        self._store.status_wake.set()
-        with self._store.changed:
-            while self._store.snapshot().status_at < began:
-                left = began + _LOOK_AGAIN_SECONDS - self._system.monotonic()
-                if left <= 0:
-                    snapshot = dataclasses.replace(self._store.snapshot(), status=None)
-                    return self._judge(snapshot, resource)
-                self._store.changed.wait(left)
-            return self._judge(self._store.snapshot(), resource)
 
     def _taken(self, now: float) -> Mapping[str, Any] | None:
         """What AWS took last: that is what this node has said."""
@@ -485,19 +324,9 @@ class RequestHandler:
             "last_actions": {
                 name: _format_last_action(word) for name, word in snapshot.last_actions.items()
             },
-            "refused_starts": self._clean_up.resources,
-            "failing_checks": self._health.failing,
+            "refused_starts": self._source.list_pending_cleanups(),
+            "failing_checks": self._source.list_failing_checks(),
         }
-
-
-def _is_back(snapshot: NodeState, resource: str, word: LastAction) -> bool:
-    """Whether the address was given to this node after the resource agent's last word."""
-    address = snapshot.address(resource)
-    return (
-        address is not None
-        and address.holder == snapshot.instance_id
-        and snapshot.status_at > word.at
-    )
 
 
 def _lasts(snapshot: NodeState, since: float | None) -> float | None:

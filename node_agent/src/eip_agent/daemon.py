@@ -14,7 +14,6 @@ import contextlib
 import dataclasses
 import fcntl
 import os
-import shlex
 import signal
 import socket
 import sys
@@ -26,7 +25,14 @@ from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
 
 from eip_contract.envelope import build_event_source
 
-from eip_agent.arbiter import AwsArbiterClient, OutageHook, StatusCache
+from eip_agent.arbiter import (
+    ArbiterClient,
+    AwsArbiterClient,
+    OutageHook,
+    StatusCache,
+    StatusPoller,
+    StatusTracker,
+)
 from eip_agent.aws.client import (
     AwsClock,
     CredentialProvider,
@@ -37,16 +43,17 @@ from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient, InstanceMetadata
 from eip_agent.config import Settings
 from eip_agent.control import ControlServer, Handler, RequestHandler
-from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Publisher, Reporter
 from eip_agent.log import CallStatus, Logger, configure_logging, log_crash
-from eip_agent.pacemaker.actions import FailoverRequests, FailureCleanup, NodeAttribute, Reprobe
-from eip_agent.pacemaker.corosync import CommandLinks, LibraryLinks, read_qdevice_node_count
-from eip_agent.pacemaker.monitor import ClusterMonitor, Controller, CrmMonCommand, is_uninstalled
-from eip_agent.pacemaker.readiness import CibCopy, ReadinessCheck, copy_cib
-from eip_agent.source import ArbiterClient, ControllerProcess, CrmMon, Links, Sources
+from eip_agent.pacemaker.source import (
+    PacemakerEnvironment,
+    PacemakerSource,
+    build_pacemaker_environment,
+)
+from eip_agent.resources import ImdsPoller, ResourceStateMachine
+from eip_agent.source import RoleSource, Task
 from eip_agent.state import REAL_FILES, Files, RuntimeFiles, StateStore
-from eip_agent.system import REAL_SYSTEM, System, ToolRunner
+from eip_agent.system import REAL_SYSTEM, System
 
 if TYPE_CHECKING:
     from threading import Event
@@ -82,12 +89,7 @@ class Environment:
         metadata: The instance metadata service.
         credentials: Fixed credentials, or None to use the instance's role.
         connect: Creates the client for the arbiter.
-        crm_mon: Polls Pacemaker.
-        controller: Detects a crash of Pacemaker.
-        copy_cib: Copies the CIB, so that Pacemaker's scheduler can be queried.
-        links: Polls Corosync's links.
-        quorum_device_nodes: Returns the number of nodes in corosync.conf if the arbiter is its
-            quorum device, and 0 otherwise.
+        pacemaker: The interfaces to Pacemaker and Corosync.
     """
 
     system: System
@@ -96,11 +98,7 @@ class Environment:
     metadata: InstanceMetadata
     credentials: Credentials | None
     connect: Callable[[Settings, CredentialProvider, AwsClock], ArbiterClient]
-    crm_mon: CrmMon
-    controller: ControllerProcess
-    copy_cib: Callable[[Settings], CibCopy]
-    links: Links
-    quorum_device_nodes: Callable[[], int]
+    pacemaker: PacemakerEnvironment
 
 
 def build_environment(
@@ -114,24 +112,11 @@ def build_environment(
         metadata=metadata,
         credentials=credentials,
         connect=AwsArbiterClient,
-        crm_mon=CrmMonCommand(settings),
-        controller=Controller(),
-        copy_cib=copy_cib,
-        links=_links(settings),
-        quorum_device_nodes=read_qdevice_node_count,
+        pacemaker=build_pacemaker_environment(settings),
     )
 
 
-def _links(settings: Settings) -> CommandLinks | LibraryLinks:
-    if not settings.corosync_cfgtool:
-        try:
-            return LibraryLinks()
-        except (OSError, AttributeError):  # Corosync's before 3.1.1 does not have the function
-            logger.info("Corosync library unavailable; using corosync-cfgtool")
-    return CommandLinks(shlex.split(settings.corosync_cfgtool or "corosync-cfgtool"))
-
-
-_FOLLOW_UP_SECONDS, _CALM_FOLLOW_UP_SECONDS = 1.0, 3.0
+_CONTRADICTED_WAIT_SECONDS = 1.0
 _LONGEST_WAIT_SECONDS = 5.0
 """Well below the unit's `WatchdogSec`, which this loop answers."""
 
@@ -141,7 +126,6 @@ class Agent:
 
     def __init__(self, settings: Settings, identity: Identity, environment: Environment) -> None:
         self._settings = settings = _located(settings, identity)
-        self._environment = environment
         self._system = system = environment.system
         files, metadata = environment.files, environment.metadata
         run_dir = os.path.dirname(settings.socket)
@@ -149,7 +133,9 @@ class Agent:
         files.make_directory(settings.state_dir)
 
         self._clock = AwsClock(system)
-        keyring = CredentialCache(metadata, environment.credentials, self._clock)
+        self._credentials = keyring = CredentialCache(
+            metadata, environment.credentials, self._clock
+        )
         try:
             keyring.refresh()
         except AwsError as error:
@@ -159,15 +145,7 @@ class Agent:
 
         words = RuntimeFiles(run_dir, files)
         self._store = store = StateStore(settings.node_name, identity.instance_id, words, system)
-        self._keeper = StatusCache(store, settings, self._clock.now_ms, files)
-
-        crm_resource = self._tool("crm_resource")
-        self._clean_up = FailureCleanup(words, settings.resources, crm_resource, system.monotonic())
-        self._losses = Reprobe(crm_resource)
-        self._orders = FailoverRequests(crm_resource, self._tool("crm_attribute"))
-        self._introduction = NodeAttribute(
-            settings, self._tool("attrd_updater"), self._tool("cibadmin")
-        )
+        self._status_cache = StatusCache(store, settings, self._clock.now_ms, files)
 
         self._publisher = self._build_publisher(identity)
         self._reporter = Reporter(
@@ -176,35 +154,29 @@ class Agent:
             identity=identity,
             incarnation=incarnation,
             publisher=self._publisher,
-            orders=self._orders,
+            get_request_progress=lambda: self._source.get_request_progress(),  # noqa: PLW0108 - the source is created below
         )
-        self._away = OutageHook(store, settings)
+        self._outage_hook = OutageHook(store, settings)
 
-        sources = Sources(
-            arbiter=arbiter,
-            metadata=metadata,
-            keyring=keyring,
-            crm_mon=environment.crm_mon,
-            controller=environment.controller,
-            links=environment.links,
+        self._status_tracker = StatusTracker(store, settings)
+        self._status_poller = StatusPoller(store, settings, arbiter, self._status_tracker)
+        self._imds_poller = ImdsPoller(store, settings, metadata, arbiter)
+        self._source: RoleSource = PacemakerSource(
+            store, settings, environment.pacemaker, reporter=self._reporter, clock=self._clock
         )
-        self._watchers = ClusterMonitor(store, settings, sources)
-        self._health = HealthMonitor(settings, system)
-        self._outlook = ReadinessCheck(store, settings, environment.copy_cib)
 
         operations = RequestHandler(
             store,
             settings,
             reporter=self._reporter,
             publisher=self._publisher,
-            clean_up=self._clean_up,
-            health=self._health,
+            resources=ResourceStateMachine(
+                store, settings, self._reporter, self._source.on_failure
+            ),
+            source=self._source,
         )
         self._server = environment.listen(operations.handle)
         self._exporter = _exporter(store, settings, self._clock)
-
-    def _tool(self, command: str) -> ToolRunner:
-        return partial(self._system.try_command, [command])
 
     def _build_publisher(self, identity: Identity) -> Publisher:
         """Return the publisher for EventBridge, backed by one for the function URL if it is set."""
@@ -213,7 +185,7 @@ class Agent:
             via_url = Publisher(
                 self._call_function, self._store.function_url_calls, system=self._system
             )
-        put = partial(self._arbiter.put_report, _source(identity))
+        put = partial(self._arbiter.put_report, _build_event_source(identity))
         return Publisher(put, self._store.eventbridge_calls, via_url, self._system)
 
     def start(self, during: Callable[[Callable[[], object]], object]) -> None:
@@ -221,17 +193,9 @@ class Agent:
 
         A look may take longer than systemd waits for a sign: `during` does it, and gives signs.
         """
-        store, watchers = self._store, self._watchers
-        self._keeper.recall()
-        self._start_voting()
-        # The links come before Pacemaker too: without them nothing tells that Corosync is gone.
-        for look in (
-            watchers.watch_links,
-            watchers.observe,
-            watchers.watch_links,
-            watchers.read_status,
-        ):
-            during(look)
+        self._status_cache.load()
+        during(self._source.run_first_poll)
+        during(self._status_poller.poll)
         for way in (self._publisher, self._publisher.second):
             if way is not None:
                 way.start()
@@ -239,74 +203,68 @@ class Agent:
         if self._exporter:
             self._exporter.start()
         never = self._system.new_event()
-        for step, wake in (
-            (watchers.observe, store.cluster_wake),
-            (watchers.watch_links, never),
-            (watchers.read_status, store.status_wake),
-            (watchers.ask_metadata, store.metadata_wake),
-            (watchers.refresh_credentials, never),
-            (self._follow_up, store.action_wake),
-            (self._health.step, never),
-            (self._outlook.step, store.readiness_wake),
-            (self._keeper.step, never),
-            *([(self._away.step, never)] if self._settings.unreachable_command else []),
-        ):
-            self._system.start_thread(partial(_repeat, step, wake))
+        for task in self._list_tasks():
+            self._system.start_thread(partial(_repeat, task.step, task.wake or never))
+
+    def _list_tasks(self) -> list[Task]:
+        """Return the daemon's loops in the order in which their threads start."""
+        tasks = [
+            *self._source.list_poll_tasks(),
+            Task(self._status_poller.poll, self._store.status_wake),
+            Task(self._imds_poller.poll, self._store.metadata_wake),
+            Task(self._refresh_credentials),
+            *self._source.list_action_tasks(),
+            Task(self._status_cache.step),
+        ]
+        if self._settings.unreachable_command:
+            tasks.append(Task(self._outage_hook.step))
+        return tasks
 
     @property
     def node_name(self) -> str:
         """This node's name as Pacemaker says it, once it did."""
         return self._store.peek().node_name
 
-    def beat(self) -> None:
+    def report_and_wait(self) -> None:
         """Reports if there is news or a report is due, then waits for more; for the main thread."""
         # The lock is held until the wait begins, so that no change can slip in unnoticed.
         with self._store.changed:
             due_in = self._reporter.tick()
             snapshot = self._store.peek()
             # Only what Pacemaker contradicts becomes news by time alone.
-            longest = _FOLLOW_UP_SECONDS if snapshot.contradicted_since else _LONGEST_WAIT_SECONDS
+            longest = (
+                _CONTRADICTED_WAIT_SECONDS if snapshot.contradicted_since else _LONGEST_WAIT_SECONDS
+            )
             self._store.changed.wait(max(0.0, min(due_in, longest)))
 
     def shut_down(self) -> None:
         """Says goodbye; nothing is released."""
-        self._reporter.shut_down(left=is_uninstalled(self._store.peek(), self._system))
+        self._reporter.shut_down(left=self._source.is_uninstalled())
         if self._exporter:
             self._exporter.stop()
+
+    def _refresh_credentials(self) -> float:
+        """Renew the role's credentials if they are missing or expire soon.
+
+        This step has its own thread: a credentials endpoint that fails or hangs must not delay
+        the IMDS poll, which is the only evidence that a node has while it cannot call AWS.
+        """
+        try:
+            self._credentials.refresh()
+        except AwsError as error:
+            self._store.credential_refreshes.record_failure(error.code, str(error))
+            return self._settings.fast_report_seconds
+        self._store.credential_refreshes.record_success()
+        return self._settings.report_seconds
 
     def _call_function(self, report: NodeReport) -> None:
         began = self._system.monotonic()
         status = self._arbiter.call_function(report)
         if status is not None:
-            self._watchers.state.apply_response(status, began)
-
-    def _start_voting(self) -> None:
-        """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
-        if self._store.peek().ballot is None and self._environment.quorum_device_nodes():
-            from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
-
-            voter = QuorumDevice(self._store, self._settings, self._reporter)
-            self._system.start_thread(voter.run)
-
-    def _follow_up(self) -> float:
-        self._start_voting()
-        snapshot = self._store.snapshot()
-        self._clean_up.step(snapshot)
-        with self._store.changed:
-            owed = frozenset(self._clean_up.resources)
-            if owed != self._store.peek().pending_cleanups:
-                self._store.update(pending_cleanups=owed)
-        self._losses.step(snapshot)
-        if self._orders.step(snapshot, self._clock.now_ms()):
-            self._store.update()
-        self._introduction.step(snapshot)
-        if snapshot.orders:
-            return self._settings.claim_seconds
-        is_calm = not owed and self._store.report_interval_seconds >= self._settings.report_seconds
-        return _CALM_FOLLOW_UP_SECONDS if is_calm else _FOLLOW_UP_SECONDS
+            self._status_tracker.apply_response(status, began)
 
 
-def _source(who: Identity) -> str:
+def _build_event_source(who: Identity) -> str:
     return build_event_source(who.partition, who.region, who.account, who.instance_id)
 
 
@@ -373,7 +331,7 @@ def run(settings: Settings) -> int:
     )
     notify(f"STATUS=reporting as {agent.node_name} of {settings.cluster_id}")
     while not stopping.is_set():
-        agent.beat()
+        agent.report_and_wait()
         watchdog.pat()
     notify("STOPPING=1")
     agent.shut_down()

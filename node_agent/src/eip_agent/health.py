@@ -1,10 +1,4 @@
-"""Local health checks, published as the node attribute `#health-eip-agent`.
-
-Local health checks, which feed Pacemaker's own node attribute `#health-eip-agent`.
-
-Pacemaker decides what follows from it, by `node-health-strategy`. The attribute stays as it is when
-the agent ends, so that a restart changes nothing, and the next agent goes on from it.
-"""
+"""Local health checks of systemd units, TCP ports and HTTP endpoints."""
 
 from __future__ import annotations
 
@@ -14,21 +8,17 @@ import time
 from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
-from typing import Callable, Optional
+from typing import Callable, Optional, Protocol
 from urllib.parse import urlsplit
 
 from eip_agent.config import Settings
-from eip_agent.log import NOTICE, CallStatus, Logger
-from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, HttpHeadReader, System, run_command
+from eip_agent.log import NOTICE, Logger
+from eip_agent.system import HttpHeadReader, run_command
 
 logger = Logger(__name__)
 
-HEALTH_ATTRIBUTE = "#health-eip-agent"
 GREEN, RED = "green", "red"
-_SAY_AGAIN_SECONDS, _ASK_AGAIN_SECONDS, _IDLE_SECONDS = 60.0, 5.0, 3600.0
-_NO_VALUE = "attribute does not exist"
-"""What `attrd_updater --query` says where there is no value, in all versions. Its exit status does
-not tell: it is 78 or 105 then, and 105 also where it could not connect."""
+_ASK_AGAIN_SECONDS, _IDLE_SECONDS = 5.0, 3600.0
 
 _MAX_RESPONSE_HEAD_BYTES = 65536
 
@@ -37,6 +27,19 @@ _ACTIVE, _NOT_ACTIVE = 0, (3, 4)
 
 Check = Callable[[float], Optional[bool]]
 """One check: takes the seconds it may last, tells whether all is well; None if it could not ask."""
+
+
+class HealthOutput(Protocol):
+    """The place where the cluster manager stores this node's health."""
+
+    def read(self) -> str | None:
+        """Return `GREEN`, `RED`, an empty string if neither is set, or None if the query fails."""
+
+    def write(self, value: str) -> None:
+        """Store `GREEN` or `RED`. The monitor calls this after every run of the checks."""
+
+    def delete(self) -> None:
+        """Delete the stored value."""
 
 
 class Hysteresis:
@@ -62,15 +65,12 @@ class Hysteresis:
 class HealthMonitor:
     """Runs the configured checks one after the other, and tells Pacemaker the outcome."""
 
-    def __init__(self, settings: Settings, system: System = REAL_SYSTEM) -> None:
-        self._settings, self._system = settings, system
-        self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
+    def __init__(self, settings: Settings, output: HealthOutput) -> None:
+        self._settings, self._output = settings, output
         self._checks = checks(settings)
         self._judged: dict[str, Hysteresis] = {}
-        self._begun = self._wanting = False
+        self._begun = False
         self._unasked: set[str] = set()
-        self._told, self._told_at = "", float("-inf")
-        self._telling = CallStatus("set_health_attribute", system.monotonic)
 
     @property
     def failing(self) -> list[str]:
@@ -91,7 +91,7 @@ class HealthMonitor:
                 logger.log(level, "Health check state changed", check=name, healthy=good)
         if not self._checks:
             return _IDLE_SECONDS
-        self._tell(RED if self.failing else GREEN)
+        self._output.write(RED if self.failing else GREEN)
         return self._settings.health_seconds
 
     def _note_unasked(self, name: str, *, unasked: bool) -> None:
@@ -104,38 +104,16 @@ class HealthMonitor:
 
         A node that was red must not be called well for want of an answer.
         """
-        done = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
-        known = done.combined_output
-        if done.status != 0 and _NO_VALUE not in known:
-            if not self._wanting:
-                reason = done.describe_error()
-                logger.info("Waiting for Pacemaker to return the health attribute", reason=reason)
-            self._wanting = True
+        previous = self._output.read()
+        if previous is None:
             return False
         self._begun = True
-        red = f'value="{RED}"' in known
+        red = previous == RED
         needed = self._settings.health_failures, self._settings.health_successes
         self._judged = {name: Hysteresis(*needed, red=red) for name in self._checks}
-        if not self._checks and (red or f'value="{GREEN}"' in known):
-            self._update("--delete")
+        if not self._checks and previous:
+            self._output.delete()
         return True
-
-    def _tell(self, value: str) -> None:
-        """Sets the attribute; again now and then, as a Pacemaker that restarts forgets it."""
-        now = self._system.monotonic()
-        if value == self._told and now - self._told_at < _SAY_AGAIN_SECONDS:
-            return
-        if self._update("--update", value, "--delay", "0"):
-            self._told, self._told_at = value, now
-
-    def _update(self, *arguments: str) -> bool:
-        """Asks Pacemaker to change the attribute; what it answers to that is kept."""
-        done = self._system.run([*self._command, *arguments], QUERY_TIMEOUT_SECONDS)
-        if done.status == 0:
-            self._telling.record_success()
-        else:
-            self._telling.record_failure(str(done.status), done.describe_error())
-        return done.status == 0
 
 
 def checks(settings: Settings) -> dict[str, Check]:

@@ -19,6 +19,7 @@ from eip_contract.report import (
     MAX_PUBLIC_IPS,
     NodeReport,
     PacemakerStatus,
+    RequestProgress,
     ResourceState,
     Suspect,
 )
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from eip_agent.aws.imds import Identity
     from eip_agent.config import Settings
     from eip_agent.log import CallStatus
-    from eip_agent.pacemaker.actions import FailoverRequests
     from eip_agent.state import NodeState, StateStore
 
 logger = Logger(__name__)
@@ -180,12 +180,12 @@ class Reporter:
         identity: Identity,
         incarnation: int,
         publisher: Publisher,
-        orders: FailoverRequests,
+        get_request_progress: Callable[[], RequestProgress | None],
     ) -> None:
         self._store, self._settings = store, settings
         self._system = store.system
         self._identity, self._incarnation = identity, incarnation
-        self._publisher, self._orders = publisher, orders
+        self._publisher, self._get_request_progress = publisher, get_request_progress
         self._next_seq = 0
         self._sent_at = NEVER
         self._since: dict[str, tuple[str, float]] = {}
@@ -320,7 +320,7 @@ class Reporter:
             awaiting=pending,
             failing=contents.list_health_failures(snapshot),
             public_ips=_shown(snapshot),
-            request=self._orders.progress,
+            request=self._get_request_progress(),
             peers=tuple(sorted(snapshot.peers)),
             corosync_cluster=snapshot.corosync_cluster,
             followed=snapshot.pacemaker.followed,

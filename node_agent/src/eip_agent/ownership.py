@@ -377,3 +377,8 @@ def is_failure_cleared(snapshot: NodeState, resource: str, since: float) -> bool
     settled = snapshot.pacemaker_at > since + SETTLING_SECONDS
     known = snapshot.pacemaker.state in ("online", "standby")
     return settled and known and resource not in snapshot.pacemaker.failed_here
+
+
+def is_any_resource_starting(snapshot: NodeState) -> bool:
+    """Return True if a start action is waiting for its grant on this node."""
+    return any(action.state == "starting" for action in snapshot.last_actions.values())

@@ -1,83 +1,57 @@
-"""The interfaces through which the agent polls AWS, Pacemaker and Corosync.
+"""The boundary between the agent's core and the cluster manager.
 
-The interfaces through which the agent polls AWS, Pacemaker and Corosync.
-
-Each interface returns parsed values. `eip_agent.daemon` selects the real implementations.
+A role source determines whether this node should be active, and writes that to the store as a
+`ClusterView`. The core runs no cluster manager commands. Pacemaker is the only role source, and
+`eip_agent.daemon` selects it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
-from typing import Protocol
+from collections.abc import Sequence
+from threading import Event
+from typing import Callable, NamedTuple, Protocol
 
-from eip_contract.report import NodeReport
-from eip_contract.state import ClusterStatus
-
-from eip_agent.aws.imds import CredentialCache, InstanceMetadata
-from eip_agent.state import ClusterView
+from eip_contract.report import RequestProgress
 
 
-class ArbiterClient(Protocol):
-    """Sends reports to the arbiter and reads its state. A failed call raises `ExchangeError`."""
-
-    def put_report(self, source: str, report: NodeReport) -> None:
-        """Send a report via EventBridge."""
-
-    def call_function(self, report: NodeReport) -> ClusterStatus | None:
-        """Send a report to the function URL, and return the state in the response."""
-
-    def get_status(self, *, consistent: bool) -> ClusterStatus | None:
-        """Read the cluster's state; return None if the arbiter does not know the cluster."""
-
-    def close_ipv4_connections(self) -> None:
-        """Stop reusing the open IPv4 connections."""
-
-
-class CrmMon(Protocol):
-    """Polls Pacemaker."""
-
-    def poll(self, node_name: str) -> tuple[ClusterView, str]:
-        """Return the parsed output of `crm_mon`, and its XML."""
-
-
-class ControllerProcess(Protocol):
-    """Detects that Pacemaker's controller has exited on this node."""
-
-    def remember(self) -> None:
-        """Identify the running controller, unless it is already known."""
-
-    def has_ended(self) -> bool:
-        """Return True, once, if the known controller has exited."""
-
-
-class Links(Protocol):
-    """Polls Corosync's links."""
-
-    def read(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
-        """Return the reachability by node ID, or None if Corosync is not running.
-
-        Raises:
-            NoReadingError: Corosync could not be queried.
-        """
-
-
-@dataclass(frozen=True)
-class Sources:
-    """Everything that `Watchers` polls.
+class Task(NamedTuple):
+    """A loop that the daemon runs in a dedicated thread.
 
     Attributes:
-        arbiter: Provides the cluster's state.
-        metadata: Provides this instance's public IP addresses.
-        keyring: Holds and renews the credentials.
-        crm_mon: Provides Pacemaker's view of the cluster.
-        controller: Detects a crash of Pacemaker.
-        links: Provides the state of Corosync's links.
+        step: Runs one iteration, and returns the number of seconds to wait before the next.
+        wake: An event that ends the wait early, if the task has one.
     """
 
-    arbiter: ArbiterClient
-    metadata: InstanceMetadata
-    keyring: CredentialCache
-    crm_mon: CrmMon
-    controller: ControllerProcess
-    links: Links
+    step: Callable[[], float]
+    wake: Event | None = None
+
+
+class RoleSource(Protocol):
+    """Keeps the store's `ClusterView` current, and acts on the cluster manager."""
+
+    def run_first_poll(self) -> None:
+        """Fill the store before any task starts, so that the first report is accurate."""
+
+    def list_poll_tasks(self) -> Sequence[Task]:
+        """Return the tasks that poll the cluster manager."""
+
+    def list_action_tasks(self) -> Sequence[Task]:
+        """Return the tasks that act on the polled state. They start after all poll tasks."""
+
+    def on_failure(self, resource: str) -> None:
+        """Record that the agent has failed a start or monitor action on purpose.
+
+        The caller may hold the store's lock, so this method must not run a command.
+        """
+
+    def list_pending_cleanups(self) -> list[str]:
+        """Return the resources that have a failure from `on_failure` left to clean up."""
+
+    def list_failing_checks(self) -> list[str]:
+        """Return the names of the local health checks that are failing."""
+
+    def get_request_progress(self) -> RequestProgress | None:
+        """Return the progress of a failover request that targets this node, if there is one."""
+
+    def is_uninstalled(self) -> bool:
+        """Return True if the cluster no longer uses the agent. The daemon asks at shutdown."""

@@ -15,6 +15,7 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor, Hysteresis, answers, connects
 from eip_agent.log import NOTICE
+from eip_agent.pacemaker.actions import HealthAttribute
 from support.agent.fake_commands import FakeCommands
 from support.agent.fake_node import FakeNode, wait_until
 from support.agent.log import capture_log, get_fields
@@ -68,7 +69,7 @@ class Pacemaker:
             health_successes=2,
             **changes,
         )
-        return HealthMonitor(settings)
+        return HealthMonitor(settings, HealthAttribute())
 
 
 @pytest.fixture

@@ -6,10 +6,14 @@ import dataclasses
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock
 
+from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.control import RequestHandler
 from eip_agent.pacemaker.actions import FailureCleanup
+from eip_agent.pacemaker.source import PacemakerSource
+from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, NodeState, RuntimeFiles, StateStore
 from eip_agent.system import ToolRunner
 from eip_contract.reply import UNBLOCKED, Reply
@@ -40,19 +44,23 @@ def at(now: float, **changes: Any) -> NodeState:
 
 
 def operations_of(
-    board: StateStore, clean_up: FailureCleanup, kind: type[RequestHandler] = RequestHandler
+    board: StateStore,
+    clean_up: FailureCleanup,
+    kind: type[ResourceStateMachine] = ResourceStateMachine,
 ) -> RequestHandler:
     """The shipped operations; a fake reporter takes reports and sends none."""
     reporter: Any = SimpleNamespace(
         next_report_number=(1, 1), tick=lambda: 1.0, flush=lambda _seconds: None
     )
-    return kind(
+    source = PacemakerSource(board, Settings(), MagicMock(), reporter=reporter, clock=AwsClock())
+    source._cleanup = clean_up  # noqa: SLF001 - the test inspects the cleanup
+    return RequestHandler(
         board,
         Settings(),
         reporter=reporter,
         publisher=SimpleNamespace(),  # type: ignore[arg-type]
-        clean_up=clean_up,
-        health=SimpleNamespace(failing=[]),  # type: ignore[arg-type]
+        resources=kind(board, Settings(), reporter, source.on_failure),
+        source=source,
     )
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from eip_agent.source import Sources
+from eip_agent.config import Settings
+from eip_agent.pacemaker.monitor import ClusterMonitor
+from eip_agent.state import StateStore
 from eip_agent.system import CommandResult, System
 
 
@@ -26,8 +27,7 @@ class FakeCommands(System):
         return self._respond(command)
 
 
-def fake_sources(**given: Any) -> Sources:
-    """Return the given sources, a controller that never exits, and None for the others."""
-    defaults: dict[str, Any] = {field.name: None for field in dataclasses.fields(Sources)}
-    defaults["controller"] = SimpleNamespace(remember=lambda: None, has_ended=lambda: False)
-    return Sources(**defaults | given)
+def build_cluster_monitor(store: StateStore, crm_mon: Any, links: Any = None) -> ClusterMonitor:
+    """Return a monitor that polls the given fakes and a controller that never exits."""
+    controller: Any = SimpleNamespace(remember=lambda: None, has_ended=lambda: False)
+    return ClusterMonitor(store, Settings(), crm_mon=crm_mon, controller=controller, links=links)

@@ -68,7 +68,7 @@ def test_change_between_a_report_and_the_wait_is_reported_without_delay() -> Non
     board: Any = agent._store  # noqa: SLF001 - the test plays the thread that polls IMDS
     board.changed.queued.append(lambda: board.update(public_ips=("203.0.113.7",)))
 
-    agent.beat()
+    agent.report_and_wait()
 
     assert board.peek().public_ips == ("203.0.113.7",)
     assert board.changed.slept_seconds == 0.0

@@ -7,14 +7,15 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from eip_agent.arbiter import StatusPoller, StatusTracker
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_agent.ownership import ABSENCE_SECONDS, find_lost_peers
-from eip_agent.pacemaker.monitor import ClusterMonitor
+from eip_agent.resources import ImdsPoller
 from eip_agent.state import ImdsObservation, LastAction, StateStore
 from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus
-from support.agent.fake_sources import FakeCommands, fake_sources
+from support.agent.fake_sources import FakeCommands, build_cluster_monitor
 from support.agent.log import capture_log
 from unit.agent.test_report_fields import PEER, status, with_reports, with_view
 
@@ -23,13 +24,13 @@ HERE, ELSEWHERE = ("203.0.113.7",), ()
 
 def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     views = [with_view(), with_view(members=("n1",)), with_view(members=("n1",))]
-    sources = fake_sources(crm_mon=SimpleNamespace(poll=lambda _: (views.pop(0), "")))
+    crm_mon = SimpleNamespace(poll=lambda _: (views.pop(0), ""))
     stopped = {"eip": LastAction("stopped", 0.0)}
     words: Any = SimpleNamespace(load=lambda _now: stopped, clear_flag=lambda *_: False)
     board = StateStore("n1", "i-1", words, FakeCommands(lambda _: CommandResult("x", 0, "")))
-    watchers = ClusterMonitor(board, Settings(), sources)
+    monitor = build_cluster_monitor(board, crm_mon)
     for _ in range(3):
-        watchers.observe()
+        monitor.poll_pacemaker()
     board.update(links={2: False})
     assert find_lost_peers(board.snapshot()) == {"n2"}
 
@@ -47,26 +48,22 @@ class Reader:
         )
         self.board = StateStore("n1", "i-1", words)
         settings = Settings(cluster_id="web")
-        keyring: Any = SimpleNamespace(refresh=lambda: None)
         metadata: Any = SimpleNamespace(public_ips=self._public_ips)
-        arbiter = SimpleNamespace(
+        arbiter: Any = SimpleNamespace(
             get_status=lambda **_: self.status,
             close_ipv4_connections=lambda: self.changes.append(self.now),
         )
         self.status: ClusterStatus | None = None
-        sources = fake_sources(arbiter=arbiter, metadata=metadata, keyring=keyring)
         self.changes: list[float] = []
         self.said = capture_log()
-        self.watchers = ClusterMonitor(
-            self.board,
-            settings,
-            sources,
-        )
+        tracker = StatusTracker(self.board, settings)
+        self.status_poller = StatusPoller(self.board, settings, arbiter, tracker)
+        self.imds_poller = ImdsPoller(self.board, settings, metadata, arbiter)
 
     def read(self, answer: tuple[str, ...] | None, after: float) -> tuple[float, float] | None:
         """One read, so many seconds after the last one; returns the row of absences."""
         self.now, self.answer = self.now + after, answer
-        self.watchers.ask_metadata()
+        self.imds_poller.poll()
         seen = self.board.snapshot().imds_observations.get("eip")
         return (seen.since, seen.at) if seen and not seen.is_here else None
 
@@ -114,13 +111,13 @@ def test_ec2_is_asked_each_second_whose_an_address_is_that_the_state_gives_to_an
 ) -> None:
     """A copy that was granted by the metadata service's word alone ends by that word alone."""
     reader.answer, reader.status = HERE, status("i-1")
-    reader.watchers.read_status()
-    assert reader.watchers.ask_metadata() == Settings().report_seconds
+    reader.status_poller.poll()
+    assert reader.imds_poller.poll() == Settings().report_seconds
     reader.board.metadata_wake.clear()
     reader.now, reader.status = reader.now + 1.0, status(PEER)
-    reader.watchers.read_status()
+    reader.status_poller.poll()
     assert reader.board.metadata_wake.is_set(), "at once"
-    assert reader.watchers.ask_metadata() == Settings().fast_report_seconds
+    assert reader.imds_poller.poll() == Settings().fast_report_seconds
 
 
 def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -> None:
@@ -128,7 +125,7 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
 
     def since(status: ClusterStatus | None, after: float) -> float | None:
         reader.now, reader.status = reader.now + after, status
-        reader.watchers.read_status()
+        reader.status_poller.poll()
         return reader.board.snapshot().unregistered_since
 
     with_me = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
@@ -174,6 +171,6 @@ def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> 
     """Its target takes back what Pacemaker was asked, as soon as the order is over."""
     reader.board.report_interval_seconds = Settings().report_seconds
     reader.status = status(PEER)
-    assert reader.watchers.read_status() == Settings().status_seconds
+    assert reader.status_poller.poll() == Settings().status_seconds
     reader.status = status(PEER, request_id="ops-1", request_target="i-1")
-    assert reader.watchers.read_status() == Settings().fast_report_seconds
+    assert reader.status_poller.poll() == Settings().fast_report_seconds

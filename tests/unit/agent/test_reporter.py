@@ -8,7 +8,6 @@ import pytest
 from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
-from eip_agent.pacemaker.actions import FailoverRequests
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from eip_contract.report import MAX_NODES, MAX_PUBLIC_IPS, NodeReport, parse_report
 from unit.agent.test_report_fields import ME, PEER, status, with_view
@@ -51,7 +50,7 @@ class Node:
             identity=Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws"),
             incarnation=1,
             publisher=self.sent,  # type: ignore[arg-type]
-            orders=FailoverRequests(lambda _: "", lambda _: ""),
+            get_request_progress=lambda: None,
         )
 
     def report(self, **facts: Any) -> NodeReport:

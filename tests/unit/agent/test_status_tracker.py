@@ -31,7 +31,7 @@ def test_an_answer_counts_by_its_version(
     words: Any = SimpleNamespace(load=lambda _now: {}, clear_flag=lambda *_: False)
     board = StateStore("n1", ME, words)
     state = StatusTracker(board, Settings(cluster_id="web"))
-    state.take(dataclasses.replace(status(PEER), version=5, table_id="t"), 10.0)
+    state.apply_status(dataclasses.replace(status(PEER), version=5, table_id="t"), 10.0)
     answer = dataclasses.replace(status(ME), version=version, table_id=table)
     state.apply_response(answer, began)
     seen = board.snapshot()
@@ -44,13 +44,13 @@ def test_a_new_order_is_looked_at_at_once() -> None:
     words: Any = SimpleNamespace(load=lambda _now: {}, clear_flag=lambda *_: False)
     board = StateStore("n1", ME, words)
     state = StatusTracker(board, Settings(cluster_id="web"))
-    state.take(status(ME), 1.0)
+    state.apply_status(status(ME), 1.0)
     assert not board.action_wake.is_set()
     ordered = dataclasses.replace(
         status(ME).addresses["eip"], request_id="order-1", request_target=ME
     )
     for began in (2.0, 3.0):
-        state.take(dataclasses.replace(status(ME), addresses={"eip": ordered}), began)
+        state.apply_status(dataclasses.replace(status(ME), addresses={"eip": ordered}), began)
         assert board.action_wake.is_set() == (began == 2.0)
         board.action_wake.clear()
 
@@ -60,7 +60,7 @@ def test_a_late_report_is_no_sign_of_life(late: frozenset[str], heard_at: float)
     words: Any = SimpleNamespace(load=lambda _now: {})
     board = StateStore("n1", ME, words)
     state = StatusTracker(board, Settings(cluster_id="web"))
-    state.take(status(), 10.0)
+    state.apply_status(status(), 10.0)
     peer = NodeStatus("n2", (1, 6), is_late=PEER in late)
-    state.take(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)
+    state.apply_status(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)
     assert board.snapshot().advanced_at[PEER] == heard_at

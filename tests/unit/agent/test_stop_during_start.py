@@ -7,21 +7,21 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from eip_agent.control import RequestHandler
 from eip_agent.ownership import Decision
+from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from support.agent.builders import clean_up_in, operations_of
 from unit.agent.test_report_fields import ME, status
 
 
-class StoppedMeanwhile(RequestHandler):
+class StoppedMeanwhile(ResourceStateMachine):
     """Between the verdict about a start and what follows from it, a stop comes in."""
 
     def _await_grant(
-        self, resource: str, word: LastAction, deadline: float, alive: Callable[[], bool]
+        self, resource: str, word: LastAction, deadline: float, is_connected: Callable[[], bool]
     ) -> Decision:
-        verdict = super()._await_grant(resource, word, deadline, alive)
-        self.handle({"op": "stop", "resource": resource}, alive)
+        verdict = super()._await_grant(resource, word, deadline, is_connected)
+        self.stop(resource)
         return verdict
 
 
@@ -30,7 +30,9 @@ def test_a_grant_that_a_stop_overtook_starts_nothing(tmp_path: Path, overtaken: 
     board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
     board.update(status=status(ME), status_at=time.monotonic() + 1.0)
     clean_up = clean_up_in(tmp_path, lambda _: "")
-    operations = operations_of(board, clean_up, StoppedMeanwhile if overtaken else RequestHandler)
+    operations = operations_of(
+        board, clean_up, StoppedMeanwhile if overtaken else ResourceStateMachine
+    )
     start = {"op": "start", "resource": "eip", "timeout_ms": 2_000}
     answer = operations.handle(start, lambda: True)
     word = board.snapshot().last_actions["eip"]

@@ -25,7 +25,8 @@ from eip_contract.state import AddressStatus
 from eip_contract.vote import REFUSED
 
 from eip_agent.config import Settings
-from eip_agent.log import Logger
+from eip_agent.health import GREEN, RED
+from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import (
     can_retry_start,
     get_resource_state,
@@ -40,7 +41,12 @@ from eip_agent.ownership import (
 from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, OUTVOTED_VALUE, UNREACHABLE_SUFFIX
 from eip_agent.report import is_arbiter_receiving
 from eip_agent.state import NEVER, NodeState, Placement, RuntimeFiles
-from eip_agent.system import ToolRunner
+from eip_agent.system import (
+    QUERY_TIMEOUT_SECONDS,
+    REAL_SYSTEM,
+    System,
+    ToolRunner,
+)
 
 logger = Logger(__name__)
 
@@ -81,7 +87,7 @@ class FailureCleanup:
         """Resources with a failed start that is still to be forgotten."""
         return sorted(self._debts)
 
-    def note(self, resource: str, now: float) -> None:
+    def record_failure(self, resource: str, now: float) -> None:
         """Remembers that the resource failed here since it was not granted."""
         self._debts[resource] = _PendingCleanup(now)
         self._words.set_flag("failed", resource)
@@ -92,7 +98,7 @@ class FailureCleanup:
             if resource in self._debts:
                 self._words.set_flag("failed", resource)  # there may have been no room for it
             elif self._words.has_flag("failed", resource) or self._came_back(snapshot, resource):
-                self.note(resource, snapshot.now)
+                self.record_failure(resource, snapshot.now)
         for resource, debt in list(self._debts.items()):
             if is_failure_cleared(snapshot, resource, debt.noted_at):
                 # Another thread may have noted a new one, of which this look knows nothing.
@@ -399,3 +405,58 @@ class NodeAttribute:
                 logger.warning(
                     "Cannot share this node's instance ID through Pacemaker", reason=self._trouble
                 )
+
+
+_HEALTH_REFRESH_SECONDS = 60.0
+HEALTH_ATTRIBUTE = "#health-eip-agent"
+_NO_VALUE = "attribute does not exist"
+"""What `attrd_updater --query` says where there is no value, in all versions. Its exit status does
+not tell: it is 78 or 105 then, and 105 also where it could not connect."""
+
+
+class HealthAttribute:
+    """Stores this node's health in the node attribute `#health-eip-agent`.
+
+    Pacemaker acts on the attribute according to `node-health-strategy`. The attribute outlives
+    the agent, so that a restart of the agent changes nothing.
+    """
+
+    def __init__(self, system: System = REAL_SYSTEM) -> None:
+        self._system = system
+        self._wanting = False
+        self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
+        self._told, self._told_at = "", float("-inf")
+        self._telling = CallStatus("set_health_attribute", system.monotonic)
+
+    def read(self) -> str | None:
+        """Return `GREEN`, `RED`, an empty string if neither is set, or None if the query fails."""
+        done = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
+        known = done.combined_output
+        if done.status != 0 and _NO_VALUE not in known:
+            if not self._wanting:
+                reason = done.describe_error()
+                logger.info("Waiting for Pacemaker to return the health attribute", reason=reason)
+            self._wanting = True
+            return None
+        return next((value for value in (RED, GREEN) if f'value="{value}"' in known), "")
+
+    def write(self, value: str) -> None:
+        """Sets the attribute; again now and then, as a Pacemaker that restarts forgets it."""
+        now = self._system.monotonic()
+        if value == self._told and now - self._told_at < _HEALTH_REFRESH_SECONDS:
+            return
+        if self._update("--update", value, "--delay", "0"):
+            self._told, self._told_at = value, now
+
+    def delete(self) -> None:
+        """Delete the attribute."""
+        self._update("--delete")
+
+    def _update(self, *arguments: str) -> bool:
+        """Asks Pacemaker to change the attribute; what it answers to that is kept."""
+        done = self._system.run([*self._command, *arguments], QUERY_TIMEOUT_SECONDS)
+        if done.status == 0:
+            self._telling.record_success()
+        else:
+            self._telling.record_failure(str(done.status), done.describe_error())
+        return done.status == 0

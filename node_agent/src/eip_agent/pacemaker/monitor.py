@@ -15,7 +15,7 @@ If Pacemaker alone crashes, what it ran goes on. Started again, it shows that as
 probe, which waits for whatever is under way in the cluster: for minutes, if a start takes so long.
 Only the results in the CIB tell the two apart.
 
-The threads that bring facts in: Pacemaker, Corosync's links, the state, the metadata service.
+The threads that bring facts in: Pacemaker and Corosync's links.
 
 Each step asks once, puts the answer on the board and returns the seconds until it should run again.
 """
@@ -25,13 +25,11 @@ from __future__ import annotations
 import dataclasses
 import os
 import xml.etree.ElementTree as ET
-from collections.abc import Collection, Mapping
-from typing import Any, Callable
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Callable, Protocol
 
 from eip_contract.report import MAX_NODES
 
-from eip_agent.arbiter import StatusTracker
-from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import (
@@ -39,7 +37,7 @@ from eip_agent.ownership import (
     SETTLING_SECONDS,
     find_lost_peers,
     get_resource_state,
-    update_imds_observation,
+    is_any_resource_starting,
 )
 from eip_agent.pacemaker.corosync import LinkQueryError, QuorumMode
 from eip_agent.pacemaker.crm_mon import (
@@ -49,8 +47,8 @@ from eip_agent.pacemaker.crm_mon import (
     list_cluster_nodes,
     parse_crm_mon,
 )
-from eip_agent.source import Sources
-from eip_agent.state import NEVER, VOTE_PENDING, ClusterView, LastAction, NodeState, StateStore
+from eip_agent.resources import apply_released_flag
+from eip_agent.state import NEVER, ClusterView, NodeState, StateStore
 from eip_agent.system import (
     QUERY_TIMEOUT_SECONDS,
     REAL_SYSTEM,
@@ -64,6 +62,34 @@ logger = Logger(__name__)
 
 _SOCKETS = (b"\0crmd".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/crmd")
 """Where the controller listens, by libqb's default and with its socket files."""
+
+
+class CrmMon(Protocol):
+    """Polls Pacemaker."""
+
+    def poll(self, node_name: str) -> tuple[ClusterView, str]:
+        """Return the parsed output of `crm_mon`, and its XML."""
+
+
+class ControllerProcess(Protocol):
+    """Detects that Pacemaker's controller has exited on this node."""
+
+    def remember(self) -> None:
+        """Identify the running controller, unless it is already known."""
+
+    def has_ended(self) -> bool:
+        """Return True, once, if the known controller has exited."""
+
+
+class Links(Protocol):
+    """Polls Corosync's links."""
+
+    def read(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
+        """Return the reachability by node ID, or None if Corosync is not running.
+
+        Raises:
+            NoReadingError: Corosync could not be queried.
+        """
 
 
 class Controller:
@@ -237,7 +263,6 @@ def _parts(root: ET.Element, name: str) -> set[str]:
 
 
 _STARTING_SECONDS, _TROUBLED_SECONDS, _HALF_SECONDS = 0.5, 2.0, 5.0
-_STATUS_STARTING_SECONDS, _FRESH_GRANT_SECONDS = 0.1, 30.0
 _STANDING_SECONDS, _STANDING_LOOKS = 30.0, 3
 """For so long, but at least for so many looks of a calm node, what was read last stands for looks
 that bring nothing: a look that fails is the absence of a reading, and no word of Pacemaker's."""
@@ -252,39 +277,36 @@ class ClusterMonitor:
         self,
         store: StateStore,
         settings: Settings,
-        sources: Sources,
+        *,
+        crm_mon: CrmMon,
+        controller: ControllerProcess,
+        links: Links,
     ) -> None:
         self._store, self._settings = store, settings
-        self._sources, self._system = sources, store.system
+        self._system = store.system
+        self._crm_mon, self._controller, self._links = crm_mon, controller, links
         self._asking_corosync = CallStatus("poll_corosync_links", store.system.monotonic)
         self._quorum = QuorumMode(store.system)
         self._probes = Probes(store.system)
         self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
         self._first_look_at: float | None = None
         self._links_at = self._joined_at = NEVER
-        self.state = StatusTracker(store, settings)
 
-    def observe(self) -> float:
+    def poll_pacemaker(self) -> float:
         """Asks Pacemaker, and reads notes that the resource agent left while nobody answered."""
         began = self._system.monotonic()
         known = self._store.snapshot()
-        seen, text = self._probes.checked(
-            lambda: self._sources.crm_mon.poll(known.node_name), known
-        )
+        seen, text = self._probes.checked(lambda: self._crm_mon.poll(known.node_name), known)
         unread = seen.state in _UNREADABLE
         if not unread:
-            self._sources.controller.remember()
+            self._controller.remember()
         mode = "unknown" if unread else self._quorum.of(seen, known.quorum_mode, began)
         with self._store.changed:
             if seen.node_name:
                 self._store.update(node_name=seen.node_name)
             before = self._store.snapshot()
             for name in self._settings.resources:
-                if self._store.runtime_files.clear_flag("released", name):
-                    logger.info(
-                        "Resource was stopped while the agent was unavailable", resource=name
-                    )
-                    self._store.set_last_action(name, LastAction("stopped", began))
+                apply_released_flag(self._store, name, began)
             self._note_reading(seen, gone=before.corosync_gone)
             if seen.state not in _UNREADABLE:
                 facts = self._facts(before, seen, began)
@@ -310,7 +332,7 @@ class ClusterMonitor:
         snapshot = self._store.snapshot()
         self._tell_membership(before.pacemaker, snapshot.pacemaker)
         self._store.readiness_wake.set()
-        if _starting(snapshot):
+        if is_any_resource_starting(snapshot):
             return _STARTING_SECONDS
         troubled = (
             seen.state not in ("online", "standby") or find_lost_peers(snapshot) or snapshot.orders
@@ -398,9 +420,9 @@ class ClusterMonitor:
                 quorate=after.quorate,
             )
 
-    def watch_links(self) -> float:
+    def poll_links(self) -> float:
         """Asks Corosync which nodes its links reach."""
-        if self._sources.controller.has_ended():
+        if self._controller.has_ended():
             self._store.cluster_wake.set()
         snapshot = self._store.peek()
         names = {
@@ -429,7 +451,7 @@ class ClusterMonitor:
         """What the links reach, None where that is not known, and whether Corosync is gone."""
         began = self._system.monotonic()
         try:
-            links = self._sources.links.read(names)
+            links = self._links.read(names)
         except LinkQueryError as error:
             self._asking_corosync.record_failure("unreadable", str(error))
             self._store.update(links_unread=True)
@@ -440,84 +462,3 @@ class ClusterMonitor:
             self._store.update(links_unread=False)
         self._links_at = began
         return links, links is None
-
-    def read_status(self) -> float:
-        """Reads the cluster's state from the table."""
-        began = self._system.monotonic()
-        try:
-            status = self._sources.arbiter.get_status(consistent=_starting(self._store.peek()))
-        except AwsError as error:
-            self._store.status_reads.record_failure(error.code, str(error))
-        else:
-            self._store.status_reads.record_success()
-            self.state.take(status, began)
-        if _starting(snapshot := self._store.snapshot()) or snapshot.vote == VOTE_PENDING:
-            return _STATUS_STARTING_SECONDS
-        # What an order had Pacemaker do is taken back once it is over.
-        ordered = self._store.peek().orders
-        calm = not ordered and self._store.report_interval_seconds >= self._settings.report_seconds
-        return self._settings.status_seconds if calm else self._settings.fast_report_seconds
-
-    def refresh_credentials(self) -> float:
-        """Renew the role's credentials if they are missing or expire soon.
-
-        This step has its own thread: a credentials endpoint that fails or hangs must not delay
-        `ask_metadata`, which is the only evidence that a node has while it cannot call AWS.
-        """
-        try:
-            self._sources.keyring.refresh()
-        except AwsError as error:
-            self._store.credential_refreshes.record_failure(error.code, str(error))
-            return self._settings.fast_report_seconds
-        self._store.credential_refreshes.record_success()
-        return self._settings.report_seconds
-
-    def ask_metadata(self) -> float:
-        """Read the public addresses of this instance from IMDS."""
-        ips, asked = None, self._system.monotonic()
-        try:
-            ips = self._sources.metadata.public_ips()
-        except AwsError as error:
-            self._store.imds_reads.record_failure(error.code, str(error))
-        else:
-            self._store.imds_reads.record_success()
-        if ips is not None and ips != self._store.peek().public_ips:
-            # EC2 took or gave an address: a connection that was made by the old one is dead.
-            self._sources.arbiter.close_ipv4_connections()
-        with self._store.changed:
-            snapshot = self._store.snapshot()
-            seen = {
-                name: each
-                for name in snapshot.last_actions
-                if (each := update_imds_observation(snapshot, name, ips, asked))
-            }
-            self._store.update(public_ips=ips, imds_observations=seen)
-        absent = any(not each.is_here for each in seen.values())
-        fresh = any(
-            snapshot.now - word.associated_at < _FRESH_GRANT_SECONDS
-            for word in snapshot.last_actions.values()
-        )
-        odd = ips is None or absent or _is_missed(snapshot, ips) or _is_disputed(snapshot)
-        near = fresh or _starting(snapshot) or odd
-        return self._settings.fast_report_seconds if near else self._settings.report_seconds
-
-
-def _starting(snapshot: NodeState) -> bool:
-    return any(word.state == "starting" for word in snapshot.last_actions.values())
-
-
-def _is_disputed(snapshot: NodeState) -> bool:
-    """Whether the state has another node hold what was started here: EC2 then knows which is so."""
-    held = {
-        name: snapshot.address(name)
-        for name, word in snapshot.last_actions.items()
-        if word.state == "started"
-    }
-    return any(a is not None and a.holder != snapshot.instance_id for a in held.values())
-
-
-def _is_missed(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
-    """Whether an address that is granted to this instance does not show here, or not yet."""
-    addresses = snapshot.status.addresses.values() if snapshot.status else ()
-    mine = (address.metadata_ip for address in addresses if address.holder == snapshot.instance_id)
-    return any(ip and ip not in ips for ip in mine)

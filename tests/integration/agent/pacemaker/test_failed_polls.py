@@ -10,14 +10,14 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from eip_agent.arbiter import StatusPoller, StatusTracker
 from eip_agent.config import Settings
 from eip_agent.ownership import get_resource_state, is_view_current
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError, is_corosync_stopped
-from eip_agent.pacemaker.monitor import ClusterMonitor
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, StateStore
 from eip_agent.system import CommandResult
-from support.agent.fake_sources import FakeCommands, fake_sources
+from support.agent.fake_sources import FakeCommands, build_cluster_monitor
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 HUNG, DISCONNECTED = ClusterView(), ClusterView(state="offline")
@@ -39,25 +39,26 @@ class Node:
         )
         self.board = StateStore("n1", ME, words, FakeCommands(lambda _: CommandResult("x", 0, "")))
         self.table: Any = SimpleNamespace(get_status=None)
-        sources = fake_sources(
-            arbiter=self.table,
+        self.monitor = build_cluster_monitor(
+            self.board,
             crm_mon=SimpleNamespace(poll=lambda _: (self.shows, "")),
             links=SimpleNamespace(read=self._read),
         )
-        self.watchers = ClusterMonitor(self.board, Settings(), sources)
+        tracker = StatusTracker(self.board, Settings())
+        self.status_poller = StatusPoller(self.board, Settings(), self.table, tracker)
 
     def poll(self, shows: ClusterView, after: float = 0.0) -> NodeState:
         """One look at the links and at Pacemaker, so many seconds after the last one."""
         self.now, self.shows = self.now + after, shows
-        self.watchers.watch_links()
-        self.watchers.observe()
+        self.monitor.poll_links()
+        self.monitor.poll_pacemaker()
         return self.board.snapshot()
 
     def read(self, found: Any, after: float = 1.0) -> NodeState:
         """One read of the table."""
         self.now += after
         self.table.get_status = lambda **_: found
-        self.watchers.read_status()
+        self.status_poller.poll()
         return self.board.snapshot()
 
     def _read(self, _: object) -> Any:
@@ -167,10 +168,10 @@ def test_nobody_says_offline_between_corosyncs_return_and_the_next_look(node: No
     """Pacemaker may start its resources by then, and a look may take seconds."""
     node.links = None
     assert node.poll(DISCONNECTED).pacemaker.state == "offline"
-    node.watchers.watch_links()
+    node.monitor.poll_links()
     assert node.board.snapshot().pacemaker.state == "offline"
     node.links = {2: False}
-    node.watchers.watch_links()
+    node.monitor.poll_links()
     assert node.board.snapshot().pacemaker.state == "unknown"
 
 

@@ -18,7 +18,7 @@ def test_a_refused_start_is_forgotten_once_the_cluster_has_been_whole_for_a_whil
 ) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    clean_up.note("eip", 10.0)
+    clean_up.record_failure("eip", 10.0)
     apart: dict[str, Any] = {"links": {2: False}, "status": status(PEER)}
     clean_up.step(at(11.0, **apart))
     clean_up.step(at(12.0))
@@ -37,7 +37,7 @@ def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
 ) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    clean_up.note("eip", 10.0)
+    clean_up.record_failure("eip", 10.0)
     clean_up.step(at(40.0, pacemaker=with_view()))
     assert clean_up.resources == [], "it seems to be gone"
     word = {"eip": LastAction("stopped", 10.0)}
@@ -54,7 +54,7 @@ def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
 def test_what_is_owed_outlives_a_full_disk_and_is_kept_once_there_is_room(tmp_path: Path) -> None:
     folder = tmp_path / "not there"
     clean_up = clean_up_in(folder, Pacemaker().run)
-    clean_up.note("eip", 10.0)
+    clean_up.record_failure("eip", 10.0)
     assert clean_up.resources == ["eip"]
     folder.mkdir()
     clean_up.step(at(11.0))
@@ -64,7 +64,7 @@ def test_what_is_owed_outlives_a_full_disk_and_is_kept_once_there_is_room(tmp_pa
 def test_nothing_is_cleaned_up_while_the_resource_starts_or_runs(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    clean_up.note("eip", 10.0)
+    clean_up.record_failure("eip", 10.0)
     for now in (12.0, 15.0, 18.0):
         clean_up.step(at(now, last_actions={"eip": LastAction("starting", now)}))
     assert not pacemaker.asked
@@ -75,7 +75,7 @@ def test_refused_starts_are_remembered_across_restarts_and_tried_again_while_pac
 ) -> None:
     pacemaker = Pacemaker()
     before = clean_up_in(tmp_path, pacemaker.run)
-    before.note("eip", 0.0)
+    before.record_failure("eip", 0.0)
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     assert clean_up.resources == ["eip"]
     pacemaker.error = "exit status 1"
@@ -89,12 +89,12 @@ def test_refused_starts_are_remembered_across_restarts_and_tried_again_while_pac
 
 def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Path) -> None:
     def run(_: list[str]) -> str:
-        clean_up.note("vip", 40.0)
+        clean_up.record_failure("vip", 40.0)
         return ""
 
     clean_up = clean_up_in(tmp_path, run)
-    clean_up.note("eip", 1.0)
-    clean_up.note("vip", 24.0)
+    clean_up.record_failure("eip", 1.0)
+    clean_up.record_failure("vip", 24.0)
     clean_up.step(at(37.0))
     clean_up.step(at(40.0))
     assert clean_up.resources == ["eip", "vip"]
@@ -137,7 +137,7 @@ def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_
 def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    clean_up.note("eip", 1.0)
+    clean_up.record_failure("eip", 1.0)
     for now in range(10, 40):
         clean_up.step(at(float(now), cluster_error="no answer"))
     assert not pacemaker.asked
@@ -149,7 +149,7 @@ def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Pat
     served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
     for minute in range(1, 8):
         now = 60.0 * minute
-        clean_up.note("eip", now)
+        clean_up.record_failure("eip", now)
         for after in (1, 3):
             clean_up.step(at(now + after, pacemaker=served))
         assert len(pacemaker.asked) == minute
@@ -159,7 +159,7 @@ def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Pat
 def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    clean_up.note("eip", 1.0)
+    clean_up.record_failure("eip", 1.0)
     served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
     for now in range(10, 300):
         clean_up.step(at(float(now), pacemaker=served))
@@ -171,7 +171,7 @@ def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path)
 def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    clean_up.note("eip", 1.0)
+    clean_up.record_failure("eip", 1.0)
     view = with_view(failed_here=frozenset({"eip"}), lost=frozenset({"n3"}))
     words = {"eip": LastAction("started", 0.0)}
     for now in (10.0, 12.0):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from eip_agent.health import HEALTH_ATTRIBUTE
+from eip_agent.pacemaker.actions import HEALTH_ATTRIBUTE
 from eip_agent.pacemaker.cib import (
     Cib,
     ClusterTooLargeError,

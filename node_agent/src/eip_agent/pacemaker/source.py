@@ -1,0 +1,197 @@
+"""Pacemaker as the agent's role source. The daemon imports no other module of this package."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from functools import partial
+from typing import Callable
+
+from eip_contract.report import RequestProgress
+
+from eip_agent.aws.client import (
+    AwsClock,
+)
+from eip_agent.config import Settings
+from eip_agent.health import HealthMonitor
+from eip_agent.heartbeat import Reporter
+from eip_agent.log import Logger
+from eip_agent.pacemaker.actions import (
+    FailoverRequests,
+    FailureCleanup,
+    HealthAttribute,
+    NodeAttribute,
+    Reprobe,
+)
+from eip_agent.pacemaker.corosync import CommandLinks, LibraryLinks, read_qdevice_node_count
+from eip_agent.pacemaker.monitor import (
+    ClusterMonitor,
+    Controller,
+    ControllerProcess,
+    CrmMon,
+    CrmMonCommand,
+    Links,
+    is_uninstalled,
+)
+from eip_agent.pacemaker.readiness import CibCopy, ReadinessCheck, copy_cib
+from eip_agent.source import Task
+from eip_agent.state import StateStore
+from eip_agent.system import ToolRunner
+
+logger = Logger(__name__)
+
+_ACTION_SECONDS, _STEADY_ACTION_SECONDS = 1.0, 3.0
+
+
+@dataclass(frozen=True)
+class PacemakerEnvironment:
+    """The interfaces to Pacemaker and Corosync, which the simulation replaces with fakes.
+
+    Attributes:
+        crm_mon: Polls Pacemaker.
+        controller: Detects a crash of Pacemaker.
+        copy_cib: Copies the CIB, so that Pacemaker's scheduler can be queried.
+        links: Polls Corosync's links.
+        quorum_device_nodes: Returns the number of nodes in corosync.conf if the arbiter is its
+            quorum device, and 0 otherwise.
+    """
+
+    crm_mon: CrmMon
+    controller: ControllerProcess
+    copy_cib: Callable[[Settings], CibCopy]
+    links: Links
+    quorum_device_nodes: Callable[[], int]
+
+
+def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
+    """Return the interfaces to Pacemaker and Corosync on a real node."""
+    return PacemakerEnvironment(
+        crm_mon=CrmMonCommand(settings),
+        controller=Controller(),
+        copy_cib=copy_cib,
+        links=_open_links(settings),
+        quorum_device_nodes=read_qdevice_node_count,
+    )
+
+
+def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
+    if not settings.corosync_cfgtool:
+        try:
+            return LibraryLinks()
+        except (OSError, AttributeError):  # Corosync's before 3.1.1 does not have the function
+            logger.info("Corosync library unavailable; using corosync-cfgtool")
+    return CommandLinks(shlex.split(settings.corosync_cfgtool or "corosync-cfgtool"))
+
+
+class PacemakerSource:
+    """Implements `RoleSource` with the components of this package."""
+
+    def __init__(
+        self,
+        store: StateStore,
+        settings: Settings,
+        environment: PacemakerEnvironment,
+        *,
+        reporter: Reporter,
+        clock: AwsClock,
+    ) -> None:
+        self._store, self._settings = store, settings
+        self._environment, self._reporter, self._clock = environment, reporter, clock
+        self._system = system = store.system
+
+        crm_resource = self._tool("crm_resource")
+        self._cleanup = FailureCleanup(
+            store.runtime_files, settings.resources, crm_resource, system.monotonic()
+        )
+        self._reprobe = Reprobe(crm_resource)
+        self._failover_requests = FailoverRequests(crm_resource, self._tool("crm_attribute"))
+        self._node_attribute = NodeAttribute(
+            settings, self._tool("attrd_updater"), self._tool("cibadmin")
+        )
+
+        self._monitor = ClusterMonitor(
+            store,
+            settings,
+            crm_mon=environment.crm_mon,
+            controller=environment.controller,
+            links=environment.links,
+        )
+        self._health = HealthMonitor(settings, HealthAttribute(system))
+        self._readiness = ReadinessCheck(store, settings, environment.copy_cib)
+
+    def run_first_poll(self) -> None:
+        """Start the quorum device if it is configured, then poll Corosync and Pacemaker."""
+        self._start_quorum_device()
+        # Only a link poll shows that Corosync is not running, which the Pacemaker poll must know.
+        # The second link poll uses the node IDs that Pacemaker returned.
+        self._monitor.poll_links()
+        self._monitor.poll_pacemaker()
+        self._monitor.poll_links()
+
+    def list_poll_tasks(self) -> list[Task]:
+        """Return the tasks that poll Pacemaker and Corosync's links."""
+        return [
+            Task(self._monitor.poll_pacemaker, self._store.cluster_wake),
+            Task(self._monitor.poll_links),
+        ]
+
+    def list_action_tasks(self) -> list[Task]:
+        """Return the tasks that change Pacemaker's state or query its scheduler."""
+        return [
+            Task(self._run_actions, self._store.action_wake),
+            Task(self._health.step),
+            Task(self._readiness.step, self._store.readiness_wake),
+        ]
+
+    def on_failure(self, resource: str) -> None:
+        """Schedule the cleanup of a failed action, for which Pacemaker bans this node.
+
+        The store is updated immediately, because the next report must continue the claim.
+        """
+        with self._store.changed:
+            self._cleanup.record_failure(resource, self._system.monotonic())
+            self._store.update(pending_cleanups=frozenset(self._cleanup.resources))
+
+    def list_pending_cleanups(self) -> list[str]:
+        """Return the resources that have a failure left to clean up."""
+        return self._cleanup.resources
+
+    def list_failing_checks(self) -> list[str]:
+        """Return the names of the health checks that make this node red."""
+        return self._health.failing
+
+    def get_request_progress(self) -> RequestProgress | None:
+        """Return the progress of a failover request that targets this node, if there is one."""
+        return self._failover_requests.progress
+
+    def is_uninstalled(self) -> bool:
+        """Return True if Pacemaker confirms that no resource uses our resource agent."""
+        return is_uninstalled(self._store.peek(), self._system)
+
+    def _tool(self, command: str) -> ToolRunner:
+        return partial(self._system.try_command, [command])
+
+    def _start_quorum_device(self) -> None:
+        """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
+        if self._store.peek().ballot is None and self._environment.quorum_device_nodes():
+            from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
+
+            voter = QuorumDevice(self._store, self._settings, self._reporter)
+            self._system.start_thread(voter.run)
+
+    def _run_actions(self) -> float:
+        self._start_quorum_device()
+        snapshot = self._store.snapshot()
+        self._cleanup.step(snapshot)
+        with self._store.changed:
+            owed = frozenset(self._cleanup.resources)
+            if owed != self._store.peek().pending_cleanups:
+                self._store.update(pending_cleanups=owed)
+        self._reprobe.step(snapshot)
+        if self._failover_requests.step(snapshot, self._clock.now_ms()):
+            self._store.update()
+        self._node_attribute.step(snapshot)
+        if snapshot.orders:
+            return self._settings.claim_seconds
+        is_calm = not owed and self._store.report_interval_seconds >= self._settings.report_seconds
+        return _STEADY_ACTION_SECONDS if is_calm else _ACTION_SECONDS
