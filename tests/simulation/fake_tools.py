@@ -169,11 +169,11 @@ class FakeController:
     def __init__(self, node: Node) -> None:
         self._peer, self._life = node.peer, 0
 
-    def remember(self) -> None:
+    def identify(self) -> None:
         if not self._life and self._peer.stack == "up":
             self._life = self._peer.lives
 
-    def has_ended(self) -> bool:
+    def has_exited(self) -> bool:
         if not self._life or (self._peer.stack == "up" and self._peer.lives == self._life):
             return False
         self._life = 0

@@ -162,7 +162,7 @@ def get_incarnation(agent: Agent) -> int:
 
 def get_last_report(agent: Agent) -> NodeReport | None:
     """Return the newest report that the agent has built."""
-    return agent._reporter.last
+    return agent._reporter.last_report
 
 
 def get_status(agent: Agent) -> ClusterStatus | None:

@@ -254,9 +254,9 @@ class RequestHandler:
 
     def _taken(self, now: float) -> Mapping[str, Any] | None:
         """What AWS took last: that is what this node has said."""
-        if self._publisher.taken is None:
+        if self._publisher.last_sent is None:
             return None
-        report, at = self._publisher.taken
+        report, at = self._publisher.last_sent
         return {
             "incarnation": report.incarnation,
             "seq": report.seq,
@@ -267,9 +267,9 @@ class RequestHandler:
     def _describe(self) -> Mapping[str, Any]:
         """Everything that an operator may want to see."""
         snapshot = self._store.snapshot()
-        last, store = self._reporter.last, self._store
+        last, store = self._reporter.last_report, self._store
         status = snapshot.status
-        second = (store.function_url_calls.error or "ok") if self._publisher.second else "none"
+        second = (store.function_url_calls.error or "ok") if self._publisher.alternate else "none"
         calls = {
             "eventbridge": store.eventbridge_calls,
             "function_url": store.function_url_calls,
@@ -286,7 +286,7 @@ class RequestHandler:
             "version": __version__,
             "report": None if last is None else last.to_detail(),
             "reports_sent": self._publisher.sent_count,
-            "conflicting_report": self._reporter.passed_over,
+            "conflicting_report": self._reporter.conflicting_report,
             "last_sent": self._taken(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
             "publishing": snapshot.publish_error or "ok",
@@ -300,7 +300,7 @@ class RequestHandler:
             "credentials": store.credential_refreshes.error or "ok",
             "cache_writes": store.cache_writes.error or "ok",
             "duration_seconds": {
-                **self._reporter.lasts_seconds(),
+                **self._reporter.get_state_ages_seconds(),
                 "publishing": store.eventbridge_calls.failing_seconds,
                 "cluster_polls": store.cluster_polls.failing_seconds,
                 "state_reads": store.status_reads.failing_seconds,

@@ -196,7 +196,7 @@ class Agent:
         self._status_cache.load()
         during(self._source.run_first_poll)
         during(self._status_poller.poll)
-        for way in (self._publisher, self._publisher.second):
+        for way in (self._publisher, self._publisher.alternate):
             if way is not None:
                 way.start()
         self._server.start()

@@ -51,21 +51,21 @@ _CALM_CHANCE_SECONDS = 1.5
 class Publisher:
     """Sends by one way what `offer` hands over; a report that is overtaken before is dropped.
 
-    `second` is another way, which takes what is urgent, and what this one could not send. What that
-    one could not send comes here.
+    `alternate` publishes via the other transport. It receives urgent reports, and each of the two
+    publishers receives the reports that the other failed to send.
     """
 
     def __init__(
         self,
         put: Callable[[NodeReport], None],
         outcome: CallStatus,
-        second: Publisher | None = None,
+        alternate: Publisher | None = None,
         system: System = REAL_SYSTEM,
     ) -> None:
         self._system = system
-        self._put, self._outcome, self.second = put, outcome, second
-        if second is not None:
-            second.second = self
+        self._put, self._outcome, self.alternate = put, outcome, alternate
+        if alternate is not None:
+            alternate.alternate = self
         self._changed = system.new_condition()
         self._next: NodeReport | None = None
         self.newest = (0, -1)
@@ -75,21 +75,21 @@ class Publisher:
         """Until when the other way has the first chance with the next report; 0 for none."""
 
         self._sent: Callable[[NodeReport], None] = self._note_sent
-        if second is not None:
-            second._sent = self._note_sent  # noqa: SLF001 - one counts what went by both
+        if alternate is not None:
+            alternate._sent = self._note_sent  # noqa: SLF001 - one counts what went by both
         self._sent_seq = -1
         self.sent_count = 0
-        self.taken: tuple[NodeReport, float] | None = None
+        self.last_sent: tuple[NodeReport, float] | None = None
         """The last report that AWS took, and when it did, by this machine's seconds."""
 
     def offer(self, report: NodeReport, *, urgent: bool = False, repeated: bool = False) -> None:
         """Hands over the newest report and returns at once; a repeated one tells no news."""
-        is_well = self.second is not None and self.second.is_well
+        is_well = self.alternate is not None and self.alternate.is_well
         its_turn = repeated and not urgent and report.seq % 2 == 1
         chance = _CHANCE_SECONDS if urgent else _CALM_CHANCE_SECONDS if its_turn else 0.0
         self._hand_over(report, chance if is_well else 0.0)
         if urgent or its_turn:
-            self.offer_second(report)
+            self.offer_to_alternate(report)
 
     def _hand_over(self, report: NodeReport, chance_seconds: float = 0.0) -> None:
         with self._changed:
@@ -106,8 +106,8 @@ class Publisher:
         return bool(
             self._gives_way_until
             and self._next
-            and self.taken
-            and _number(self.taken[0]) >= _number(self._next)
+            and self.last_sent
+            and _number(self.last_sent[0]) >= _number(self._next)
         )
 
     @property
@@ -115,10 +115,10 @@ class Publisher:
         """Whether the last report that was sent by this way arrived."""
         return not self._outcome.error and self._outcome.succeeded_at > float("-inf")
 
-    def offer_second(self, report: NodeReport) -> None:
+    def offer_to_alternate(self, report: NodeReport) -> None:
         """Hands a report to the second way, if there is one that has not had it or a newer one."""
-        if self.second is not None:
-            self.second._hand_over(report)  # noqa: SLF001 - each is the other's second way
+        if self.alternate is not None:
+            self.alternate._hand_over(report)  # noqa: SLF001 - each is the other's second way
 
     def wait_sent(self, seq: int, seconds: float) -> bool:
         """Waits until a report with this `seq` or a later one is sent, at most so long.
@@ -148,7 +148,7 @@ class Publisher:
                 self._put(report)
             except AwsError as error:
                 self._outcome.record_failure(error.code, str(error))
-                self.offer_second(report)
+                self.offer_to_alternate(report)
                 continue
             self._outcome.record_success()
             self._sent(report)
@@ -156,8 +156,8 @@ class Publisher:
     def _note_sent(self, report: NodeReport) -> None:
         """By whichever way; the same one is counted once."""
         with self._changed:
-            if self.taken is None or _number(report) > _number(self.taken[0]):
-                self.taken = report, self._system.monotonic()
+            if self.last_sent is None or _number(report) > _number(self.last_sent[0]):
+                self.last_sent = report, self._system.monotonic()
                 self._sent_seq, self.sent_count = report.seq, self.sent_count + 1
             self._changed.notify_all()
 
@@ -189,8 +189,8 @@ class Reporter:
         self._next_seq = 0
         self._sent_at = NEVER
         self._since: dict[str, tuple[str, float]] = {}
-        self.last: NodeReport | None = None
-        self.passed_over = ""
+        self.last_report: NodeReport | None = None
+        self.conflicting_report = ""
         """The report of this node in the table that was ahead of this agent; empty if none was."""
 
     @property
@@ -212,10 +212,10 @@ class Reporter:
             return False
         # An agent that restarts within a second finds its own last life there.
         if self._next_seq or known[0] > self._incarnation + 1:
-            self.passed_over = f"{known[0]}.{known[1]}"
+            self.conflicting_report = f"{known[0]}.{known[1]}"
             logger.warning(
                 "The arbiter has a newer report for this node than this agent has sent",
-                arbiter_report=self.passed_over,
+                arbiter_report=self.conflicting_report,
                 next_report=f"{self._incarnation}.{self._next_seq}",
             )
         self._incarnation, self._next_seq = known[0] + 1, 0
@@ -228,24 +228,24 @@ class Reporter:
             unheard = self._keep_ahead(snapshot)
             report = self._draft(snapshot)
             news = (
-                self.last is None
+                self.last_report is None
                 or unheard
                 or contents.extract_significant_fields(report)
-                != contents.extract_significant_fields(self.last)
+                != contents.extract_significant_fields(self.last_report)
             )
             if news or self._system.monotonic() >= self._due_at():
                 self._send(report, urgent=contents.is_urgent(snapshot, report), repeated=not news)
-            elif (taken := self._publisher.taken) and contents.is_report_undelivered(
+            elif (taken := self._publisher.last_sent) and contents.is_report_undelivered(
                 snapshot, *taken
             ):
-                self._publisher.offer_second(taken[0])
+                self._publisher.offer_to_alternate(taken[0])
             return self._due_at() - self._system.monotonic()
 
     def flush(self, seconds: float) -> None:
         """Sends what is news, and waits at most so long until the newest report is sent."""
         self.tick()
-        if self.last is not None:
-            self._publisher.wait_sent(self.last.seq, seconds)
+        if self.last_report is not None:
+            self._publisher.wait_sent(self.last_report.seq, seconds)
 
     def shut_down(self, *, left: bool = False) -> None:
         """Sends a last report; nothing is released, as Pacemaker has not stopped anything."""
@@ -257,14 +257,14 @@ class Reporter:
         self._publisher.wait_sent(report.seq, 1.0)
 
     def _due_at(self) -> float:
-        within = 0.0 if self.last is None else self.last.next_report_within_ms / 1000
+        within = 0.0 if self.last_report is None else self.last_report.next_report_within_ms / 1000
         if self._store.publish_error:
             within = min(within, self._settings.fast_report_seconds)
         return self._sent_at + within
 
     def _send(self, report: NodeReport, *, urgent: bool, repeated: bool = False) -> None:
         self._next_seq += 1
-        self.last, self._sent_at = report, self._system.monotonic()
+        self.last_report, self._sent_at = report, self._system.monotonic()
         self._store.report_interval_seconds = report.next_report_within_ms / 1000
         self._publisher.offer(report, urgent=urgent, repeated=repeated)
         if report.cause != "heartbeat":
@@ -326,7 +326,7 @@ class Reporter:
             followed=snapshot.pacemaker.followed,
             ballot=contents.get_current_ballot(snapshot),
         )
-        return dataclasses.replace(report, cause=contents.classify_cause(self.last, report))
+        return dataclasses.replace(report, cause=contents.classify_cause(self.last_report, report))
 
     def _resource(self, snapshot: NodeState, name: str, state: str, shown_ms: int) -> ResourceState:
         word, claim = snapshot.last_actions.get(name), None
@@ -338,7 +338,7 @@ class Reporter:
         )
         return contents.with_placement(snapshot, name, said)
 
-    def lasts_seconds(self) -> dict[str, float]:
+    def get_state_ages_seconds(self) -> dict[str, float]:
         """For how long each state has been what it is: `pacemaker`, `quorum` and `health`."""
         now = self._system.monotonic()
         with self._store.changed:

@@ -33,7 +33,7 @@ def test_an_agent_that_the_table_is_ahead_of_goes_on_above_it(tmp_path: Path) ->
     assert node.report().incarnation == 1
     first = node.report(status=ahead(8, 4), status_at=1.0)
     assert (first.incarnation, first.seq) == (9, 0)
-    assert node.reporter.passed_over == "8.4"
+    assert node.reporter.conflicting_report == "8.4"
     assert node.reporter.next_report_number == (9, 1)
     node.report(status=ahead(9, 0), status_at=2.0)
     assert node.reporter.next_report_number == (9, 1), "its own report is not ahead of it"

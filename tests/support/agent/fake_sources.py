@@ -29,5 +29,5 @@ class FakeCommands(System):
 
 def build_cluster_monitor(store: StateStore, crm_mon: Any, links: Any = None) -> ClusterMonitor:
     """Return a monitor that polls the given fakes and a controller that never exits."""
-    controller: Any = SimpleNamespace(remember=lambda: None, has_ended=lambda: False)
+    controller: Any = SimpleNamespace(identify=lambda: None, has_exited=lambda: False)
     return ClusterMonitor(store, Settings(), crm_mon=crm_mon, controller=controller, links=links)

@@ -137,8 +137,8 @@ def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once
     publisher.offer(dataclasses.replace(report(), seq=3))
     assert publisher.wait_sent(3, 5), "what went by the other way is sent"
     assert (by_bus, by_url, publisher.sent_count) == ([1, 2], [2, 3], 3)
-    publisher.offer_second(dataclasses.replace(report(), seq=2))
-    publisher.offer_second(dataclasses.replace(report(), seq=4))
+    publisher.offer_to_alternate(dataclasses.replace(report(), seq=2))
+    publisher.offer_to_alternate(dataclasses.replace(report(), seq=4))
     wait_until(lambda: by_url == [2, 3, 4], "an older one is not sent again")
 
 

@@ -22,7 +22,7 @@ class Sent:
     def __init__(self) -> None:
         self.reports: list[NodeReport] = []
         self.urgent: list[NodeReport] = []
-        self.taken: tuple[NodeReport, float] | None = None
+        self.last_sent: tuple[NodeReport, float] | None = None
 
     def offer(self, report: NodeReport, *, urgent: bool = False, repeated: bool = False) -> None:
         assert not repeated or self.reports
@@ -30,7 +30,7 @@ class Sent:
         if urgent:
             self.urgent.append(report)
 
-    def offer_second(self, report: NodeReport) -> None:
+    def offer_to_alternate(self, report: NodeReport) -> None:
         self.urgent.append(report)
 
     def wait_sent(self, _seq: int, _seconds: float) -> bool:

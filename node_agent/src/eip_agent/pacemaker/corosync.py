@@ -255,7 +255,7 @@ class QuorumMode:
         self._asking = CallStatus("poll_corosync_quorum", system.monotonic)
         self._asked: tuple[object, float] = (None, NEVER)
 
-    def of(self, seen: ClusterView, known: str, now: float) -> str:
+    def get_mode(self, seen: ClusterView, known: str, now: float) -> str:
         """The mode now; `known` is the last one, which stands while there is no need to ask."""
         who, (asked_for, at) = (seen.members, seen.node_ids), self._asked
         if known != "unknown" and who == asked_for and now - at < _AGAIN_SECONDS:

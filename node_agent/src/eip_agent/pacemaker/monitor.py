@@ -74,10 +74,10 @@ class CrmMon(Protocol):
 class ControllerProcess(Protocol):
     """Detects that Pacemaker's controller has exited on this node."""
 
-    def remember(self) -> None:
+    def identify(self) -> None:
         """Identify the running controller, unless it is already known."""
 
-    def has_ended(self) -> bool:
+    def has_exited(self) -> bool:
         """Return True, once, if the known controller has exited."""
 
 
@@ -98,7 +98,7 @@ class Controller:
     def __init__(self) -> None:
         self._pid = 0
 
-    def remember(self) -> None:
+    def identify(self) -> None:
         """Finds out which process it is, once in each of its lives."""
         for address in () if self._pid else _SOCKETS:
             try:
@@ -107,7 +107,7 @@ class Controller:
                 continue
             return
 
-    def has_ended(self) -> bool:
+    def has_exited(self) -> bool:
         """Whether the one that was found has ended since; tells it once."""
         if not self._pid:
             return False
@@ -299,8 +299,8 @@ class ClusterMonitor:
         seen, text = self._probes.checked(lambda: self._crm_mon.poll(known.node_name), known)
         unread = seen.state in _UNREADABLE
         if not unread:
-            self._controller.remember()
-        mode = "unknown" if unread else self._quorum.of(seen, known.quorum_mode, began)
+            self._controller.identify()
+        mode = "unknown" if unread else self._quorum.get_mode(seen, known.quorum_mode, began)
         with self._store.changed:
             if seen.node_name:
                 self._store.update(node_name=seen.node_name)
@@ -422,7 +422,7 @@ class ClusterMonitor:
 
     def poll_links(self) -> float:
         """Asks Corosync which nodes its links reach."""
-        if self._controller.has_ended():
+        if self._controller.has_exited():
             self._store.cluster_wake.set()
         snapshot = self._store.peek()
         names = {

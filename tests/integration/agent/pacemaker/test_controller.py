@@ -45,19 +45,19 @@ def listening(path: Path) -> Iterator[subprocess.Popen[str]]:
 
 def test_an_end_is_told_once(listening: subprocess.Popen[str], path: Path) -> None:
     watched = Controller()
-    assert not watched.has_ended(), "nobody is known yet"
-    watched.remember()
-    assert not watched.has_ended()
+    assert not watched.has_exited(), "nobody is known yet"
+    watched.identify()
+    assert not watched.has_exited()
     listening.kill()
     listening.wait()
-    wait_until(watched.has_ended, "its end is noticed")
-    assert not watched.has_ended()
-    watched.remember()
-    assert not watched.has_ended(), f"nobody listens at {path} any more"
+    wait_until(watched.has_exited, "its end is noticed")
+    assert not watched.has_exited()
+    watched.identify()
+    assert not watched.has_exited(), f"nobody listens at {path} any more"
 
 
 def test_where_nobody_listens_nothing_ends(path: Path) -> None:
     watched = Controller()
-    watched.remember()
+    watched.identify()
     assert not path.exists()
-    assert not watched.has_ended()
+    assert not watched.has_exited()
