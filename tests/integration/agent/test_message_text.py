@@ -23,16 +23,19 @@ TEXTS = {
 }
 REPLACE_TEXT = """
 import os
-from eip_agent.calls import channel, commands, outcome
-from eip_agent.conclude import verdicts
+from eip_agent.aws.http import AwsError
+from eip_agent.log import CallStatus
+from eip_agent.ownership import Decision
+from eip_agent.system import CommandError, CommandResult
 
 if text := os.environ.get("REPLACEMENT_TEXT"):
-    failed, init = outcome.Outcome.failed, verdicts.Verdict.__init__
-    channel.ExchangeError.__str__ = commands.NoAnswerError.__str__ = lambda self: text
-    commands.Ended.trouble = lambda self, *_: text
-    outcome.Outcome.failed = lambda self, code, _message: failed(self, code, text)
-    verdicts.Verdict.__init__ = lambda self, result, _reason, *more, **named: init(
-        self, result, text, *more, **named
+    record_failure, init = CallStatus.record_failure, Decision.__init__
+    AwsError.__str__ = CommandError.__str__ = lambda self: text
+    assert hasattr(CommandResult, "describe_error")
+    CommandResult.describe_error = lambda self, *_: text
+    CallStatus.record_failure = lambda self, code, _message: record_failure(self, code, text)
+    Decision.__init__ = lambda self, outcome, reason, *args, **kwargs: init(
+        self, outcome, text, *args, **kwargs
     )
 """
 OCF_SUCCESS, OCF_ERR_GENERIC, OCF_NOT_RUNNING = 0, 1, 7
