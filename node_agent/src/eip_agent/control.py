@@ -152,7 +152,7 @@ class ControlServer(threading.Thread):
             return self._reply_to(request, lambda: not _hung_up(connection))
         except Exception as error:  # noqa: BLE001 - whoever asks gets an answer, whatever fails here
             reason = f"{type(error).__name__}: {error}"[:200]
-            logger.warning(
+            logger.error(  # noqa: TRY400 - one line per request, without a traceback
                 "Internal error while handling a request", action=request.get("op"), reason=reason
             )
             return build_error_response(RequestError.INTERNAL_ERROR, reason)

@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import fcntl
+import logging
 import os
 import signal
 import socket
@@ -44,7 +45,7 @@ from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient, InstanceMe
 from eip_agent.config import Settings
 from eip_agent.control import ControlServer, Handler, RequestHandler
 from eip_agent.heartbeat import Publisher, Reporter
-from eip_agent.log import CallStatus, Logger, configure_logging, log_crash
+from eip_agent.log import CallStatus, Logger, configure_logging, get_journal_prefix, log_crash
 from eip_agent.pacemaker.source import (
     PacemakerEnvironment,
     PacemakerSource,
@@ -356,7 +357,8 @@ def _be_the_only_one(lock: str) -> None:
         try:
             fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            sys.exit("eip-agent: an agent is already running here. Type: eip-agent status")
+            prefix = get_journal_prefix(logging.ERROR)
+            sys.exit(f"{prefix}eip-agent: an agent is already running here. Run: eip-agent status")
 
 
 class _Watchdog:

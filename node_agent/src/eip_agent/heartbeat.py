@@ -267,7 +267,11 @@ class Reporter:
         self.last_report, self._sent_at = report, self._system.monotonic()
         self._store.report_interval_seconds = report.next_report_within_ms / 1000
         self._publisher.offer(report, urgent=urgent, repeated=repeated)
-        if report.cause != "heartbeat":
+        if report.cause == "heartbeat":
+            logger.debug(
+                "Sending heartbeat", seq=report.seq, next_within_ms=report.next_report_within_ms
+            )
+        else:
             states = (f"{name}:{raw.state}" for name, raw in sorted(report.resources.items()))
             logger.info(
                 "Sending report",

@@ -35,6 +35,10 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Callable, Generic, TypeVar
 
+from eip_agent.log import Logger
+
+logger = Logger(__name__)
+
 ToolRunner = Callable[[list[str]], str]
 """`System.try_command` for one command."""
 
@@ -90,6 +94,8 @@ def run_command(
 ) -> CommandResult:
     """Runs a command to its end; `environment` is added to our own, `user` says as whom."""
     name = os.path.basename(command[0])
+    # Arguments and output are not logged: `unreachable_command` and the CIB can contain secrets.
+    logger.debug("Running command", command=name, timeout_seconds=timeout_seconds)
     try:
         done = subprocess.run(
             command,
@@ -104,6 +110,7 @@ def run_command(
         return CommandResult(name, None, "", f"no answer within {timeout_seconds:g} s")
     except OSError as error:
         return CommandResult(name, None, "", f"cannot be run: {error.strerror}")
+    logger.debug("Command exited", command=name, exit_code=done.returncode)
     texts = (text.decode("utf-8", "replace") for text in (done.stdout, done.stderr))
     return CommandResult(name, done.returncode, *texts)
 

@@ -17,6 +17,7 @@ A transient node attribute travels as far as Corosync's membership does, and is 
 
 from __future__ import annotations
 
+import logging
 import re
 from dataclasses import dataclass
 
@@ -191,9 +192,10 @@ class Reprobe:
             return
         self._look_at[resource] = snapshot.now + _LOOK_AGAIN_SECONDS
         trouble = self._run(["--refresh", "--resource", resource, "--node", snapshot.node_name])
-        logger.info(
-            "Requested a probe after losing the floating IP", resource=resource, reason=trouble
-        )
+        if trouble:
+            logger.warning("Cannot request a probe", resource=resource, reason=trouble)
+        else:
+            logger.info("Requested a probe after losing the floating IP", resource=resource)
 
 
 LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
@@ -325,7 +327,10 @@ class FailoverRequests:
             return
         order, printable = followed.progress.id, re.sub("[^ -~]", " ", detail)[:120]
         followed.progress = RequestProgress(order, state, printable)
-        logger.info("Failover request state changed", request=order, state=state, details=printable)
+        level = logging.WARNING if state == "failed" else logging.INFO
+        logger.log(
+            level, "Failover request state changed", request=order, state=state, details=printable
+        )
 
 
 def _why_not_now(snapshot: NodeState, since: float) -> str:
@@ -402,9 +407,7 @@ class NodeAttribute:
             self._trouble = self._run(["--name", INSTANCE_ATTRIBUTE, "--update", value])
             self._ban = self._ban if self._trouble else ban
             if self._trouble and not before:
-                logger.warning(
-                    "Cannot share this node's instance ID through Pacemaker", reason=self._trouble
-                )
+                logger.warning("Cannot set the instance ID node attribute", reason=self._trouble)
 
 
 _HEALTH_REFRESH_SECONDS = 60.0
