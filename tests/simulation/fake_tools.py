@@ -78,7 +78,7 @@ class FakeTools:
         if is_disconnected:
             return ClusterView(state="offline"), ""
         if error:
-            return ClusterView(unreadable=error.describe_error()), ""
+            return ClusterView(error=error.describe_error()), ""
         view = self._node.pacemaker_view()
         return view, self._crm_mon_xml(view)
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from simulation.configuration import GROUP
 from simulation.pacemaker_state import Peer, state_of
-from simulation.product import UNREACHABLE_SUFFIX, ClusterView
+from simulation.product import UNREACHABLE_SUFFIX, ClusterView, NodeMembership, ResourceStatus
 
 if TYPE_CHECKING:
     from simulation.pacemaker_transitions import Transitions
@@ -26,7 +26,11 @@ def shown(cluster: Transitions, peer: Peer) -> ClusterView:
         ids = {name: cluster.peers[name].number for name in names}
         others = frozenset(names) - {peer.name}
         roles = dict.fromkeys(peer.resources, "stopped")
-        return ClusterView(state="pending", left=others, node_ids=ids, roles=roles)
+        return ClusterView(
+            state="pending",
+            membership=NodeMembership(shut_down=others, node_ids=ids),
+            resources=ResourceStatus(roles=roles),
+        )
     lost = frozenset(n for n in names if n not in side.members and n not in side.cib.left)
     roles, running_on, failed_here, incomplete = {}, {}, set(), {}
     for resource, here in peer.resources.items():
@@ -52,29 +56,37 @@ def shown(cluster: Transitions, peer: Peer) -> ClusterView:
     is_broken = any(roles[name] == "stopped" and name in failed_here for name in missing)
     return ClusterView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
-        dc=side.dc,
-        quorate=cluster.quorate(side),
-        members=side.members,
-        instances=tuple(value.partition("@")[0] for value in said.values()),
-        heard=frozenset(
-            name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
-        ),
-        online=frozenset(n for n in side.members if cluster.configuration.state_of(n) == "online"),
-        lost=lost,
         is_in_transition=any(
             cluster.peers[name].resources[resource].role in ("Starting", "Stopping")
             for name in side.members
             for resource in peer.resources
         ),
-        left=frozenset(side.cib.left - set(side.members)),
-        node_ids={name: cluster.peers[name].number for name in names},
-        roles=roles,
-        running_on=running_on,
-        top_level=tops,
-        unfinished=frozenset([GROUP] if missing else []),
-        broken=frozenset([GROUP] if is_broken else []),
-        banned_here={tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned},
-        failed_here=frozenset(failed_here),
-        failing=RED if cluster.configuration.red[peer.name] > 0 else (),
-        incomplete=incomplete,
+        health_failures=RED if cluster.configuration.red[peer.name] > 0 else (),
+        membership=NodeMembership(
+            dc=side.dc,
+            quorate=cluster.quorate(side),
+            members=side.members,
+            instance_ids=tuple(value.partition("@")[0] for value in said.values()),
+            reporting=frozenset(
+                name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+            ),
+            online=frozenset(
+                n for n in side.members if cluster.configuration.state_of(n) == "online"
+            ),
+            lost=lost,
+            shut_down=frozenset(side.cib.left - set(side.members)),
+            node_ids={name: cluster.peers[name].number for name in names},
+        ),
+        resources=ResourceStatus(
+            roles=roles,
+            running_on=running_on,
+            top_level=tops,
+            incomplete_groups=frozenset([GROUP] if missing else []),
+            failed_groups=frozenset([GROUP] if is_broken else []),
+            banned_here={
+                tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned
+            },
+            failed_here=frozenset(failed_here),
+            partially_started=incomplete,
+        ),
     )

@@ -105,12 +105,13 @@ def offline_goes_on_to_stand() -> list[Patch]:
     original = ClusterMonitor._stands  # noqa: SLF001
 
     def stands(self: ClusterMonitor, before: Any, now: float) -> bool:
-        offline = before.pacemaker.state == "offline" and not before.corosync_gone
-        stands = offline and now - before.pacemaker_at < self._stands_seconds
+        offline = before.pacemaker.state == "offline" and not before.corosync.is_stopped
+        stands = offline and now - before.poll.read_at < self._stands_seconds
         return stands or bool(original(self, before, now))
 
     def know(self: StateStore, **facts: Any) -> None:
-        if "corosync_gone" in facts:  # the news that it is back would end that view as well
+        # The update that shows Corosync running again would also end the offline view.
+        if "corosync" in facts and "pacemaker" in facts:
             del facts["pacemaker"]
         take_in(self, **facts)
 
@@ -124,8 +125,12 @@ def old_view_releases() -> list[Patch]:
     original = ownership.get_resource_state
 
     def state(s: Any, resource: str) -> str:
-        unread = s.cluster_error and s.pacemaker.state not in ("offline", "unknown")
-        if unread and resource not in s.last_actions and s.last_roles.get(resource) == "stopped":
+        unread = s.errors.cluster_poll and s.pacemaker.state not in ("offline", "unknown")
+        if (
+            unread
+            and resource not in s.last_actions
+            and s.history.last_roles.get(resource) == "stopped"
+        ):
             return "stopped"
         return original(s, resource)
 

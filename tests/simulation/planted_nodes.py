@@ -21,7 +21,7 @@ def grant_believed_from_an_old_read() -> list[Patch]:
     """A start is granted by what was read before it began."""
 
     def verdict(s: Any, resource: str, lag_seconds: float) -> Any:
-        address = s.address(resource)
+        address = s.get_address(resource)
         if address is not None and address.holder == s.instance_id:
             return ownership.Decision("granted", "", address.term, address.ip)
         return original(s, resource, lag_seconds)
@@ -49,7 +49,7 @@ def terms_of_before_an_outage_count() -> list[Patch]:
     def outlived(s: Any, resource: str, address: Any) -> bool:
         words = {
             **s.last_actions,
-            resource: dataclasses.replace(s.last_actions[resource], unread=False),
+            resource: dataclasses.replace(s.last_actions[resource], unconfirmed=False),
         }
         return original(dataclasses.replace(s, last_actions=words), resource, address)
 
@@ -68,7 +68,7 @@ def no_answer_is_a_loss() -> list[Patch]:
     original = ownership.decide_monitor
 
     def verdict(s: Any, *rest: Any) -> Any:
-        return ownership.Decision("lost", "") if s.status_error else original(s, *rest)
+        return ownership.Decision("lost", "") if s.errors.status_read else original(s, *rest)
 
     return [(resources, "decide_monitor", verdict)]
 
@@ -103,7 +103,7 @@ def old_failure_outlives_a_start() -> list[Patch]:
     original = ownership.get_resource_state
 
     def state(s: Any, resource: str) -> str:
-        shown = s.last_roles.get(resource)
+        shown = s.history.last_roles.get(resource)
         started = original(s, resource) == "started"
         return "failed" if started and shown == "failed" else original(s, resource)
 

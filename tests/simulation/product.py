@@ -30,7 +30,17 @@ from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
 from eip_agent.pacemaker.qdevice import Lease
 from eip_agent.pacemaker.readiness import CibCopy
 from eip_agent.pacemaker.source import PacemakerEnvironment
-from eip_agent.state import NEVER, VOTE_PENDING, ClusterView, Files, NodeState, Placement
+from eip_agent.state import (
+    NEVER,
+    VOTE_PENDING,
+    ArbiterView,
+    ClusterView,
+    Files,
+    NodeState,
+    Placement,
+    ResourceStatus,
+)
+from eip_agent.state import Membership as NodeMembership
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, System
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.requests import Dependencies
@@ -167,7 +177,7 @@ def get_last_report(agent: Agent) -> NodeReport | None:
 
 def get_status(agent: Agent) -> ClusterStatus | None:
     """Return the cluster's state as the agent knows it."""
-    return agent._store.peek().status
+    return agent._store.peek().arbiter.status
 
 
 def get_pending_cleanups(agent: Agent) -> list[str]:

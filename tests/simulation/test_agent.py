@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support.agent.records import with_fields
 
 from simulation import truth
 from simulation.faults import Fault
@@ -87,7 +88,7 @@ def test_agent_that_is_terminated_sends_a_shutdown_report() -> None:
 def test_scenario_can_change_the_view_that_an_agent_reports() -> None:
     stage = Stage(1)
     node, view = stage.active, stage.active.pacemaker_view
-    node.pacemaker_view = lambda: replace(view(), followed=("eip",))
+    node.pacemaker_view = lambda: with_fields(view(), resources__externally_managed=("eip",))
 
     stage.unserved(12)
 

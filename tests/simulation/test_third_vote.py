@@ -25,15 +25,17 @@ from simulation.memory_store import MemoryStore
 from simulation.product import (
     NEVER,
     VOTE_PENDING,
+    ArbiterView,
     ClusterState,
     ClusterView,
     Committed,
     Lease,
     Node,
+    NodeMembership,
     NodeState,
     encode_state_for_nodes,
-    quorum_device,
     qdevice,
+    quorum_device,
 )
 
 SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
@@ -133,8 +135,14 @@ class World:
 
     def step(self, m: Machine) -> None:
         lost = () if m.whole else (f"n{3 - m.number}",)
-        view = ClusterView(lost=frozenset(lost))
-        s = NodeState(f"n{m.number}", instance_id(m.number), self.now, view, status=m.status)
+        view = ClusterView(membership=NodeMembership(lost=frozenset(lost)))
+        s = NodeState(
+            f"n{m.number}",
+            instance_id(m.number),
+            self.now,
+            view,
+            arbiter=ArbiterView(status=m.status),
+        )
         casts = m.lease.casts(s, m.ring, m.order, whole=m.whole)
         if m.lease.word != VOTE_PENDING:
             m.counted_until = self.now + DEVICE_TIMEOUT_MS / 1000 if casts else NEVER

@@ -7,10 +7,10 @@ The last three scenarios fail if the arbiter simply never resumes a move to a st
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 
 import pytest
+from support.agent.records import with_fields
 
 from simulation import truth
 from simulation.node import Node
@@ -48,7 +48,9 @@ def migrating_cluster(seed: int, nodes: int = 2, *, overlay: bool = False) -> St
 
             run_action(resource, action, finish)
 
-        node.pacemaker_view = lambda: replace(view(), followed=(WEB,) if view().roles else ())
+        node.pacemaker_view = lambda: with_fields(
+            view(), resources__externally_managed=(WEB,) if view().resources.roles else ()
+        )
         node._run_plain = run_and_move  # type: ignore[method-assign] # noqa: SLF001
 
     def prepare(cluster: SimulatedCluster) -> None:

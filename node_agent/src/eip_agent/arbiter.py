@@ -42,7 +42,15 @@ from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_agent.log import Logger
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS, is_any_resource_starting
-from eip_agent.state import NEVER, REAL_FILES, VOTE_PENDING, Files, NodeState, StateStore
+from eip_agent.state import (
+    NEVER,
+    REAL_FILES,
+    VOTE_PENDING,
+    ArbiterView,
+    Files,
+    NodeState,
+    StateStore,
+)
 from eip_agent.system import CHANGE_TIMEOUT_SECONDS
 
 logger = Logger(__name__)
@@ -160,7 +168,7 @@ class StatusTracker:
         An answer may come late, after the table was read. Its version tells whether it is older.
         """
         with self._store.changed:
-            known, read_at = self._store.peek().status, self._store.peek().status_at
+            known, read_at = self._store.peek().arbiter.status, self._store.peek().arbiter.read_at
             same = known is not None and known.table_id == status.table_id
             if known is None or not same or status.version > known.version:
                 self.apply_status(status, max(began, read_at))
@@ -176,15 +184,19 @@ class StatusTracker:
         self, snapshot: NodeState, status: ClusterStatus | None, began: float
     ) -> None:
         same = (
-            snapshot.status is not None
+            snapshot.arbiter.status is not None
             and status is not None
-            and snapshot.status.table_id == status.table_id
+            and snapshot.arbiter.status.table_id == status.table_id
         )
-        before = snapshot.status.nodes if snapshot.status is not None and same else {}
+        before = (
+            snapshot.arbiter.status.nodes if snapshot.arbiter.status is not None and same else {}
+        )
         advanced = {
             # A word that comes late, as after an outage, may be that of a node that is dead; and
             # this read, which need not be consistent, may be older than the last one.
-            instance: snapshot.advanced_at.get(instance, NEVER if node.is_late else began)
+            instance: snapshot.arbiter.report_seen_at.get(
+                instance, NEVER if node.is_late else began
+            )
             if (before.get(instance, UNKNOWN_NODE).last_report or (0, 0)) >= node.last_report
             or node.is_late
             else began
@@ -192,7 +204,7 @@ class StatusTracker:
             if node.last_report
         }
         for address in () if status is None else status.addresses.values():
-            old = snapshot.address(address.resource)
+            old = snapshot.get_address(address.resource)
             if old is None or (old.holder, old.term) != (address.holder, address.term):
                 self._store.metadata_wake.set()
                 holder = address.holder or "none"
@@ -204,12 +216,14 @@ class StatusTracker:
                     term=address.term,
                 )
         self._store.update(
-            status=status,
-            status_at=began,
-            advanced_at=advanced,
-            unregistered_since=self._unregistered_since(snapshot, status, began),
+            arbiter=ArbiterView(
+                status=status,
+                read_at=began,
+                report_seen_at=advanced,
+                unregistered_since=self._unregistered_since(snapshot, status, began),
+            )
         )
-        is_news = self._store.peek().orders.keys() != snapshot.orders.keys()
+        is_news = self._store.peek().failover_requests.keys() != snapshot.failover_requests.keys()
         if is_news:
             self._store.cluster_wake.set()
         if is_news or snapshot.pending_cleanups:
@@ -223,7 +237,11 @@ class StatusTracker:
         if status and status.node(snapshot.instance_id).last_report:
             self._unregistered_told = False
             return None
-        since = began if snapshot.unregistered_since is None else snapshot.unregistered_since
+        since = (
+            began
+            if snapshot.arbiter.unregistered_since is None
+            else snapshot.arbiter.unregistered_since
+        )
         if not self._unregistered_told and began - since >= REGISTRATION_GRACE_SECONDS:
             self._unregistered_told = True
             logger.warning(
@@ -240,22 +258,33 @@ class StatusTracker:
         """
         snapshot = self._store.snapshot()
         for resource, word in snapshot.last_actions.items():
-            address = snapshot.address(resource)
-            if snapshot.status is None or address is None or address.holder != snapshot.instance_id:
+            address = snapshot.get_address(resource)
+            if (
+                snapshot.arbiter.status is None
+                or address is None
+                or address.holder != snapshot.instance_id
+            ):
                 continue
-            table_id, seen = snapshot.status.table_id, snapshot.own_node.last_report or (0, 0)
+            table_id, seen = (
+                snapshot.arbiter.status.table_id,
+                snapshot.own_node.last_report or (0, 0),
+            )
             # A read may be older than the last one: nothing from before the start renews its word.
-            counts = word.state == "started" and snapshot.status_at > word.at and seen >= word.claim
+            counts = (
+                word.state == "started"
+                and snapshot.arbiter.read_at > word.recorded_at
+                and seen >= word.claim
+            )
             came = address.phase == SETTLED and not word.public_ip and address.metadata_ip
-            first = word.unread or came
+            first = word.unconfirmed or came
             if counts and (first or (word.term, word.table_id) != (address.term, table_id)):
                 new = dataclasses.replace(
                     word,
                     term=address.term,
                     table_id=table_id,
                     public_ip=address.metadata_ip if address.phase == SETTLED else word.public_ip,
-                    granted_at=snapshot.status_at,
-                    unread=False,
+                    granted_at=snapshot.arbiter.read_at,
+                    unconfirmed=False,
                 )
                 self._store.set_last_action(resource, new)
 
@@ -283,11 +312,11 @@ class StatusPoller:
             self._tracker.apply_status(status, began)
         if (
             is_any_resource_starting(snapshot := self._store.snapshot())
-            or snapshot.vote == VOTE_PENDING
+            or snapshot.quorum_vote.state == VOTE_PENDING
         ):
             return _STATUS_STARTING_SECONDS
         # What an order had Pacemaker do is taken back once it is over.
-        ordered = self._store.peek().orders
+        ordered = self._store.peek().failover_requests
         calm = not ordered and self._store.report_interval_seconds >= self._settings.report_seconds
         return self._settings.status_seconds if calm else self._settings.fast_report_seconds
 
@@ -341,25 +370,26 @@ class StatusCache:
         """Puts on the board what an earlier agent of this instance knew, as an old reading."""
         known = read_cached_status(self._path, self._settings.cluster_id, self._files)
         if known is not None and known.instance_id == self._store.peek().instance_id:
-            self._store.update(status=known.status)
+            self._store.update_record("arbiter", status=known.status)
 
     def step(self) -> float:
         """Keeps what is new; returns the seconds until the next look."""
         snapshot = self._store.snapshot()
-        if snapshot.status is None or snapshot.status_at == NEVER:
+        if snapshot.arbiter.status is None or snapshot.arbiter.read_at == NEVER:
             return _CACHE_POLL_SECONDS
         nodes = {
-            i: (n.name, n.interface_id, n.private_ips) for i, n in snapshot.status.nodes.items()
+            i: (n.name, n.interface_id, n.private_ips)
+            for i, n in snapshot.arbiter.status.nodes.items()
         }
-        told = snapshot.status.addresses, nodes
-        if told == self._kept and snapshot.status_at - self._kept_at < _KEEP_SECONDS:
+        told = snapshot.arbiter.status.addresses, nodes
+        if told == self._kept and snapshot.arbiter.read_at - self._kept_at < _KEEP_SECONDS:
             return _CACHE_POLL_SECONDS
         raw = {
             "cluster_id": self._settings.cluster_id,
             "region": self._settings.region,
             "instance_id": snapshot.instance_id,
-            "read_at": int(self._now_ms() / 1000 - (snapshot.now - snapshot.status_at)),
-            "item": snapshot.status.item,
+            "read_at": int(self._now_ms() / 1000 - (snapshot.now - snapshot.arbiter.read_at)),
+            "item": snapshot.arbiter.status.item,
         }
         try:
             self._files.write_json(self._path, raw)
@@ -367,7 +397,7 @@ class StatusCache:
             self._store.cache_writes.record_failure("disk", error.strerror or str(error))
         else:
             self._store.cache_writes.record_success()
-            self._kept, self._kept_at = told, snapshot.status_at
+            self._kept, self._kept_at = told, snapshot.arbiter.read_at
         return _CACHE_POLL_SECONDS
 
 
@@ -392,7 +422,7 @@ class OutageHook:
     def step(self) -> float:
         """One look; returns the seconds until the next. A command that fails is run again."""
         snapshot, cluster = self._store.snapshot(), self._settings.cluster_id
-        heard_at = snapshot.advanced_at.get(snapshot.instance_id, NEVER)
+        heard_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
         is_away = snapshot.now - max(heard_at, self._began_at) >= self._seconds
         # The first read shows a report of any age.
         is_back = not is_away and heard_at > self._began_at + _AGAIN_SECONDS

@@ -12,7 +12,6 @@ What is asked over the socket: by the resource agent, the alert agent and the co
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import grp
 import json
 import os
@@ -250,7 +249,15 @@ class RequestHandler:
     def _format_decision(self, verdict: Decision) -> dict[str, Any]:
         """A verdict, and what the resource agent needs to judge for itself while this is away."""
         lag_seconds = self._settings.metadata_lag_seconds
-        return {**dataclasses.asdict(verdict), "metadata_lag_seconds": lag_seconds}
+        return {
+            "outcome": verdict.outcome,
+            "reason": verdict.reason,
+            "term": verdict.term,
+            "public_ip": verdict.public_ip,
+            "table_id": verdict.table_id,
+            "unread": verdict.unconfirmed,
+            "metadata_lag_seconds": lag_seconds,
+        }
 
     def _taken(self, now: float) -> Mapping[str, Any] | None:
         """What AWS took last: that is what this node has said."""
@@ -268,7 +275,7 @@ class RequestHandler:
         """Everything that an operator may want to see."""
         snapshot = self._store.snapshot()
         last, store = self._reporter.last_report, self._store
-        status = snapshot.status
+        status = snapshot.arbiter.status
         second = (store.function_url_calls.error or "ok") if self._publisher.alternate else "none"
         calls = {
             "eventbridge": store.eventbridge_calls,
@@ -278,7 +285,7 @@ class RequestHandler:
             "metadata": store.imds_reads,
             "credentials": store.credential_refreshes,
             "cache_writes": store.cache_writes,
-            **({"publishing": store.eventbridge_calls} if snapshot.publish_error else {}),
+            **({"publishing": store.eventbridge_calls} if snapshot.errors.publish else {}),
         }
         return {
             "outcome": "ok",
@@ -289,13 +296,13 @@ class RequestHandler:
             "conflicting_report": self._reporter.conflicting_report,
             "last_sent": self._taken(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
-            "publishing": snapshot.publish_error or "ok",
+            "publishing": snapshot.errors.publish or "ok",
             "transports": {
                 "eventbridge": store.eventbridge_calls.error or "ok",
                 "function_url": second,
             },
-            "cluster_polls": snapshot.cluster_error or "ok",
-            "state_reads": snapshot.status_error or "ok",
+            "cluster_polls": snapshot.errors.cluster_poll or "ok",
+            "state_reads": snapshot.errors.status_read or "ok",
             "metadata": store.imds_reads.error or "ok",
             "credentials": store.credential_refreshes.error or "ok",
             "cache_writes": store.cache_writes.error or "ok",
@@ -306,9 +313,9 @@ class RequestHandler:
                 "state_reads": store.status_reads.failing_seconds,
                 "metadata": store.imds_reads.failing_seconds,
                 "credentials": store.credential_refreshes.failing_seconds,
-                "unregistered": _lasts(snapshot, snapshot.unregistered_since),
+                "unregistered": _lasts(snapshot, snapshot.arbiter.unregistered_since),
             },
-            "status_age_seconds": _lasts(snapshot, snapshot.status_at),
+            "status_age_seconds": _lasts(snapshot, snapshot.arbiter.read_at),
             "addresses": {
                 name: _format_address(address)
                 for name, address in (status.addresses if status else {}).items()
@@ -320,7 +327,7 @@ class RequestHandler:
                 if status and (lacks := status.interface_problem(snapshot.instance_id, name))
             },
             "endangered_ip": status.node(snapshot.instance_id).endangered_ip if status else "",
-            "links": snapshot.links,
+            "links": snapshot.corosync.links,
             "last_actions": {
                 name: _format_last_action(word) for name, word in snapshot.last_actions.items()
             },
@@ -341,8 +348,17 @@ def _seconds(timeout_ms: Any) -> float:
 
 def _format_last_action(word: LastAction) -> dict[str, Any]:
     """Return the resource agent's last action for `status --json`."""
-    fields = dataclasses.asdict(word)
-    return {"address": fields.pop("public_ip"), **fields}
+    return {
+        "address": word.public_ip,
+        "state": word.state,
+        "at": word.recorded_at,
+        "claim": word.claim,
+        "term": word.term,
+        "table_id": word.table_id,
+        "granted_at": word.granted_at,
+        "unread": word.unconfirmed,
+        "lost": word.loss_reason,
+    }
 
 
 def _format_address(address: AddressStatus) -> dict[str, Any]:

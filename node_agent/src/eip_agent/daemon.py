@@ -234,7 +234,9 @@ class Agent:
             snapshot = self._store.peek()
             # Only what Pacemaker contradicts becomes news by time alone.
             longest = (
-                _CONTRADICTED_WAIT_SECONDS if snapshot.contradicted_since else _LONGEST_WAIT_SECONDS
+                _CONTRADICTED_WAIT_SECONDS
+                if snapshot.history.shown_stopped_since
+                else _LONGEST_WAIT_SECONDS
             )
             self._store.changed.wait(max(0.0, min(due_in, longest)))
 

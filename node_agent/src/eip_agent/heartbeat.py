@@ -206,7 +206,7 @@ class Reporter:
         plane takes in only what is newer than it has, so that this node would not be heard; nor
         would one that it has forgotten meanwhile.
         """
-        tombstones = snapshot.status.tombstones if snapshot.status else {}
+        tombstones = snapshot.arbiter.status.tombstones if snapshot.arbiter.status else {}
         known = snapshot.own_node.last_report or tombstones.get(snapshot.instance_id, (0, 0))
         if known < (self._incarnation, self._next_seq) or known[0] >= MAX_COUNTER:
             return False
@@ -287,10 +287,10 @@ class Reporter:
             name: ownership.get_resource_state(snapshot, name) for name in self._settings.resources
         }
         suspects = ownership.find_lost_peers(snapshot)
-        for name in snapshot.pacemaker.node_ids:
+        for name in snapshot.membership.node_ids:
             self._for_ms(f"peer {name}", "lost" if name in suspects else "seen", snapshot.now)
         shown_ms = self._for_ms("pacemaker", snapshot.pacemaker.state, snapshot.now)
-        self._for_ms("quorum", str(snapshot.pacemaker.quorate), snapshot.now)
+        self._for_ms("quorum", str(snapshot.membership.quorate), snapshot.now)
         self._for_ms("health", ",".join(contents.list_health_failures(snapshot)), snapshot.now)
         pending = contents.list_pending_claims(snapshot, states)
         claimed_for = self._claimed_for_seconds(snapshot, suspects, pending)
@@ -309,9 +309,9 @@ class Reporter:
             cause="heartbeat",
             pacemaker=PacemakerStatus(
                 state=snapshot.pacemaker.state,
-                dc=snapshot.pacemaker.dc,
-                quorate=snapshot.pacemaker.quorate,
-                quorum_mode=snapshot.quorum_mode,
+                dc=snapshot.membership.dc,
+                quorate=snapshot.membership.quorate,
+                quorum_mode=snapshot.poll.quorum_mode,
                 members=_members(snapshot),
             ),
             suspects=tuple(
@@ -325,9 +325,9 @@ class Reporter:
             failing=contents.list_health_failures(snapshot),
             public_ips=_shown(snapshot),
             request=self._get_request_progress(),
-            peers=tuple(sorted(snapshot.peers)),
-            corosync_cluster=snapshot.corosync_cluster,
-            followed=snapshot.pacemaker.followed,
+            peers=tuple(sorted(snapshot.history.peer_instance_ids)),
+            corosync_cluster=snapshot.readiness.cluster_name,
+            followed=snapshot.resources.externally_managed,
             ballot=contents.get_current_ballot(snapshot),
         )
         return dataclasses.replace(report, cause=contents.classify_cause(self.last_report, report))
@@ -354,7 +354,7 @@ class Reporter:
         """For how long the youngest claim has met the same holder, with the same nodes lost."""
         durations = []
         for name in self._settings.resources:
-            address = snapshot.address(name)
+            address = snapshot.get_address(name)
             against = f"{address and address.holder} without {','.join(sorted(suspects))}"
             ms = self._for_ms(f"claim {name}", against if name in pending else "none", snapshot.now)
             durations += [ms / 1000] if name in pending else []
@@ -381,13 +381,17 @@ class Reporter:
 def _members(snapshot: NodeState) -> tuple[str, ...]:
     """Pacemaker's members, this node first: a report has room for some."""
     return tuple(
-        sorted(snapshot.pacemaker.members, key=lambda name: name != snapshot.node_name)[:MAX_NODES]
+        sorted(snapshot.membership.members, key=lambda name: name != snapshot.node_name)[:MAX_NODES]
     )
 
 
 def _shown(snapshot: NodeState) -> tuple[str, ...] | None:
     """This instance's public addresses, the cluster's own first: a report has room for some."""
-    if snapshot.public_ips is None:
+    if snapshot.imds.public_ips is None:
         return None
-    ours = {a.ip for a in snapshot.status.addresses.values()} if snapshot.status else set()
-    return tuple(sorted(snapshot.public_ips, key=lambda ip: ip not in ours)[:MAX_PUBLIC_IPS])
+    ours = (
+        {a.ip for a in snapshot.arbiter.status.addresses.values()}
+        if snapshot.arbiter.status
+        else set()
+    )
+    return tuple(sorted(snapshot.imds.public_ips, key=lambda ip: ip not in ours)[:MAX_PUBLIC_IPS])

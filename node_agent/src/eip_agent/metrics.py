@@ -102,13 +102,13 @@ def of_cluster(snapshot: NodeState) -> Iterator[Sample]:
     if snapshot.pacemaker.state not in ownership.SETTLED_STATES:
         return
     lost = ownership.find_lost_peers(snapshot)
-    yield "quorate", {}, snapshot.pacemaker.quorate
+    yield "quorate", {}, snapshot.membership.quorate
     yield (
         "node_healthy",
         {},
-        None if snapshot.cluster_error else not report.list_health_failures(snapshot),
+        None if snapshot.errors.cluster_poll else not report.list_health_failures(snapshot),
     )
-    for peer in sorted(lost.union(snapshot.pacemaker.members) - {snapshot.node_name})[:MAX_NODES]:
+    for peer in sorted(lost.union(snapshot.membership.members) - {snapshot.node_name})[:MAX_NODES]:
         yield "peer_reachable", {"peer": peer}, peer not in lost
 
 
@@ -130,26 +130,30 @@ def of_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator[Samp
 def of_record(snapshot: NodeState) -> Iterator[Sample]:
     """Whether the control plane has this instance; not at once, as it may just have started."""
     if _is_current(snapshot):
-        since = snapshot.now if snapshot.unregistered_since is None else snapshot.unregistered_since
+        since = (
+            snapshot.now
+            if snapshot.arbiter.unregistered_since is None
+            else snapshot.arbiter.unregistered_since
+        )
         yield "registered", {}, snapshot.now - since < REGISTRATION_GRACE_SECONDS
 
 
 def _of_address(snapshot: NodeState, resource: str) -> Iterator[Sample]:
-    address = snapshot.address(resource)
+    address = snapshot.get_address(resource)
     if address is None:
         return
     labels = {"resource": resource, "address": address.ip}
     if _is_current(snapshot):
         yield "address_held", labels, address.holder == snapshot.instance_id
         yield "address_term", {"resource": resource}, address.term
-    if snapshot.public_ips is not None and address.metadata_ip:
-        yield "address_associated", labels, address.ip in snapshot.public_ips
+    if snapshot.imds.public_ips is not None and address.metadata_ip:
+        yield "address_associated", labels, address.ip in snapshot.imds.public_ips
 
 
 def _is_current(snapshot: NodeState) -> bool:
     """Whether the last reading of the state still tells how things are."""
-    return snapshot.status_at > NEVER and (
-        not snapshot.status_error or snapshot.now - snapshot.status_at < OLD_SECONDS
+    return snapshot.arbiter.read_at > NEVER and (
+        not snapshot.errors.status_read or snapshot.now - snapshot.arbiter.read_at < OLD_SECONDS
     )
 
 
@@ -229,7 +233,7 @@ class Exporter:
         node, which to Prometheus would be another node, and soon one that is gone.
         """
         snapshot = self._store.peek()
-        if snapshot.status is not None and not snapshot.pacemaker.node_name:
+        if snapshot.arbiter.status is not None and not snapshot.pacemaker.node_name:
             self._node_name = snapshot.own_node.name or snapshot.node_name
         if self._path:
             self._writer.start()

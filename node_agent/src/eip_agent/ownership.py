@@ -36,14 +36,14 @@ def find_lost_peers(snapshot: NodeState) -> frozenset[str]:
     """
     unreachable = {
         name
-        for name, node_id in snapshot.pacemaker.node_ids.items()
-        if snapshot.links is not None
-        and snapshot.links.get(node_id) is False
+        for name, node_id in snapshot.membership.node_ids.items()
+        if snapshot.corosync.links is not None
+        and snapshot.corosync.links.get(node_id) is False
         and name != snapshot.node_name
-        and name not in snapshot.pacemaker.left
-        and name in snapshot.ever_seen
+        and name not in snapshot.membership.shut_down
+        and name in snapshot.history.seen_nodes
     }
-    return snapshot.pacemaker.lost | unreachable
+    return snapshot.membership.lost | unreachable
 
 
 def get_resource_state(snapshot: NodeState, resource: str) -> str:
@@ -54,22 +54,24 @@ def get_resource_state(snapshot: NodeState, resource: str) -> str:
     """
     word = snapshot.last_actions.get(resource)
     # Before Pacemaker's first settled word nothing is known, which is not that nothing runs.
-    role = snapshot.last_roles.get(resource, "unknown")
+    role = snapshot.history.last_roles.get(resource, "unknown")
     if word is not None and word.state in ("starting", "stopped"):
         return word.state
     if snapshot.pacemaker.state in ("offline", "unknown"):
         never = word is None and role == "stopped"
         return "stopped" if never and snapshot.pacemaker.state == "offline" else "unknown"
-    if word is None and role == "stopped" and snapshot.cluster_error:
+    if word is None and role == "stopped" and snapshot.errors.cluster_poll:
         # Pacemaker may have started it since the view that stands; it is not given up by that.
         return "unknown"
     # A failure that was seen before the service started here last is over.
-    if word is None or (role == "failed" and snapshot.pacemaker_at > word.at):
+    if word is None or (role == "failed" and snapshot.poll.read_at > word.recorded_at):
         return role
-    if _is_stranded(snapshot, resource, word.at):
+    if _is_stranded(snapshot, resource, word.recorded_at):
         return "failed"
-    since = max(word.at, snapshot.contradicted_since.get(resource, snapshot.pacemaker_at))
-    return "stopped" if snapshot.pacemaker_at - since > SETTLING_SECONDS else "started"
+    since = max(
+        word.recorded_at, snapshot.history.shown_stopped_since.get(resource, snapshot.poll.read_at)
+    )
+    return "stopped" if snapshot.poll.read_at - since > SETTLING_SECONDS else "started"
 
 
 def _is_stranded(snapshot: NodeState, resource: str, started_at: float) -> bool:
@@ -79,21 +81,26 @@ def _is_stranded(snapshot: NodeState, resource: str, started_at: float) -> bool:
     or one that fails everywhere would send the address back and forth.
     """
     is_down = (
-        snapshot.pacemaker.top_level.get(resource) in snapshot.pacemaker.broken
+        snapshot.resources.top_level.get(resource) in snapshot.resources.failed_groups
         and not snapshot.pacemaker.is_in_transition
     )
-    has_served = snapshot.whole_at.get(resource, started_at) > started_at
-    return is_down and has_served and bool(find_lost_peers(snapshot)) and not snapshot.cluster_error
+    has_served = snapshot.history.fully_started_at.get(resource, started_at) > started_at
+    return (
+        is_down
+        and has_served
+        and bool(find_lost_peers(snapshot))
+        and not snapshot.errors.cluster_poll
+    )
 
 
 def is_running_on_holder(snapshot: NodeState, resource: str, address: AddressStatus) -> bool:
     """Whether the holder is a member in sight on which Pacemaker already runs the resource."""
-    name = snapshot.holder_name(address)
+    name = snapshot.get_holder_name(address)
     return (
         name != snapshot.node_name
-        and name in snapshot.pacemaker.members
+        and name in snapshot.membership.members
         and name not in find_lost_peers(snapshot)
-        and name in snapshot.pacemaker.running_on.get(resource, frozenset())
+        and name in snapshot.resources.running_on.get(resource, frozenset())
     )
 
 
@@ -112,10 +119,10 @@ def find_imds_evidence(
     snapshot: NodeState, resource: str, address: AddressStatus, lag_seconds: float
 ) -> str:
     """How the metadata service shows that the address is here, while no answer is heard."""
-    word, known_at, is_own = snapshot.last_actions[resource], snapshot.status_at, False
-    if snapshot.answer(resource) is None and snapshot.now - word.at >= UNHEARD_SECONDS:
+    word, known_at, is_own = snapshot.last_actions[resource], snapshot.arbiter.read_at, False
+    if snapshot.get_reply(resource) is None and snapshot.now - word.recorded_at >= UNHEARD_SECONDS:
         # Lambda is gone and DynamoDB is not: the state can be read, but it is one of before.
-        is_young = snapshot.now - snapshot.status_at < JUST_READ_SECONDS
+        is_young = snapshot.now - snapshot.arbiter.read_at < JUST_READ_SECONDS
         is_own = address.holder == snapshot.instance_id and address.phase == SETTLED and is_young
         known_at = NEVER
     # The move cut this node's own way to AWS, or a person made it.
@@ -131,23 +138,27 @@ def find_imds_evidence(
 
 def should_yield(snapshot: NodeState, resource: str) -> bool:
     """Whether a start gives up early, so that Pacemaker tries a node that the arbiter hears."""
-    began, address = snapshot.last_actions[resource].at, snapshot.address(resource)
-    heard_at = snapshot.status_at if snapshot.answer(resource) else min(began, snapshot.status_at)
+    began, address = snapshot.last_actions[resource].recorded_at, snapshot.get_address(resource)
+    heard_at = (
+        snapshot.arbiter.read_at
+        if snapshot.get_reply(resource)
+        else min(began, snapshot.arbiter.read_at)
+    )
     has_waited = (
         snapshot.now - heard_at >= CUT_OFF_SECONDS and snapshot.now - began >= UNHEARD_SECONDS
     )
-    is_here = address is not None and address.ip in (snapshot.public_ips or ())
-    others = (snapshot.pacemaker.heard & snapshot.pacemaker.online) - {snapshot.node_name}
+    is_here = address is not None and address.ip in (snapshot.imds.public_ips or ())
+    others = (snapshot.membership.reporting & snapshot.membership.online) - {snapshot.node_name}
     return has_waited and not is_here and bool(others)
 
 
 def explain_missing_reply(snapshot: NodeState, resource: str) -> str:
     """Why a start has no answer, for people."""
-    trouble = snapshot.publish_error or snapshot.status_error
+    trouble = snapshot.errors.publish or snapshot.errors.status_read
     if not trouble:
-        if snapshot.status is None:
+        if snapshot.arbiter.status is None:
             return "the control plane does not know this cluster yet"
-        if resource not in snapshot.status.addresses:
+        if resource not in snapshot.arbiter.status.addresses:
             return f"the control plane knows no address for resource {resource}"
         is_known = snapshot.own_node.last_report is not None
         trouble = "it has not taken in this node's claim" if is_known else UNREGISTERED
@@ -159,9 +170,9 @@ def has_ip_arrived(snapshot: NodeState, resource: str, known_at: float) -> bool:
 
     No node can move an address: the arbiter put it here, for a claim of this node's, or a person.
     """
-    seen = snapshot.imds_observations.get(resource, ImdsObservation())
-    came = seen.is_here and seen.is_change and seen.since > known_at
-    return came and snapshot.now - seen.since >= UNREAD_SECONDS
+    seen = snapshot.imds.observations.get(resource, ImdsObservation())
+    came = seen.is_present and seen.has_changed and seen.first_read_at > known_at
+    return came and snapshot.now - seen.first_read_at >= UNREAD_SECONDS
 
 
 def has_ip_stayed(
@@ -171,16 +182,16 @@ def has_ip_stayed(
 
     So it is while a holder restarts its service, or was booted, and nobody can read the state.
     """
-    seen = snapshot.imds_observations.get(resource, ImdsObservation())
-    is_here = seen.is_here and public_ip in (snapshot.public_ips or ())
-    return is_here and snapshot.now - max(seen.since, known_at) >= lag_seconds
+    seen = snapshot.imds.observations.get(resource, ImdsObservation())
+    is_here = seen.is_present and public_ip in (snapshot.imds.public_ips or ())
+    return is_here and snapshot.now - max(seen.first_read_at, known_at) >= lag_seconds
 
 
 def has_ip_left(snapshot: NodeState, resource: str, after: float = NEVER) -> bool:
     """Whether the metadata service has just said twice that the address is not here."""
-    seen = snapshot.imds_observations.get(resource, ImdsObservation())
-    is_new = snapshot.now - seen.at < ABSENCE_SECONDS and seen.at >= after
-    return not seen.is_here and seen.at > seen.since and is_new
+    seen = snapshot.imds.observations.get(resource, ImdsObservation())
+    is_new = snapshot.now - seen.last_read_at < ABSENCE_SECONDS and seen.last_read_at >= after
+    return not seen.is_present and seen.last_read_at > seen.first_read_at and is_new
 
 
 def update_imds_observation(
@@ -189,19 +200,21 @@ def update_imds_observation(
     """What is seen of a resource's address after one more read; `ips` is None if that failed."""
     word, address, seen = (
         snapshot.last_actions[resource],
-        snapshot.address(resource),
-        snapshot.imds_observations.get(resource),
+        snapshot.get_address(resource),
+        snapshot.imds.observations.get(resource),
     )
     # A copy that was granted without its address misses none.
     expected = word.public_ip or (address.metadata_ip if address and word.term is None else "")
-    if ips is None or asked <= word.at or not expected or word.state == "stopped":
+    if ips is None or asked <= word.recorded_at or not expected or word.state == "stopped":
         return seen
     is_here = expected in ips
-    if seen is None or seen.is_here != is_here:
-        return ImdsObservation(is_here, asked, asked, is_change=seen is not None)
+    if seen is None or seen.is_present != is_here:
+        return ImdsObservation(is_here, asked, asked, has_changed=seen is not None)
     # A node that was frozen must not stop its service for what it read before.
-    goes_on = is_here or snapshot.now - seen.at < ABSENCE_SECONDS
-    return ImdsObservation(is_here, seen.since if goes_on else asked, asked, seen.is_change)
+    goes_on = is_here or snapshot.now - seen.last_read_at < ABSENCE_SECONDS
+    return ImdsObservation(
+        is_here, seen.first_read_at if goes_on else asked, asked, seen.has_changed
+    )
 
 
 READABLE_SECONDS = 15.0
@@ -211,10 +224,17 @@ REGISTRATION_GRACE_SECONDS = 10.0
 
 @dataclass(frozen=True)
 class Decision:
-    """An outcome and the sentence for it.
+    """The result of evaluating a start or a monitor.
 
-    Outcomes of a start: `granted`, `refused` (somebody else has the address), `waiting`, `unheard`
-    (it gives up); of a monitor: `holds`, `lost`, `unknown`. `unread`: see `Word`.
+    Attributes:
+        outcome: For a start: `granted`, `refused` (another node has the IP), `waiting`, or
+            `unheard` (the arbiter does not respond, so this node yields to a peer). For a monitor:
+            `holds`, `lost` or `unknown`.
+        reason: A message for the operator that explains the outcome.
+        term: The term of the grant that the outcome is based on, or None if there is none.
+        public_ip: The granted IP that IMDS is expected to show; empty if there is none.
+        table_id: The table that `term` was read from. It is set only for a granted start.
+        unconfirmed: The start is granted on evidence from IMDS, without a reply from the arbiter.
     """
 
     outcome: str
@@ -222,31 +242,33 @@ class Decision:
     term: int | None = None
     public_ip: str = ""
     table_id: str = ""
-    unread: bool = False
+    unconfirmed: bool = False
 
 
 def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Decision:
     """The verdict on a start; `lag_seconds` is how far the metadata service may lag behind EC2."""
-    address, answer = snapshot.address(resource), snapshot.answer(resource)
-    table_id = snapshot.status.table_id if snapshot.status else ""
+    address, answer = snapshot.get_address(resource), snapshot.get_reply(resource)
+    table_id = snapshot.arbiter.status.table_id if snapshot.arbiter.status else ""
     if address and (why := find_imds_evidence(snapshot, resource, address, lag_seconds)):
         text = f"{address.ip} {why}"
-        return Decision("granted", text, address.term, address.metadata_ip, table_id, unread=True)
+        return Decision(
+            "granted", text, address.term, address.metadata_ip, table_id, unconfirmed=True
+        )
     if (gives_up := should_yield(snapshot, resource)) or address is None or answer is None:
         return Decision(
             "unheard" if gives_up else "waiting", explain_missing_reply(snapshot, resource)
         )
-    text = snapshot.sentence(address, answer)
+    text = snapshot.format_reply(address, answer)
     if answer.reason == ASSOCIATED:
         return Decision("granted", text, address.term, address.metadata_ip, table_id)
     # Without its address, nothing would tell this copy of a newer grant.
-    if answer.verdict == ACCEPT and snapshot.now - snapshot.status_at < JUST_READ_SECONDS:
+    if answer.verdict == ACCEPT and snapshot.now - snapshot.arbiter.read_at < JUST_READ_SECONDS:
         return Decision("granted", text, address.term, "", table_id)
     # The nodes have joined again, and the holder may have no way to AWS to say so. Pacemaker does
     # nothing else until this start has ended.
-    is_joined = snapshot.pacemaker_at > snapshot.last_actions[resource].at and is_running_on_holder(
-        snapshot, resource, address
-    )
+    is_joined = snapshot.poll.read_at > snapshot.last_actions[
+        resource
+    ].recorded_at and is_running_on_holder(snapshot, resource, address)
     if is_joined and answer.verdict != REFUSE:
         return Decision("refused", f"{text}; it runs there")
     return Decision("refused" if answer.verdict == REFUSE else "waiting", text)
@@ -259,28 +281,32 @@ def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> De
     ours, or the metadata service saying twice that the address is not here while the table cannot
     be read.
     """
-    word, address = snapshot.last_actions[resource], snapshot.address(resource)
+    word, address = snapshot.last_actions[resource], snapshot.get_address(resource)
     # One failed read since does not make a young status less true.
-    readable = snapshot.now - snapshot.status_at < READABLE_SECONDS
-    if address is not None and address.holder is not None and snapshot.status_at > word.at:
+    readable = snapshot.now - snapshot.arbiter.read_at < READABLE_SECONDS
+    if (
+        address is not None
+        and address.holder is not None
+        and snapshot.arbiter.read_at > word.recorded_at
+    ):
         if address.holder == snapshot.instance_id:
             if readable:
                 return _as_holder(snapshot, resource, address)
         elif _is_grant_superseded(snapshot, resource, address):
-            return Decision("lost", snapshot.sentence(address, Reply(UNDECIDED)), address.term)
+            return Decision("lost", snapshot.format_reply(address, Reply(UNDECIDED)), address.term)
     # While the state could be trusted, an absence was the metadata service's lag.
-    after = max(word.associated_at + lag_seconds, snapshot.status_at + READABLE_SECONDS)
+    after = max(word.associated_at + lag_seconds, snapshot.arbiter.read_at + READABLE_SECONDS)
     if has_ip_left(snapshot, resource, after):
         text = f"the metadata service says that {word.public_ip} is not on this instance"
         return Decision("lost", text, word.term)
-    return Decision("unknown", snapshot.status_error or "nothing says otherwise", word.term)
+    return Decision("unknown", snapshot.errors.status_read or "nothing says otherwise", word.term)
 
 
 def _as_holder(snapshot: NodeState, resource: str, address: AddressStatus) -> Decision:
     """A copy that EC2 refuses its address makes way for a node that may get it."""
-    answer = snapshot.answer(resource)
+    answer = snapshot.get_reply(resource)
     if answer is not None and answer.reason == EC2_DENIED:
-        return Decision("lost", snapshot.sentence(address, answer), address.term)
+        return Decision("lost", snapshot.format_reply(address, answer), address.term)
     held = f"held by term {address.term}"
     return Decision("holds", held, address.term, snapshot.last_actions[resource].public_ip)
 
@@ -295,23 +321,26 @@ def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressSta
     a node that speaks.
     """
     word = snapshot.last_actions[resource]
-    if word.unread:
-        speaks = snapshot.advanced_at.get(address.holder or "", NEVER) > word.at
+    if word.unconfirmed:
+        speaks = snapshot.arbiter.report_seen_at.get(address.holder or "", NEVER) > word.recorded_at
         is_new = address.phase != SETTLED and address.term > (word.term or 0)
         return has_ip_left(snapshot, resource) or (is_new and speaks)
-    if snapshot.status is None or word.term is None:
-        return snapshot.status is not None
-    if word.table_id == snapshot.status.table_id:
+    if snapshot.arbiter.status is None or word.term is None:
+        return snapshot.arbiter.status is not None
+    if word.table_id == snapshot.arbiter.status.table_id:
         return address.term > word.term
     return address.phase == SETTLED and snapshot.own_node.last_report is not None
 
 
 def has_lost_grant(snapshot: NodeState, resource: str) -> bool:
     """Whether a copy that was started here by a grant lost it to a later one."""
-    word, address = snapshot.last_actions.get(resource), snapshot.address(resource)
+    word, address = snapshot.last_actions.get(resource), snapshot.get_address(resource)
     if word is None or word.state != "started" or word.term is None or address is None:
         return False
-    later = _is_grant_superseded(snapshot, resource, address) and snapshot.status_at > word.at
+    later = (
+        _is_grant_superseded(snapshot, resource, address)
+        and snapshot.arbiter.read_at > word.recorded_at
+    )
     return later and address.holder not in (None, snapshot.instance_id)
 
 
@@ -320,30 +349,32 @@ def is_multiple_active(snapshot: NodeState, resource: str) -> bool:
 
     A failed one here counts as well: Pacemaker stops neither, with `multiple-active=block`.
     """
-    address, copy = snapshot.address(resource), snapshot.pacemaker.roles.get(resource)
+    address, copy = snapshot.get_address(resource), snapshot.resources.roles.get(resource)
     there = address is not None and is_running_on_holder(snapshot, resource, address)
     return there and copy in ("started", "failed")
 
 
 def is_holder_unreachable(snapshot: NodeState, resource: str) -> bool:
     """Whether Pacemaker here does not see the holder."""
-    address = snapshot.address(resource)
-    holder = "" if address is None else snapshot.holder_name(address)
-    return holder not in snapshot.pacemaker.members or holder in find_lost_peers(snapshot)
+    address = snapshot.get_address(resource)
+    holder = "" if address is None else snapshot.get_holder_name(address)
+    return holder not in snapshot.membership.members or holder in find_lost_peers(snapshot)
 
 
 def is_view_current(snapshot: NodeState) -> bool:
     """Whether Pacemaker's view is settled and no look since has failed: only then may one act."""
-    return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.cluster_error
+    return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.errors.cluster_poll
 
 
 def can_retry_start(snapshot: NodeState, resource: str) -> bool:
     """Whether the arbiter refuses this node no longer, and Pacemaker can be told so now."""
-    answer = snapshot.answer(resource)
+    answer = snapshot.get_reply(resource)
     is_free = answer is not None and answer.reason in (UNBLOCKED, ASSOCIATED)
     # A failed copy beside the holder's blocks the resource on all nodes, whatever the refusal.
     is_free = is_free or is_multiple_active(snapshot, resource)
-    is_current = snapshot.now - snapshot.status_at < READABLE_SECONDS and not snapshot.publish_error
+    is_current = (
+        snapshot.now - snapshot.arbiter.read_at < READABLE_SECONDS and not snapshot.errors.publish
+    )
     return (
         is_free
         and is_current
@@ -365,18 +396,18 @@ def has_stale_failure(snapshot: NodeState, resource: str) -> bool:
         and word.term is not None
         and snapshot.pacemaker.state == "online"
         and is_view_current(snapshot)
-        and snapshot.pacemaker_at > word.at
-        and snapshot.pacemaker.running_on.get(resource) == frozenset({snapshot.node_name})
-        and resource in snapshot.pacemaker.failed_here
+        and snapshot.poll.read_at > word.recorded_at
+        and snapshot.resources.running_on.get(resource) == frozenset({snapshot.node_name})
+        and resource in snapshot.resources.failed_here
         and not find_lost_peers(snapshot)
     )
 
 
 def is_failure_cleared(snapshot: NodeState, resource: str, since: float) -> bool:
     """Whether Pacemaker, looked at well after `since`, remembers no failure here."""
-    settled = snapshot.pacemaker_at > since + SETTLING_SECONDS
+    settled = snapshot.poll.read_at > since + SETTLING_SECONDS
     known = snapshot.pacemaker.state in ("online", "standby")
-    return settled and known and resource not in snapshot.pacemaker.failed_here
+    return settled and known and resource not in snapshot.resources.failed_here
 
 
 def is_any_resource_starting(snapshot: NodeState) -> bool:

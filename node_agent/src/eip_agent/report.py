@@ -38,7 +38,7 @@ def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple
 
 def _held(snapshot: NodeState, resource: str) -> bool:
     """Whether the address is ours, or also served at its holder."""
-    address = snapshot.address(resource)
+    address = snapshot.get_address(resource)
     if address is None or address.holder is None:
         return False
     if address.holder == snapshot.instance_id:
@@ -55,7 +55,7 @@ def is_running_here_and_on_holder(
 
     Of one that is watched as it is, a clone that runs on every node, that is no split-brain.
     """
-    running_on = snapshot.pacemaker.running_on.get(resource, frozenset())
+    running_on = snapshot.resources.running_on.get(resource, frozenset())
     return snapshot.node_name in running_on and is_running_on_holder(snapshot, resource, address)
 
 
@@ -65,10 +65,10 @@ def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
     Whether bad health matters is Pacemaker's to say: by `allow-unhealthy-nodes`, or by a strategy
     that weighs it against a base, it may well run the service here, and then it needs its address.
     """
-    found = () if snapshot.cluster_error else snapshot.pacemaker.failing
+    found = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_failures
     is_tolerated = (
-        snapshot.now - snapshot.placements_at <= PLACEMENT_MAX_AGE_SECONDS
-        and found == snapshot.tolerated
+        snapshot.now - snapshot.readiness.checked_at <= PLACEMENT_MAX_AGE_SECONDS
+        and found == snapshot.readiness.ignored_health_failures
     )
     return () if is_tolerated else found
 
@@ -84,12 +84,12 @@ def choose_report_interval(
 
     `pending_seconds` is for how long the youngest of the pending claims has stood as it is.
     """
-    if snapshot.vote == VOTE_PENDING or (pending and pending_seconds < URGENT_SECONDS):
+    if snapshot.quorum_vote.state == VOTE_PENDING or (pending and pending_seconds < URGENT_SECONDS):
         return settings.claim_seconds
     if _needs_answer(snapshot) or (pending and pending_seconds < PRESSING_SECONDS):
         return settings.fast_report_seconds
     # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
-    unseen = snapshot.cluster_error or snapshot.links_unread
+    unseen = snapshot.errors.cluster_poll or snapshot.corosync.query_failed
     troubled = snapshot.pacemaker.state in ("unknown", "pending") or unseen
     is_missed = any(_is_missed(snapshot, name) for name in snapshot.pending_cleanups)
     alert = suspects or _is_challenged(snapshot) or troubled or is_missed
@@ -114,7 +114,7 @@ def _is_challenged(snapshot: NodeState) -> bool:
         is_running = get_resource_state(snapshot, address.resource) in ("starting", "started")
         return address.target_stopped and not is_running
 
-    addresses = snapshot.status.addresses.values() if snapshot.status else ()
+    addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
     return any(
         each.is_contested or (each.phase != SETTLED and not is_waiting(each))
         for each in addresses
@@ -125,8 +125,9 @@ def _is_challenged(snapshot: NodeState) -> bool:
 def get_current_ballot(snapshot: NodeState) -> Ballot | None:
     """What the quorum device says; nothing once Corosync surely counts a silent one no more."""
     return (
-        snapshot.ballot
-        if not snapshot.ballot or snapshot.now - snapshot.voted_at < LEASE_MS / 1000
+        snapshot.quorum_vote.ballot
+        if not snapshot.quorum_vote.ballot
+        or snapshot.now - snapshot.quorum_vote.updated_at < LEASE_MS / 1000
         else Ballot()
     )
 
@@ -139,7 +140,10 @@ def _needs_answer(snapshot: NodeState) -> bool:
 def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
     """Whether this node's reports have lately been seen to arrive in the state."""
     echo_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
-    return snapshot.now - snapshot.advanced_at.get(snapshot.instance_id, NEVER) < echo_seconds
+    return (
+        snapshot.now - snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
+        < echo_seconds
+    )
 
 
 def is_report_undelivered(snapshot: NodeState, report: NodeReport, taken_at: float) -> bool:
@@ -148,7 +152,7 @@ def is_report_undelivered(snapshot: NodeState, report: NodeReport, taken_at: flo
     One of an instance that the state does not have never comes there.
     """
     known = snapshot.own_node.last_report
-    was_read = snapshot.status_at > taken_at + DELIVERY_SECONDS
+    was_read = snapshot.arbiter.read_at > taken_at + DELIVERY_SECONDS
     return known is not None and was_read and known < (report.incarnation, report.seq)
 
 
@@ -157,14 +161,14 @@ def _is_missed(snapshot: NodeState, resource: str) -> bool:
 
     What refused it may end at any time, and each report is what the control plane acts upon.
     """
-    return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.pacemaker.running_on.get(
+    return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.resources.running_on.get(
         resource
     )
 
 
 def find_shared_group(snapshot: NodeState, resource: str) -> str:
     """Pacemaker's group around a resource, if another watched resource is in it too."""
-    tops = snapshot.pacemaker.top_level
+    tops = snapshot.resources.top_level
     members = [name for name, top in tops.items() if top == tops.get(resource)]
     if len(members) <= 1:
         return ""
@@ -177,15 +181,15 @@ def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> 
 
     An answer is about the view that it came with: where that is no longer to be believed, none is.
     """
-    chance = snapshot.placements.get(resource)
-    old = snapshot.now - snapshot.placements_at > PLACEMENT_MAX_AGE_SECONDS
+    chance = snapshot.readiness.placements.get(resource)
+    old = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
     if chance is None or old or snapshot.pacemaker.state not in SETTLED_STATES:
         return state
     return dataclasses.replace(
         state,
         could_run=chance.could_run,
         next_node=chance.next_node,
-        reason=chance.why_not,
+        reason=chance.reason,
         reason_code=chance.reason_code,
     )
 

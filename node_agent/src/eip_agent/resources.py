@@ -36,6 +36,7 @@ from eip_agent.ownership import (
 from eip_agent.state import (
     NEVER,
     ImdsObservation,
+    ImdsView,
     LastAction,
     NodeState,
     StateStore,
@@ -92,7 +93,9 @@ class ResourceStateMachine:
             granted = verdict.outcome == "granted"
             if granted:
                 grant = verdict.term, verdict.public_ip, verdict.table_id
-                word = LastAction("started", now, word.claim, *grant, unread=verdict.unread)
+                word = LastAction(
+                    "started", now, word.claim, *grant, unconfirmed=verdict.unconfirmed
+                )
                 self._store.set_last_action(resource, word)
             else:
                 # Pacemaker remembers it as failed in either case, by our answer or by its time-out.
@@ -123,7 +126,7 @@ class ResourceStateMachine:
                     return _OVERTAKEN
                 verdict = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
                 # Only once: a start that comes back unheard is that of a person who breaks glass.
-                heard_at = snapshot.advanced_at.get(snapshot.instance_id, NEVER)
+                heard_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
                 if verdict.outcome == "unheard" and self._made_way.get(resource) != heard_at:
                     self._made_way[resource] = heard_at
                     return verdict
@@ -132,8 +135,8 @@ class ResourceStateMachine:
                 if verdict.outcome != "refused":
                     refused_at = NEVER
                 elif refused_at == NEVER:
-                    refused_at = snapshot.status_at
-                elif snapshot.status_at > refused_at:
+                    refused_at = snapshot.arbiter.read_at
+                elif snapshot.arbiter.read_at > refused_at:
                     return verdict
                 self._store.changed.wait(min(0.25, deadline - snapshot.now))
             if not is_connected():
@@ -149,7 +152,7 @@ class ResourceStateMachine:
             shown = {
                 name: address.metadata_ip
                 for name in snapshot.last_actions
-                if (address := snapshot.address(name))
+                if (address := snapshot.get_address(name))
             }
             told = [
                 name
@@ -157,10 +160,13 @@ class ResourceStateMachine:
                 if not ip and snapshot.last_actions[name].state == "starting"
             ]
             came = ImdsObservation(
-                is_here=True, since=snapshot.now, at=snapshot.now, is_change=True
+                is_present=True,
+                first_read_at=snapshot.now,
+                last_read_at=snapshot.now,
+                has_changed=True,
             )
-            self._store.update(
-                imds_observations={**snapshot.imds_observations, **dict.fromkeys(told, came)}
+            self._store.update_record(
+                "imds", observations={**snapshot.imds.observations, **dict.fromkeys(told, came)}
             )
         logger.info("Operator confirmed that the routes were moved", resources=",".join(told))
         return told
@@ -185,10 +191,10 @@ class ResourceStateMachine:
                 runs = has_state_file or is_expected
             else:
                 # A mark after a loss: the resource agent has not acted on it, and is told again.
-                runs = word.state == "started" or (has_state_file and bool(word.lost))
+                runs = word.state == "started" or (has_state_file and bool(word.loss_reason))
             if not runs:
                 return None
-            lost = "" if word is None or _is_back(snapshot, resource, word) else word.lost
+            lost = "" if word is None or _is_back(snapshot, resource, word) else word.loss_reason
             if not lost and (word is None or word.state == "stopped"):
                 logger.info(
                     "Resource agent reports that the resource is running", resource=resource
@@ -209,13 +215,14 @@ class ResourceStateMachine:
             )
             self._on_failure(resource)
             self._store.set_last_action(
-                resource, LastAction("stopped", self._system.monotonic(), lost=verdict.reason)
+                resource,
+                LastAction("stopped", self._system.monotonic(), loss_reason=verdict.reason),
             )
         return verdict
 
     def _judge(self, snapshot: NodeState, resource: str) -> Decision:
         # A monitor that Pacemaker has ended may have found the loss while this one waited.
-        lost, lag = snapshot.last_actions[resource].lost, self._settings.metadata_lag_seconds
+        lost, lag = snapshot.last_actions[resource].loss_reason, self._settings.metadata_lag_seconds
         return Decision("lost", lost) if lost else decide_monitor(snapshot, resource, lag)
 
     def _judge_anew(self, resource: str) -> Decision:
@@ -226,10 +233,13 @@ class ResourceStateMachine:
         began = self._system.monotonic()
         self._store.status_wake.set()
         with self._store.changed:
-            while self._store.snapshot().status_at < began:
+            while self._store.snapshot().arbiter.read_at < began:
                 left = began + _LOOK_AGAIN_SECONDS - self._system.monotonic()
                 if left <= 0:
-                    snapshot = dataclasses.replace(self._store.snapshot(), status=None)
+                    snapshot = self._store.snapshot()
+                    snapshot = snapshot.replace(
+                        arbiter=dataclasses.replace(snapshot.arbiter, status=None)
+                    )
                     return self._judge(snapshot, resource)
                 self._store.changed.wait(left)
             return self._judge(self._store.snapshot(), resource)
@@ -248,11 +258,11 @@ def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
 
 def _is_back(snapshot: NodeState, resource: str, word: LastAction) -> bool:
     """Whether the address was given to this node after the resource agent's last word."""
-    address = snapshot.address(resource)
+    address = snapshot.get_address(resource)
     return (
         address is not None
         and address.holder == snapshot.instance_id
-        and snapshot.status_at > word.at
+        and snapshot.arbiter.read_at > word.recorded_at
     )
 
 
@@ -278,7 +288,7 @@ class ImdsPoller:
             self._store.imds_reads.record_failure(error.code, str(error))
         else:
             self._store.imds_reads.record_success()
-        if ips is not None and ips != self._store.peek().public_ips:
+        if ips is not None and ips != self._store.peek().imds.public_ips:
             # EC2 took or gave an address: a connection that was made by the old one is dead.
             self._arbiter.close_ipv4_connections()
         with self._store.changed:
@@ -288,8 +298,8 @@ class ImdsPoller:
                 for name in snapshot.last_actions
                 if (each := update_imds_observation(snapshot, name, ips, asked))
             }
-            self._store.update(public_ips=ips, imds_observations=seen)
-        absent = any(not each.is_here for each in seen.values())
+            self._store.update(imds=ImdsView(public_ips=ips, observations=seen))
+        absent = any(not each.is_present for each in seen.values())
         fresh = any(
             snapshot.now - word.associated_at < _FRESH_GRANT_SECONDS
             for word in snapshot.last_actions.values()
@@ -302,7 +312,7 @@ class ImdsPoller:
 def _is_disputed(snapshot: NodeState) -> bool:
     """Whether the state has another node hold what was started here: EC2 then knows which is so."""
     held = {
-        name: snapshot.address(name)
+        name: snapshot.get_address(name)
         for name, word in snapshot.last_actions.items()
         if word.state == "started"
     }
@@ -311,6 +321,6 @@ def _is_disputed(snapshot: NodeState) -> bool:
 
 def _is_missed(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
     """Whether an address that is granted to this instance does not show here, or not yet."""
-    addresses = snapshot.status.addresses.values() if snapshot.status else ()
+    addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
     mine = (address.metadata_ip for address in addresses if address.holder == snapshot.instance_id)
     return any(ip and ip not in ips for ip in mine)

@@ -1,15 +1,15 @@
-"""The state that the agent's threads share, and the files that outlive a restart.
+"""The state that the agent's threads share, and the files that survive a restart of the agent.
 
-What a node knows, as plain values: one look at the world, and what it is made of.
+`NodeState` is an immutable snapshot that consists of one small record for each concern. The polling
+threads write their results to the `StateStore`, and the other threads take snapshots from it. This
+module only stores data; `eip_agent.ownership` makes the decisions.
 
-What the agent remembers across restarts, in small files that are replaced, never rewritten.
+`RuntimeFiles` keeps the resource agent's last actions in the run directory, next to the socket. A
+reboot empties that directory, and it also makes the contents obsolete: no resource is running
+afterward, and Pacemaker discards the failures of a node that has left the cluster.
 
-Words and notes lie beside the socket, in a folder that a reboot empties. What they say does not
-survive a reboot either: nothing runs then, and Pacemaker forgets the failures of a node that left.
-
-The one place where threads meet: what is known now, under one lock, and who waits for news.
-
-Facts are put in whole and read whole; nothing is judged here.
+All times (`now`, `*_at` and `*_since`) are in seconds on this machine's monotonic clock. See
+`eip_contract.state` for the terms *claim*, *grant*, *holder* and *term*.
 """
 
 from __future__ import annotations
@@ -35,181 +35,355 @@ from eip_agent.system import REAL_SYSTEM, System
 logger = Logger(__name__)
 
 NEVER = float("-inf")
+"""The time of an event that has not happened. It is earlier than every other time."""
 VOTE_PENDING = "open"
+"""The `QuorumVote.state` while Corosync has to wait for the arbiter's decision."""
 
 
 @dataclass(frozen=True)
-class ClusterView:
-    """The cluster as Pacemaker on this node sees it; nodes by Pacemaker's names.
+class Membership:
+    """Cluster membership as seen from this node. Nodes are identified by their Pacemaker names.
 
-    `node_name` is this node's, as Pacemaker spells it, empty where it shows no such node;
-    `unreadable` says why the state is `unknown`. `invalid_names` are members whose names no report can
-    carry, which are therefore left out. `online` are members that may run resources.
-    `lost` are nodes that went without a word, `left` those that said goodbye. `roles` has a report
-    state for each watched resource on this node, `running_on` the nodes where it runs unharmed,
-    `top_level` the outermost group or clone around it, `failed_here` those that failed here.
-    `incomplete` names those of which a part runs here and no other part starts, and what such a
-    resource is once it has stayed so: `started` or `stopped`. Until then it is `starting`.
-    `is_in_transition`: Pacemaker starts, stops, promotes or moves something, be it watched or not.
-    `unfinished`: the groups among `top_level` that do not run here as a whole; `broken`: those of
-    them in which a member that is not watched has failed here, and is stopped.
-    `instances`: the instance ids of the members whose agents have published them.
-    `heard`: the members whose agents say that the arbiter takes in their reports.
-    `banned_here`: for each of `top_level`, its parts that a constraint keeps off this node.
-    `promotable`: the clones that have a promoted role.
-    `followed`: the watched resources whose address another resource agent moves.
+    Attributes:
+        dc: Pacemaker's Designated Controller, or None if none is known.
+        quorate: Whether this node's partition has quorum.
+        members: The nodes in this node's partition, including those in standby or maintenance mode.
+        online: The members that may run resources.
+        lost: The peers that dropped out unexpectedly (`expected_up="true"` in `crm_mon`).
+        shut_down: The peers that left cleanly (`expected_up="false"`).
+        node_ids: The Corosync ID of each configured node, by node name.
+        invalid_names: The nodes whose names are not valid in a report. The other fields omit them.
+        instance_ids: The EC2 instance IDs that the members' agents published in a node attribute.
+        reporting: The members whose node attribute shows that the arbiter receives their reports.
     """
 
-    state: str = "unknown"
-    node_name: str = ""
-    unreadable: str = ""
-    invalid_names: tuple[str, ...] = ()
     dc: str | None = None
     quorate: bool = False
     members: tuple[str, ...] = ()
     online: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
-    left: frozenset[str] = frozenset()
+    shut_down: frozenset[str] = frozenset()
     node_ids: Mapping[str, int] = dataclasses.field(default_factory=dict)
+    invalid_names: tuple[str, ...] = ()
+    instance_ids: tuple[str, ...] = ()
+    reporting: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True)
+class ResourceStatus:
+    """The status of the cluster's resources as seen from this node.
+
+    A *watched* resource is one that is listed in the agent's `resources` setting.
+
+    Attributes:
+        roles: The state of each watched resource on this node: `starting`, `started`, `stopped`,
+            `failed` or `unknown`.
+        running_on: For each watched resource, the nodes on which it runs and has not failed.
+        top_level: For each watched resource, the outermost group, clone or bundle that contains
+            it. A resource that has no parent maps to itself.
+        failed_here: The resources, watched or not, that have a failed operation on this node.
+        partially_started: The watched resources that run only in part on this node, while no other
+            part is starting. Their role is `starting`. The value is the role to assume if the rest
+            never starts: `started` or `stopped`.
+        incomplete_groups: The groups in `top_level` that do not run completely on this node.
+        failed_groups: The incomplete groups in which a member has failed on this node and is
+            stopped. That member is typically the service behind the IP, which is not watched.
+        promotable: The clones that have a promoted role.
+        externally_managed: The watched resources whose IP is moved by another resource agent, such
+            as `awseip`.
+        banned_here: For each top-level resource, its parts that a constraint bans from this node.
+    """
+
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
     running_on: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
     top_level: Mapping[str, str] = dataclasses.field(default_factory=dict)
     failed_here: frozenset[str] = frozenset()
-    failing: tuple[str, ...] = ()
-    incomplete: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    is_in_transition: bool = False
-    unfinished: frozenset[str] = frozenset()
-    broken: frozenset[str] = frozenset()
+    partially_started: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    incomplete_groups: frozenset[str] = frozenset()
+    failed_groups: frozenset[str] = frozenset()
     promotable: frozenset[str] = frozenset()
-    followed: tuple[str, ...] = ()
-    instances: tuple[str, ...] = ()
-    heard: frozenset[str] = frozenset()
+    externally_managed: tuple[str, ...] = ()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)
-class Placement:
-    """What Pacemaker's scheduler would make of a resource; None is what it could not be asked.
+class ClusterView:
+    """The cluster as Pacemaker on this node sees it: the parsed result of one poll.
 
-    `could_run`: whether it would run on this node, given the chance. `next_node`: on which node
-    it would run, or be promoted, if the address's holder failed, or without one the node on which
-    Pacemaker has it; empty for nowhere. If either is negative or unknown, `reason_code` is the
-    reason, and `why_not` is a message that is only displayed.
+    Attributes:
+        state: This node's state: `online`, `standby`, `maintenance`, `pending` (it is joining),
+            `offline` (Pacemaker is not running) or `unknown` (the poll failed).
+        node_name: This node's name as Pacemaker spells it; empty if Pacemaker does not list it.
+        error: A message that explains why `state` is `unknown`.
+        health_failures: Messages that explain why Pacemaker considers this node unhealthy.
+        is_in_transition: Whether Pacemaker is starting, stopping, promoting or moving any resource.
+        membership: The cluster's nodes and quorum.
+        resources: The cluster's resources.
+    """
+
+    state: str = "unknown"
+    node_name: str = ""
+    error: str = ""
+    health_failures: tuple[str, ...] = ()
+    is_in_transition: bool = False
+    membership: Membership = Membership()
+    resources: ResourceStatus = ResourceStatus()
+
+
+@dataclass(frozen=True)
+class ClusterPoll:
+    """Details of the last successful poll of Pacemaker.
+
+    Attributes:
+        read_at: When the poll began. This time does not advance while later polls fail, even
+            though the `ClusterView` stays in use for a grace period.
+        crm_mon_xml: The output of `crm_mon`.
+        quorum_mode: How Corosync determines quorum: `majority`, `two_node` or `device`. The value
+            is `unknown` if it could not be read, or if the view has expired.
+    """
+
+    read_at: float = NEVER
+    crm_mon_xml: str = ""
+    quorum_mode: str = "unknown"
+
+
+@dataclass(frozen=True)
+class ClusterHistory:
+    """Data accumulated from the polls of Pacemaker since the agent started.
+
+    Only settled views count, which are those in the state `online`, `standby` or `maintenance`.
+
+    Attributes:
+        seen_nodes: The names of all nodes that have been members.
+        peer_instance_ids: The instance IDs of the peers that have been members, most recent first.
+        last_roles: The role of each watched resource in the last settled view.
+        shown_stopped_since: By resource, when Pacemaker began to show it as stopped although the
+            resource agent had started it on this node.
+        partially_started_since: By resource, when it began to run only in part on this node.
+        fully_started_at: By resource, when it was last seen running here with its entire group.
+    """
+
+    seen_nodes: frozenset[str] = frozenset()
+    peer_instance_ids: tuple[str, ...] = ()
+    last_roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    shown_stopped_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    partially_started_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    fully_started_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class CorosyncStatus:
+    """The status of Corosync and its links on this node.
+
+    Attributes:
+        links: By Corosync node ID, whether a link to that node is up. None if this is not known.
+        is_stopped: Corosync is known not to be running. A failed query does not prove that.
+        query_failed: The last query for the links failed or is taking too long.
+    """
+
+    links: Mapping[int, bool] | None = None
+    is_stopped: bool = False
+    query_failed: bool = False
+
+
+@dataclass(frozen=True)
+class ArbiterView:
+    """The cluster's status in the arbiter's DynamoDB table, as this node last read it.
+
+    Attributes:
+        status: The status, or None if it has not been read or the table has no such cluster.
+        read_at: When the read began. `NEVER` for a status that was loaded from the cache on disk.
+        unregistered_since: When reads began to show no report from this instance. None if the
+            status has such a report, or before the first read.
+        report_seen_at: By instance ID, when a read last showed a new report from that instance.
+    """
+
+    status: ClusterStatus | None = None
+    read_at: float = NEVER
+    unregistered_since: float | None = None
+    report_seen_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class ImdsObservation:
+    """A series of IMDS reads that agree on whether a floating IP is on this instance.
+
+    Attributes:
+        is_present: Whether the IP is on this instance.
+        first_read_at: When the first read of the series began.
+        last_read_at: When the latest read of the series began.
+        has_changed: An earlier read since the resource agent's last action showed the opposite.
+    """
+
+    is_present: bool = False
+    first_read_at: float = NEVER
+    last_read_at: float = NEVER
+    has_changed: bool = False
+
+
+@dataclass(frozen=True)
+class ImdsView:
+    """This instance's public IPs according to the instance metadata service (IMDS).
+
+    Attributes:
+        public_ips: The result of the last read. None if that read failed, or before the first one.
+        observations: By resource, the reads since the resource agent's last action.
+    """
+
+    public_ips: tuple[str, ...] | None = None
+    observations: Mapping[str, ImdsObservation] = dataclasses.field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Placement:
+    """The prediction of Pacemaker's scheduler for one resource.
+
+    Attributes:
+        could_run: Whether the resource could run on this node. None if this is not known.
+        next_node: The node on which the resource would run or be promoted if the IP's holder
+            failed. If the IP has no holder, the node that runs the resource is assumed to fail.
+            The value is empty if no node would take over, and None if this is not known.
+        reason: A message that explains `reason_code`. It is only for display.
+        reason_code: Why one of the two predictions is negative or unknown.
     """
 
     could_run: bool | None = None
     next_node: str | None = None
-    why_not: str = ""
+    reason: str = ""
     reason_code: ReasonCode | None = None
 
 
 @dataclass(frozen=True)
-class LastAction:
-    """The resource agent's last word on a resource here: `starting`, `started` or `stopped`.
+class Readiness:
+    """The result of the last readiness check, which runs the scheduler on a copy of the CIB.
 
-    `at` is monotonic. `claim` is the first (incarnation, seq) that can carry a start; `term`,
-    `public_ip` and `table_id` are those of the grant, None and empty where none is remembered.
-    A term means something only in the table that it was read from. `granted_at`: when a grant that
-    came after the word was first read, as that of an address that was away and was put back.
-    `unread`: the metadata service's word granted it, and no state was read since that has this node
-    as the holder; the term is then one of before. `lost`: why the resource agent was told that it
-    runs here no more; it may have been ended before it could act on that, and is told again.
+    Attributes:
+        placements: The scheduler's prediction for each watched resource.
+        checked_at: When the predictions were last known to be current.
+        ignored_health_failures: The `ClusterView.health_failures` in spite of which Pacemaker would
+            run a watched resource on this node.
+        cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
+    """
+
+    placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
+    checked_at: float = NEVER
+    ignored_health_failures: tuple[str, ...] = ()
+    cluster_name: str = ""
+
+
+@dataclass(frozen=True)
+class QuorumVote:
+    """The vote that the agent casts in Corosync when the arbiter is the quorum device.
+
+    Attributes:
+        ballot: The request for the vote that reports carry. None if the device is not configured.
+        state: The arbiter's reply to the ballot (see `eip_contract.vote`), `VOTE_PENDING`, or empty
+            if there is no reply.
+        is_cast: Whether the quorum device currently votes for this node's partition.
+        updated_at: When the quorum device's thread last confirmed these values.
+    """
+
+    ballot: Ballot | None = None
+    state: str = ""
+    is_cast: bool = False
+    updated_at: float = NEVER
+
+
+@dataclass(frozen=True)
+class CallErrors:
+    """The error messages of the agent's recurring calls. Each is empty while its calls succeed.
+
+    Attributes:
+        cluster_poll: Why Pacemaker cannot be polled.
+        publish: Why reports cannot be sent to the arbiter.
+        status_read: Why the arbiter's table cannot be read.
+    """
+
+    cluster_poll: str = ""
+    publish: str = ""
+    status_read: str = ""
+
+
+@dataclass(frozen=True)
+class LastAction:
+    """The resource agent's last action on a resource on this node, and the grant that allowed it.
+
+    Attributes:
+        state: `starting`, `started` or `stopped`.
+        recorded_at: When the action was recorded, or loaded after a restart of the agent.
+        claim: The `(incarnation, seq)` of the first report that can contain the last start's claim.
+        term: The term of the grant, or None if no grant is known.
+        public_ip: The granted IP that IMDS is expected to show; empty if there is none.
+        table_id: The table that `term` was read from. Terms of different tables are not comparable.
+        granted_at: When the agent first read a grant that is newer than the action, for example
+            because the IP was moved elsewhere and then moved back.
+        unconfirmed: The start was allowed on evidence from IMDS, and no status read since then has
+            shown this node as the holder. In that case, `term` belongs to an earlier grant.
+        loss_reason: Why a monitor reported that the IP is lost; otherwise empty. The resource agent
+            can be killed before it acts on that result, so the next monitor gets it again.
     """
 
     state: str
-    at: float
+    recorded_at: float
     claim: tuple[int, int] = (0, 0)
     term: int | None = None
     public_ip: str = ""
     table_id: str = ""
     granted_at: float = NEVER
-    unread: bool = False
-    lost: str = ""
+    unconfirmed: bool = False
+    loss_reason: str = ""
 
     @property
     def associated_at(self) -> float:
-        """Since when, at the latest, the association can have been in force that it runs by."""
-        return max(self.at, self.granted_at)
-
-
-@dataclass(frozen=True)
-class ImdsObservation:
-    """Reads of the metadata service that agree whether an address is here: from `since` to `at`.
-
-    `is_change`: an earlier read, after the resource agent's last word, said the opposite.
-    """
-
-    is_here: bool = False
-    since: float = NEVER
-    at: float = NEVER
-    is_change: bool = False
+        """Return the latest time at which the IP's current association can have taken effect."""
+        return max(self.recorded_at, self.granted_at)
 
 
 @dataclass(frozen=True)
 class NodeState:
-    """All that one look at the world rests on; times are this machine's monotonic seconds.
+    """An immutable snapshot of everything that the agent bases its decisions on.
 
-    `pacemaker_at` and `status_at` are when the reading that brought them began: a view that only
-    stands because the looks since then brought nothing keeps its time, and `cluster_error` says
-    what went wrong. `crm_mon` is the text of the last one that could be read, `placements` has what
-    Pacemaker's scheduler last said of each resource, which still held at `placements_at`, and
-    `tolerated` the bad health in spite of which it would run one of them here. `links` is
-    None while it is not known what Corosync's links reach, `corosync_gone` only while Corosync
-    positively does not answer here, `links_unread` while the last question about its links brought
-    nothing or takes long. `last_roles` are
-    those of the last settled view, `contradicted_since` tells since when Pacemaker has shown a
-    resource stopped that was started here, `incomplete_since` since when a part of it runs alone.
-    `whole_at`: when a resource was last seen running here with all of its group.
-    `peers`: the instances that were ever among the members, the latest first.
-    `pending_cleanups` are resources with a refused start that Pacemaker is yet to forget.
-    `advanced_at` tells for each instance when its last report was seen to advance.
-    `unregistered_since`: since when the state, as far as it could be
-    read, does not have this instance, None while it does. `publish_error` and `status_error`
-    are empty while the control plane answers, `cluster_error` while Pacemaker does.
-    `ballot`, `vote` (the arbiter's word, or `VOTE_PENDING`) and `casts` are the third vote at `voted_at`.
+    Attributes:
+        node_name: This node's name in Pacemaker.
+        instance_id: This node's EC2 instance ID.
+        now: When the snapshot was taken.
+        pacemaker: Pacemaker's view of the cluster.
+        poll: The time and raw output of the last successful poll of Pacemaker.
+        history: Data accumulated from earlier polls.
+        corosync: The status of Corosync's links.
+        arbiter: The cluster's status according to the arbiter.
+        imds: The public IPs according to the instance metadata service.
+        readiness: The predictions of Pacemaker's scheduler.
+        quorum_vote: The quorum device's vote.
+        errors: The errors of the calls to Pacemaker and the arbiter.
+        last_actions: The resource agent's last action, by resource.
+        pending_cleanups: The resources for which the agent caused a failure, such as a refused
+            start, that still has to be cleaned up in Pacemaker.
     """
 
     node_name: str
     instance_id: str
     now: float
-    pacemaker: ClusterView = dataclasses.field(default_factory=ClusterView)
-    pacemaker_at: float = NEVER
-    crm_mon: str = ""
-    placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
-    placements_at: float = NEVER
-    tolerated: tuple[str, ...] = ()
-    quorum_mode: str = "unknown"
-    links: Mapping[int, bool] | None = None
-    corosync_gone: bool = False
-    links_unread: bool = False
-    ever_seen: frozenset[str] = frozenset()
-    peers: tuple[str, ...] = ()
-    corosync_cluster: str = ""
-    last_roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    contradicted_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    incomplete_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    whole_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    pacemaker: ClusterView = ClusterView()
+    poll: ClusterPoll = ClusterPoll()
+    history: ClusterHistory = ClusterHistory()
+    corosync: CorosyncStatus = CorosyncStatus()
+    arbiter: ArbiterView = ArbiterView()
+    imds: ImdsView = ImdsView()
+    readiness: Readiness = Readiness()
+    quorum_vote: QuorumVote = QuorumVote()
+    errors: CallErrors = CallErrors()
     last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
-    status: ClusterStatus | None = None
-    status_at: float = NEVER
-    unregistered_since: float | None = None
-    advanced_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    public_ips: tuple[str, ...] | None = None
-    imds_observations: Mapping[str, ImdsObservation] = dataclasses.field(default_factory=dict)
     pending_cleanups: frozenset[str] = frozenset()
-    cluster_error: str = ""
-    publish_error: str = ""
-    status_error: str = ""
-    ballot: Ballot | None = None
-    vote: str = ""
-    casts: bool = False
-    voted_at: float = NEVER
 
     def replace(self, **changes: Any) -> NodeState:
-        """Return a copy with some fields changed.
+        """Return a shallow copy with some fields changed.
 
-        Every read and update of the agent's state makes such a copy, and `dataclasses.replace`
-        is several times slower for this many fields.
+        Every snapshot and every update makes such a copy, and `dataclasses.replace` is several
+        times slower.
+
+        Raises:
+            TypeError: A keyword is not the name of a field.
         """
         fields = {**vars(self), **changes}
         if len(fields) != len(vars(self)):
@@ -218,85 +392,112 @@ class NodeState:
         object.__setattr__(copy, "__dict__", fields)
         return copy
 
-    def address(self, resource: str) -> AddressStatus | None:
-        """What the control plane last said of a resource's address."""
-        return None if self.status is None else self.status.addresses.get(resource)
+    @property
+    def membership(self) -> Membership:
+        """Return the cluster's nodes and quorum in Pacemaker's view."""
+        return self.pacemaker.membership
 
     @property
-    def orders(self) -> dict[str, AddressStatus]:
-        """By resource, the addresses that an operator's order sends to this node."""
-        addresses = self.status.addresses.values() if self.status else ()
-        mine = (each for each in addresses if each.request_target == self.instance_id)
-        return {each.resource: each for each in mine if NAME_PATTERN.match(each.request_id or "")}
-
-    def answer(self, resource: str) -> Reply | None:
-        """The arbiter's answer to the last start here, as read since the resource agent's word."""
-        word = self.last_actions.get(resource, LastAction("stopped", NEVER))
-        if self.status is None or self.status_at <= word.at:
-            return None
-        return self.status.get_reply(self.instance_id, resource, word.claim)
-
-    def sentence(self, address: AddressStatus, answer: Reply) -> str:
-        """An answer in words."""
-        holder = self.holder_name(address) or "no node"
-        return answer.format_message(address.ip, holder)
+    def resources(self) -> ResourceStatus:
+        """Return the status of the resources in Pacemaker's view."""
+        return self.pacemaker.resources
 
     @property
     def own_node(self) -> NodeStatus:
-        """This node's record in the last state that was read; empty if there is none."""
-        return self.status.node(self.instance_id) if self.status else UNKNOWN_NODE
+        """Return this node's record in the arbiter's status, or an empty record if it has none."""
+        status = self.arbiter.status
+        return status.node(self.instance_id) if status else UNKNOWN_NODE
 
-    def holder_name(self, address: AddressStatus) -> str:
-        """The holder's node name where the control plane knows it, else its instance id."""
-        holder = address.holder or ""
-        return holder if self.status is None else self.status.node(holder).name or holder
+    @property
+    def failover_requests(self) -> dict[str, AddressStatus]:
+        """Return the floating IPs that an operator has asked to move to this node, by resource."""
+        status = self.arbiter.status
+        return {
+            address.resource: address
+            for address in (status.addresses.values() if status else ())
+            if address.request_target == self.instance_id
+            and NAME_PATTERN.match(address.request_id or "")
+        }
+
+    def get_address(self, resource: str) -> AddressStatus | None:
+        """Return a resource's floating IP in the arbiter's status, or None if it is not known."""
+        status = self.arbiter.status
+        return None if status is None else status.addresses.get(resource)
+
+    def get_reply(self, resource: str) -> Reply | None:
+        """Return the arbiter's reply to the last start on this node, or None if there is none yet.
+
+        A status that was read before the resource agent's last action does not count.
+        """
+        action = self.last_actions.get(resource, LastAction("stopped", NEVER))
+        if self.arbiter.status is None or self.arbiter.read_at <= action.recorded_at:
+            return None
+        return self.arbiter.status.get_reply(self.instance_id, resource, action.claim)
+
+    def format_reply(self, address: AddressStatus, reply: Reply) -> str:
+        """Return the arbiter's reply as a message for the operator."""
+        return reply.format_message(address.ip, self.get_holder_name(address) or "no node")
+
+    def get_holder_name(self, address: AddressStatus) -> str:
+        """Return the holder's node name, its instance ID if the name is unknown, or "" if none."""
+        status, holder = self.arbiter.status, address.holder or ""
+        return holder if status is None else status.node(holder).name or holder
 
 
-_MOST_BYTES = 1024 * 1024
+_MAX_FILE_BYTES = 1024 * 1024
 _STORED_KEYS = {
     "state": "state",
     "term": "term",
     "public_ip": "public_ip",
     "table_id": "table_id",
-    "unread": "unread",
-    "lost": "lost",
+    "unconfirmed": "unread",
+    "loss_reason": "lost",
 }
-"""The key in words.json for each stored field. The keys must stay, because an upgrade restarts the
-agent under a running resource."""
+"""The key in words.json for each stored field of `LastAction`. The file name and the keys must not
+change, because an upgrade restarts the agent while the resource is running."""
 
 
 def replace_file(path: str, text: str) -> None:
-    """Writes a whole file so that a crash leaves the old one or the new one; from any thread."""
-    new = f"{path}.{threading.get_ident()}.new"
+    """Replace a file atomically, so that a crash leaves either the old or the new contents.
+
+    Several threads may replace the same file at the same time.
+
+    Raises:
+        OSError: The file could not be written.
+    """
+    temporary_path = f"{path}.{threading.get_ident()}.new"
     try:
-        with open(new, "w", encoding="utf-8") as file:
+        with open(temporary_path, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
             os.fsync(file.fileno())
-        os.replace(new, path)
+        os.replace(temporary_path, path)
     except OSError:
         with contextlib.suppress(OSError):
-            os.unlink(new)
+            os.unlink(temporary_path)
         raise
 
 
 def read_json(path: str) -> dict[str, Any]:
-    """A remembered JSON object; empty when there is none or it is damaged.
+    """Return the JSON object in a file, or an empty one if the file is missing or damaged.
 
-    Root reads the agent's files too, so this follows no link and waits for no pipe.
+    Tools that run as root also read the unprivileged agent's files. This function therefore does
+    not follow a symbolic link, does not block on a named pipe, and limits the size that it reads.
     """
-    wary = os.O_NOFOLLOW | os.O_NONBLOCK
+    safe_flags = os.O_NOFOLLOW | os.O_NONBLOCK
     try:
-        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | wary)) as file:
+        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | safe_flags)) as file:
             return (
-                parse_json_object(file.read(_MOST_BYTES)) if os.path.isfile(file.fileno()) else {}
+                parse_json_object(file.read(_MAX_FILE_BYTES))
+                if os.path.isfile(file.fileno())
+                else {}
             )
     except (OSError, ValueError):
         return {}
 
 
 class Files:
-    """The real file system, as far as the daemon uses it. The simulation has a fake."""
+    """The file operations that the daemon uses. The simulation replaces them with a fake."""
 
     def make_directory(self, path: str) -> None:
         """Create a directory and its parents. Errors are reported later, by the first write."""
@@ -333,10 +534,13 @@ REAL_FILES = Files()
 
 
 class RuntimeFiles:
-    """The resource agent's last words, and notes that either agent leaves: empty files.
+    """The files in the run directory: the resource agent's last actions, and flags.
 
-    `released`: the resource stopped while this agent was away. `failed`: Pacemaker counts a failure
-    that we caused, and has yet to forget it.
+    A flag is an empty file named `<kind>.<resource>`, which the daemon or the resource agent
+    creates. There are two kinds:
+
+    - `released`: The resource was stopped while the daemon was unavailable.
+    - `failed`: Pacemaker has recorded a failure that the agent caused and still has to clean up.
     """
 
     def __init__(self, run_dir: str, files: Files = REAL_FILES) -> None:
@@ -344,55 +548,79 @@ class RuntimeFiles:
         self._path = os.path.join(run_dir, "words.json")
 
     def load(self, now: float) -> dict[str, LastAction]:
-        """The remembered words as of `now`; a start that was waiting has to be said again."""
+        """Return the stored actions by resource, with `now` as their time.
+
+        A start that was still waiting is omitted, because the resource agent has to repeat it.
+        """
         return {
             name: LastAction(
-                at=now, **{field: raw[key] for field, key in _STORED_KEYS.items() if key in raw}
+                recorded_at=now,
+                **{field: entry[key] for field, key in _STORED_KEYS.items() if key in entry},
             )
-            for name, raw in self._files.read_json(self._path).items()
-            if isinstance(raw, dict) and raw.get("state") in ("started", "stopped")
+            for name, entry in self._files.read_json(self._path).items()
+            if isinstance(entry, dict) and entry.get("state") in ("started", "stopped")
         }
 
-    def save(self, words: dict[str, LastAction]) -> None:
-        """Remembers the words, or else none: after a restart, older ones would be believed."""
-        plain = {
-            name: {key: getattr(word, field) for field, key in _STORED_KEYS.items()}
-            for name, word in words.items()
+    def save(self, actions: dict[str, LastAction]) -> None:
+        """Store the last action of each resource.
+
+        Raises:
+            OSError: The write failed. The old file is removed, so that a restarted agent does not
+                rely on outdated actions.
+        """
+        stored = {
+            name: {key: getattr(action, field) for field, key in _STORED_KEYS.items()}
+            for name, action in actions.items()
         }
         try:
-            self._files.write_json(self._path, plain)
+            self._files.write_json(self._path, stored)
         except OSError:
             self._files.remove(self._path)
             raise
 
     def has_flag(self, kind: str, resource: str) -> bool:
-        """Whether there is such a note."""
+        """Return True if the flag is set for the resource."""
         return self._files.exists(f"{self._run_dir}/{kind}.{resource}")
 
     def set_flag(self, kind: str, resource: str) -> None:
-        """Leaves a note, unless there is one or no room for it."""
+        """Set a flag for the resource. Errors, such as a full disk, are ignored."""
         self._files.touch(f"{self._run_dir}/{kind}.{resource}")
 
     def clear_flag(self, kind: str, resource: str) -> bool:
-        """Removes a resource's note and tells whether there was one."""
+        """Clear a flag for the resource, and return True if it was set."""
         return self._files.remove(f"{self._run_dir}/{kind}.{resource}")
 
 
 class StateStore:
-    """What this node knows; every method may be called from any thread.
+    """The current `NodeState`, shared by all threads. Every method is thread-safe.
 
-    `changed` is the lock and the bell: whoever holds it sees a board that stands still. It is
-    re-entrant, and nothing that may block on a network is done while it is held. To wait for
-    a change, hold it from the check to `changed.wait`; otherwise a notification can be lost.
-
-    `system` provides the clock, threads and commands for every component that uses this board.
+    Attributes:
+        changed: The reentrant condition variable that guards the state. Every update notifies it.
+            Hold it from the read to the update when a new value depends on the old one. To wait
+            for a change, hold it from the check to `changed.wait`; otherwise a notification can be
+            lost. Never make a network call while holding it.
+        system: The clock, threads and commands for every component that uses this store.
+        runtime_files: The files in the run directory.
+        report_interval_seconds: The current interval between reports.
+        eventbridge_calls: The status of sending reports via EventBridge.
+        function_url_calls: The status of sending reports via the function URL.
+        status_reads: The status of reading the arbiter's table.
+        cluster_polls: The status of polling Pacemaker.
+        imds_reads: The status of reading the public IPs from IMDS.
+        credential_refreshes: The status of renewing the AWS credentials.
+        cache_writes: The status of writing to the state directory.
+        cluster_wake: Set this event to poll Pacemaker immediately.
+        status_wake: Set this event to read the arbiter's table immediately.
+        metadata_wake: Set this event to read IMDS immediately.
+        action_wake: Set this event to run pending Pacemaker actions immediately.
+        readiness_wake: Set this event to wake the readiness check.
     """
 
     def __init__(
         self,
         node_name: str,
         instance_id: str,
-        words: RuntimeFiles,
+        runtime_files: RuntimeFiles,
         system: System = REAL_SYSTEM,
     ) -> None:
         self.system, now = system, system.monotonic()
@@ -412,54 +640,70 @@ class StateStore:
         self.action_wake = system.new_event()
         self.readiness_wake = system.new_event()
         self.report_interval_seconds = 1.0
-        self.runtime_files = words
-        self._sight = NodeState(node_name, instance_id, now, last_actions=words.load(now))
+        self.runtime_files = runtime_files
+        self._state = NodeState(node_name, instance_id, now, last_actions=runtime_files.load(now))
 
     def snapshot(self) -> NodeState:
-        """One consistent look at everything, as of now."""
+        """Return a consistent snapshot of the state, with the current time and call errors."""
         with self.changed:
-            return self._sight.replace(
+            return self._state.replace(
                 now=self.system.monotonic(),
-                publish_error=self.publish_error,
-                status_error=self.status_reads.error,
-                cluster_error=self.cluster_polls.error,
+                errors=CallErrors(
+                    cluster_poll=self.cluster_polls.error,
+                    publish=self.publish_error,
+                    status_read=self.status_reads.error,
+                ),
             )
 
     @property
     def publish_error(self) -> str:
-        """Why nothing that this node says arrives; empty while EventBridge or the URL takes it."""
-        trouble, calling = self.eventbridge_calls.error, self.function_url_calls
-        if not trouble or (
-            not calling.error and calling.succeeded_at > self.eventbridge_calls.failing_since
-        ):
+        """Return why reports cannot be sent, or "" if EventBridge or the function URL works."""
+        eventbridge, url = self.eventbridge_calls, self.function_url_calls
+        error = eventbridge.error
+        if not error or (not url.error and url.succeeded_at > eventbridge.failing_since):
             return ""
-        return f"{trouble}; the function's URL: {calling.error}" if calling.error else trouble
+        return f"{error}; the function's URL: {url.error}" if url.error else error
 
     def peek(self) -> NodeState:
-        """The facts without the time and the troubles of calls: cheap enough for fast polling."""
-        return self._sight
+        """Return the state without locking, for fast polling. `now` and `errors` are not valid."""
+        return self._state
 
-    def update(self, **facts: Any) -> None:
-        """Takes facts in and lets everybody who waits look again."""
+    def update(self, **changes: Any) -> None:
+        """Replace fields of `NodeState` atomically, and wake all threads that wait for a change.
+
+        Without arguments, this only wakes the threads. To change a part of a nested record, use
+        `update_record`.
+        """
         with self.changed:
-            self._sight = self._sight.replace(**facts)
+            self._state = self._state.replace(**changes)
             self.changed.notify_all()
 
-    def set_last_action(self, resource: str, word: LastAction) -> None:
-        """Takes the resource agent's word on a resource, and remembers it on disk."""
+    def update_record(self, name: str, /, **changes: Any) -> None:
+        """Change some fields of a nested record atomically, and wake all waiting threads.
+
+        The record is read under the lock, so another thread's change to it cannot be lost.
+
+        Args:
+            name: The field of `NodeState` that holds the record, such as `"corosync"`.
+            **changes: The new values, by field of that record.
+        """
         with self.changed:
-            before = self._sight.last_actions.get(resource, word)
-            if word.claim < before.claim:  # the answer to the last start outlasts its end
-                word = dataclasses.replace(word, claim=before.claim)
-            words = {**self._sight.last_actions, resource: word}
+            self.update(**{name: dataclasses.replace(getattr(self._state, name), **changes)})
+
+    def set_last_action(self, resource: str, action: LastAction) -> None:
+        """Record and store an action of the resource agent, and reset its IMDS observation."""
+        with self.changed:
+            previous = self._state.last_actions.get(resource, action)
+            # Keep the claim after a start has ended, because the reply to it is still needed.
+            if action.claim < previous.claim:
+                action = dataclasses.replace(action, claim=previous.claim)
+            actions = {**self._state.last_actions, resource: action}
             try:
-                self.runtime_files.save(words)
+                self.runtime_files.save(actions)
             except OSError as error:
-                # What was said counts now; only a restart would not know of it.
+                # The action still takes effect. It is lost only if the agent restarts.
                 logger.warning("Cannot save the last resource action", reason=error)
-            seen = {
-                name: each
-                for name, each in self._sight.imds_observations.items()
-                if name != resource
-            }
-            self.update(last_actions=words, imds_observations=seen)
+            observations = dict(self._state.imds.observations)
+            observations.pop(resource, None)
+            imds = dataclasses.replace(self._state.imds, observations=observations)
+            self.update(last_actions=actions, imds=imds)

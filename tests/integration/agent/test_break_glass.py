@@ -40,7 +40,10 @@ def known(
 MOVE = "crm_resource --move --resource web --node n1 --lifetime PT10M --force"
 
 
-RUNS_THERE = {"running_on": {"eip": frozenset({"n2"})}, "top_level": {"eip": "web"}}
+RUNS_THERE = {
+    "resources__running_on": {"eip": frozenset({"n2"})},
+    "resources__top_level": {"eip": "web"},
+}
 
 
 @pytest.mark.parametrize(
@@ -50,15 +53,15 @@ RUNS_THERE = {"running_on": {"eip": frozenset({"n2"})}, "top_level": {"eip": "we
         ({2: True}, {}, "does not run it", CLEAN_UP),
         ({}, {}, "is not known", CLEAN_UP),
         ({2: True}, RUNS_THERE, "n2 runs it now", MOVE),
-        ({2: False}, {"roles": {"eip": "starting"}}, "does not answer", ""),
-        ({2: False}, {"quorate": False}, "There is no quorum here", CLEAN_UP),
+        ({2: False}, {"resources__roles": {"eip": "starting"}}, "does not answer", ""),
+        ({2: False}, {"membership__quorate": False}, "There is no quorum here", CLEAN_UP),
         ({2: False}, {"state": "standby"}, "Pacemaker here is standby", CLEAN_UP),
     ],
 )
 def test_the_commands_fit_what_the_cluster_says(
     links: dict[int, bool], view: dict[str, Any], says: str, pacemaker: str
 ) -> None:
-    seen = with_view(**{"node_name": "n1", "quorate": True, **view})
+    seen = with_view(**{"node_name": "n1", "membership__quorate": True, **view})
     found = advise(known(), seen, links, "eip")
     assert (found.address, found.pacemaker, found.ec2) == (PUBLIC_IP, pacemaker, ASSOCIATE)
     assert says in found.details
@@ -78,7 +81,9 @@ def test_whoever_runs_it_now_is_named_and_may_have_it_back() -> None:
 def test_there_is_nothing_to_do_once_address_and_service_are_both_here(
     role: str, ips: list[str], *, is_done: bool
 ) -> None:
-    found = advise(known(), with_view(node_name="n1", roles={"eip": role}), {}, "eip", ips)
+    found = advise(
+        known(), with_view(node_name="n1", resources__roles={"eip": role}), {}, "eip", ips
+    )
     assert ("there is nothing to do" in found.known) is is_done
     assert found.ec2 == ("" if is_done else ASSOCIATE)
 

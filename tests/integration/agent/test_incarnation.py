@@ -12,6 +12,7 @@ from eip_agent.tools.status import status_page
 from eip_contract.state import NodeStatus
 from eip_contract.validation import MAX_COUNTER
 from support.agent.fake_node import FakeNode, wait_until
+from support.agent.records import update_store
 from unit.agent.test_report_fields import ME, status
 from unit.agent.test_reporter import Node
 
@@ -31,23 +32,23 @@ def ahead(incarnation: int, seq: int) -> Any:
 def test_an_agent_that_the_table_is_ahead_of_goes_on_above_it(tmp_path: Path) -> None:
     node = Node(tmp_path)
     assert node.report().incarnation == 1
-    first = node.report(status=ahead(8, 4), status_at=1.0)
+    first = node.report(arbiter__status=ahead(8, 4), arbiter__read_at=1.0)
     assert (first.incarnation, first.seq) == (9, 0)
     assert node.reporter.conflicting_report == "8.4"
     assert node.reporter.next_report_number == (9, 1)
-    node.report(status=ahead(9, 0), status_at=2.0)
+    node.report(arbiter__status=ahead(9, 0), arbiter__read_at=2.0)
     assert node.reporter.next_report_number == (9, 1), "its own report is not ahead of it"
 
 
 def test_a_start_is_numbered_above_the_table_from_its_first_claim_on(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    node.board.update(status=ahead(8, 4))
+    update_store(node.board, arbiter__status=ahead(8, 4))
     assert node.reporter.next_report_number == (9, 0)
 
 
 def test_nothing_is_above_the_last_number(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    assert node.report(status=ahead(MAX_COUNTER, 4)).incarnation == 1
+    assert node.report(arbiter__status=ahead(MAX_COUNTER, 4)).incarnation == 1
 
 
 def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -> None:

@@ -22,6 +22,7 @@ from needs import needed
 from support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 from support.agent.log import capture_log, format_without_details
 from support.agent.metrics import STATUS, free_port, scraped
+from support.agent.records import update_store
 
 
 @pytest.fixture(autouse=True)
@@ -99,7 +100,7 @@ def test_nothing_is_served_unless_it_is_set(board: StateStore) -> None:
 
 def test_a_node_has_its_name_of_before_until_pacemaker_answers(tmp_path: Path) -> None:
     board = StateStore("ip-10-0-0-5", ME, RuntimeFiles(str(tmp_path)))
-    board.update(status=dataclasses.replace(STATUS, nodes={ME: NodeStatus("n1")}))
+    update_store(board, arbiter__status=dataclasses.replace(STATUS, nodes={ME: NodeStatus("n1")}))
     exporter = Exporter(board, Settings(), AwsClock())
     exporter.start()
     assert b'node_name="n1"' in exporter.text()

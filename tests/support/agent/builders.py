@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -19,6 +18,8 @@ from eip_agent.system import ToolRunner
 from eip_contract.reply import UNBLOCKED, Reply
 from unit.agent.test_report_fields import ME, PEER, sight, status, with_view
 
+from support.agent.records import with_fields
+
 
 class Pacemaker:
     """Notes what crm_resource is asked for; fails while `error` says so."""
@@ -33,14 +34,14 @@ class Pacemaker:
 
 
 def at(now: float, **changes: Any) -> NodeState:
-    refused = with_view(failed_here=frozenset({"eip"}))
+    refused = with_view(resources__failed_here=frozenset({"eip"}))
     base = sight(
-        status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
-        status_at=now,
+        arbiter__status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
+        arbiter__read_at=now,
         last_actions={"eip": LastAction("stopped", 0.0)},
     )
-    changes = {"pacemaker": refused, "pacemaker_at": now, "now": now, **changes}
-    return dataclasses.replace(base, **changes)
+    changes = {"pacemaker": refused, "poll__read_at": now, "now": now, **changes}
+    return with_fields(base, **changes)
 
 
 def operations_of(

@@ -10,8 +10,24 @@ from pathlib import Path
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.metrics import Exporter
-from eip_agent.state import ClusterView, LastAction, NodeState, Placement, RuntimeFiles, StateStore
+from eip_agent.state import (
+    ArbiterView,
+    ClusterHistory,
+    ClusterPoll,
+    ClusterView,
+    CorosyncStatus,
+    ImdsView,
+    LastAction,
+    Membership,
+    NodeState,
+    Placement,
+    Readiness,
+    RuntimeFiles,
+    StateStore,
+)
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
+
+from support.agent.records import update_store
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 ADDRESS = AddressStatus(
@@ -32,18 +48,18 @@ WHOLE = NodeState(
     ME,
     100.0,
     pacemaker=ClusterView(
-        state="online", quorate=True, members=("n1", "n2"), node_ids={"n1": 1, "n2": 2}
+        state="online",
+        membership=Membership(quorate=True, members=("n1", "n2"), node_ids={"n1": 1, "n2": 2}),
     ),
-    pacemaker_at=99.0,
-    links={2: True},
-    ever_seen=frozenset({"n1", "n2"}),
-    last_roles={"eip": "started"},
     last_actions={"eip": LastAction("started", 10.0)},
-    placements={"eip": Placement(could_run=True, next_node="n2")},
-    placements_at=90.0,
-    status=STATUS,
-    status_at=98.0,
-    public_ips=("203.0.113.7",),
+    poll=ClusterPoll(read_at=99.0),
+    corosync=CorosyncStatus(links={2: True}),
+    history=ClusterHistory(seen_nodes=frozenset({"n1", "n2"}), last_roles={"eip": "started"}),
+    readiness=Readiness(
+        placements={"eip": Placement(could_run=True, next_node="n2")}, checked_at=90.0
+    ),
+    arbiter=ArbiterView(status=STATUS, read_at=98.0),
+    imds=ImdsView(public_ips=("203.0.113.7",)),
 )
 
 
@@ -53,7 +69,7 @@ def export(folder: Path) -> str:
     late = board.snapshot().now - WHOLE.now
     facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(NodeState)}
     times = {name: facts[name] + late for name in ("pacemaker_at", "placements_at", "status_at")}
-    board.update(**{**facts, **times})
+    update_store(board, **{**facts, **times})
     for outcome in (
         board.eventbridge_calls,
         board.function_url_calls,

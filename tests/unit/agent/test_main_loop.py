@@ -11,6 +11,7 @@ from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_agent.daemon import Agent, Environment
 from eip_agent.system import System
+from support.agent.records import update_store
 
 IDENTITY = Identity("i-0123456789abcdef0", "eu-central-1", "eu-central-1a", "123456789012", "aws")
 
@@ -66,9 +67,9 @@ def test_change_between_a_report_and_the_wait_is_reported_without_delay() -> Non
     settings = Settings(cluster_id="web", node_name="n1")
     agent = Agent(settings, IDENTITY, Environment(**fakes))
     board: Any = agent._store  # noqa: SLF001 - the test plays the thread that polls IMDS
-    board.changed.queued.append(lambda: board.update(public_ips=("203.0.113.7",)))
+    board.changed.queued.append(lambda: update_store(board, imds__public_ips=("203.0.113.7",)))
 
     agent.report_and_wait()
 
-    assert board.peek().public_ips == ("203.0.113.7",)
+    assert board.peek().imds.public_ips == ("203.0.113.7",)
     assert board.changed.slept_seconds == 0.0

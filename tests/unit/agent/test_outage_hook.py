@@ -9,6 +9,7 @@ import pytest
 from eip_agent.arbiter import OutageHook
 from eip_agent.config import Settings
 from eip_agent.state import RuntimeFiles, StateStore
+from support.agent.records import update_store
 
 
 class Node:
@@ -27,7 +28,7 @@ class Node:
         end, told = self.now + seconds, self.folder / "told"
         while self.now < end:
             if heard:
-                self.board.update(advanced_at={"i-1": self.now})
+                update_store(self.board, arbiter__report_seen_at={"i-1": self.now})
             self.now += self.away.step()
         return told.read_text().splitlines() if told.exists() else []
 

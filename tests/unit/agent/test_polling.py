@@ -17,13 +17,18 @@ from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus
 from support.agent.fake_sources import FakeCommands, build_cluster_monitor
 from support.agent.log import capture_log
+from support.agent.records import update_store
 from unit.agent.test_report_fields import PEER, status, with_reports, with_view
 
 HERE, ELSEWHERE = ("203.0.113.7",), ()
 
 
 def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
-    views = [with_view(), with_view(members=("n1",)), with_view(members=("n1",))]
+    views = [
+        with_view(),
+        with_view(membership__members=("n1",)),
+        with_view(membership__members=("n1",)),
+    ]
     crm_mon = SimpleNamespace(poll=lambda _: (views.pop(0), ""))
     stopped = {"eip": LastAction("stopped", 0.0)}
     words: Any = SimpleNamespace(load=lambda _now: stopped, clear_flag=lambda *_: False)
@@ -31,7 +36,7 @@ def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     monitor = build_cluster_monitor(board, crm_mon)
     for _ in range(3):
         monitor.poll_pacemaker()
-    board.update(links={2: False})
+    update_store(board, corosync__links={2: False})
     assert find_lost_peers(board.snapshot()) == {"n2"}
 
 
@@ -64,8 +69,8 @@ class Reader:
         """One read, so many seconds after the last one; returns the row of absences."""
         self.now, self.answer = self.now + after, answer
         self.imds_poller.poll()
-        seen = self.board.snapshot().imds_observations.get("eip")
-        return (seen.since, seen.at) if seen and not seen.is_here else None
+        seen = self.board.snapshot().imds.observations.get("eip")
+        return (seen.first_read_at, seen.last_read_at) if seen and not seen.is_present else None
 
     def _public_ips(self) -> tuple[str, ...]:
         if self.answer is None:
@@ -103,7 +108,7 @@ def test_a_new_word_of_the_resource_agent_begins_anew(reader: Reader) -> None:
     reader.board.set_last_action(
         "eip", LastAction("started", reader.now, term=4, public_ip=HERE[0])
     )
-    assert reader.board.snapshot().imds_observations == {}
+    assert reader.board.snapshot().imds.observations == {}
 
 
 def test_ec2_is_asked_each_second_whose_an_address_is_that_the_state_gives_to_another(
@@ -126,7 +131,7 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
     def since(status: ClusterStatus | None, after: float) -> float | None:
         reader.now, reader.status = reader.now + after, status
         reader.status_poller.poll()
-        return reader.board.snapshot().unregistered_since
+        return reader.board.snapshot().arbiter.unregistered_since
 
     with_me = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
     told = "Instance is not registered with the arbiter"
@@ -146,21 +151,21 @@ def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -
 
 def test_a_start_sees_its_address_come_only_after_it_saw_it_absent(reader: Reader) -> None:
     def arrival() -> ImdsObservation | None:
-        return reader.board.snapshot().imds_observations.get("eip")
+        return reader.board.snapshot().imds.observations.get("eip")
 
-    reader.board.update(status=status(PEER))
+    update_store(reader.board, arbiter__status=status(PEER))
     reader.read(HERE, 1.0)
     reader.board.set_last_action("eip", LastAction("starting", reader.now))
     reader.read(HERE, 1.0)
     assert arrival() == ImdsObservation(True, 102.0, 102.0), "it was here all along"
     reader.read(ELSEWHERE, 1.0)
     reader.read(None, 1.0)
-    assert arrival() == ImdsObservation(False, 103.0, 103.0, is_change=True)
+    assert arrival() == ImdsObservation(False, 103.0, 103.0, has_changed=True)
     reader.read(HERE, 1.0)
     reader.read(HERE, 1.0)
-    assert arrival() == ImdsObservation(True, 105.0, 106.0, is_change=True)
+    assert arrival() == ImdsObservation(True, 105.0, 106.0, has_changed=True)
     reader.read(ELSEWHERE, 1.0)
-    assert arrival() == ImdsObservation(False, 107.0, 107.0, is_change=True), "it went again"
+    assert arrival() == ImdsObservation(False, 107.0, 107.0, has_changed=True), "it went again"
     reader.read(HERE, 1.0)
     reader.board.set_last_action("eip", LastAction("starting", reader.now))
     reader.read(HERE, 1.0)

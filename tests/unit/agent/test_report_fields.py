@@ -17,17 +17,26 @@ from eip_agent.report import (
     list_pending_claims,
 )
 from eip_agent.report import extract_significant_fields as news_of
-from eip_agent.state import ClusterView, LastAction, NodeState
+from eip_agent.state import (
+    ClusterHistory,
+    ClusterPoll,
+    ClusterView,
+    CorosyncStatus,
+    LastAction,
+    Membership,
+    NodeState,
+    ResourceStatus,
+)
 from eip_contract.reply import Reply
 from eip_contract.report import NodeReport, PacemakerStatus, RequestProgress, ResourceState, Suspect
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
+from support.agent.records import with_fields
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 WHOLE = ClusterView(
     state="online",
-    members=("n1", "n2"),
-    node_ids={"n1": 1, "n2": 2},
-    roles={"eip": "stopped"},
+    membership=Membership(members=("n1", "n2"), node_ids={"n1": 1, "n2": 2}),
+    resources=ResourceStatus(roles={"eip": "stopped"}),
 )
 SETTINGS = Settings()
 
@@ -62,16 +71,15 @@ def sight(**changes: Any) -> NodeState:
         ME,
         100.0,
         pacemaker=WHOLE,
-        pacemaker_at=99.0,
-        links={2: True},
-        ever_seen=frozenset({"n1", "n2"}),
-        last_roles={"eip": "stopped"},
+        poll=ClusterPoll(read_at=99.0),
+        corosync=CorosyncStatus(links={2: True}),
+        history=ClusterHistory(seen_nodes=frozenset({"n1", "n2"}), last_roles={"eip": "stopped"}),
     )
-    return dataclasses.replace(base, **changes)
+    return with_fields(base, **changes)
 
 
 def with_view(**changes: Any) -> ClusterView:
-    return dataclasses.replace(WHOLE, **changes)
+    return with_fields(WHOLE, **changes)
 
 
 def test_a_whole_cluster_suspects_nobody() -> None:
@@ -79,24 +87,24 @@ def test_a_whole_cluster_suspects_nobody() -> None:
 
 
 def test_a_link_that_is_down_suspects_its_node_while_pacemaker_still_waits() -> None:
-    assert find_lost_peers(sight(links={2: False})) == {"n2"}
+    assert find_lost_peers(sight(corosync__links={2: False})) == {"n2"}
 
 
 def test_a_member_lost_without_a_word_is_suspected_whatever_the_links_say() -> None:
-    view = with_view(members=("n1",), lost=frozenset({"n2"}))
+    view = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
     assert find_lost_peers(sight(pacemaker=view)) == {"n2"}
-    assert find_lost_peers(sight(pacemaker=view, links=None)) == {"n2"}
+    assert find_lost_peers(sight(pacemaker=view, corosync__links=None)) == {"n2"}
 
 
 def test_a_clean_leave_is_not_suspected() -> None:
-    view = with_view(members=("n1",), left=frozenset({"n2"}))
-    assert find_lost_peers(sight(pacemaker=view, links={2: False})) == frozenset()
+    view = with_view(membership__members=("n1",), membership__shut_down=frozenset({"n2"}))
+    assert find_lost_peers(sight(pacemaker=view, corosync__links={2: False})) == frozenset()
 
 
 def test_a_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> None:
-    never = sight(ever_seen=frozenset({"n1"}), links={2: False})
+    never = sight(history__seen_nodes=frozenset({"n1"}), corosync__links={2: False})
     assert find_lost_peers(never) == frozenset()
-    expected = with_view(members=("n1",), lost=frozenset({"n2"}))
+    expected = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
     assert find_lost_peers(dataclasses.replace(never, pacemaker=expected)) == {"n2"}
 
 
@@ -126,7 +134,7 @@ def test_the_resource_agents_word_goes_before_pacemakers_view(
 ) -> None:
     words = {} if word is None else {"eip": LastAction(word, 98.0)}
     roles = {} if role is None else {"eip": role}
-    s = sight(last_actions=words, pacemaker=with_view(state=pacemaker), last_roles=roles)
+    s = sight(last_actions=words, pacemaker=with_view(state=pacemaker), history__last_roles=roles)
     assert get_resource_state(s, "eip") == expected
 
 
@@ -134,7 +142,7 @@ def test_a_failure_from_before_the_last_start_is_over() -> None:
     """Pacemaker could not be read since: what it said then is not about this start."""
     words, roles = {"eip": LastAction("started", 99.0)}, {"eip": "failed"}
     for read_at, state in ((98.9, "started"), (99.1, "failed")):
-        s = sight(last_actions=words, last_roles=roles, pacemaker_at=read_at)
+        s = sight(last_actions=words, history__last_roles=roles, poll__read_at=read_at)
         assert get_resource_state(s, "eip") == state
 
 
@@ -142,44 +150,42 @@ def test_pacemaker_is_believed_only_when_it_goes_on_saying_that_nothing_runs() -
     words = {"eip": LastAction("started", 50.0)}
     assert get_resource_state(sight(last_actions=words), "eip") == "started"
     for since, state in ((83.0, "stopped"), (90.0, "started")):
-        s = sight(last_actions=words, contradicted_since={"eip": since})
+        s = sight(last_actions=words, history__shown_stopped_since={"eip": since})
         assert get_resource_state(s, "eip") == state
 
 
 def test_a_node_that_joins_again_still_runs_what_it_ran() -> None:
-    joining = with_view(state="pending", roles={"eip": "stopped"})
+    joining = with_view(state="pending", resources__roles={"eip": "stopped"})
     own = sight(last_actions={"eip": LastAction("started", 50.0)}, pacemaker=joining)
-    watched = sight(pacemaker=joining, last_roles={"eip": "started"})
+    watched = sight(pacemaker=joining, history__last_roles={"eip": "started"})
     assert get_resource_state(own, "eip") == get_resource_state(watched, "eip") == "started"
 
 
 def test_a_resource_that_ran_before_pacemaker_went_away_is_unknown() -> None:
-    gone = sight(pacemaker=with_view(state="offline"), last_roles={"eip": "started"})
+    gone = sight(pacemaker=with_view(state="offline"), history__last_roles={"eip": "started"})
     assert get_resource_state(gone, "eip") == "unknown"
 
 
 def test_a_claim_is_pending_until_the_status_says_that_it_is_ours() -> None:
     assert list_pending_claims(sight(), {"eip": "starting"}) == ("eip",)
     assert list_pending_claims(sight(), {"eip": "started"}) == ("eip",)
-    assert list_pending_claims(sight(status=status(PEER)), {"eip": "started"}) == ("eip",)
-    assert list_pending_claims(sight(status=status(None)), {"eip": "started"}) == ("eip",)
-    assert list_pending_claims(sight(status=status(ME)), {"eip": "started"}) == ()
-    assert list_pending_claims(sight(status=status(PEER)), {"eip": "stopped"}) == ()
+    assert list_pending_claims(sight(arbiter__status=status(PEER)), {"eip": "started"}) == ("eip",)
+    assert list_pending_claims(sight(arbiter__status=status(None)), {"eip": "started"}) == ("eip",)
+    assert list_pending_claims(sight(arbiter__status=status(ME)), {"eip": "started"}) == ()
+    assert list_pending_claims(sight(arbiter__status=status(PEER)), {"eip": "stopped"}) == ()
 
 
 def test_what_is_watched_as_it_is_claims_nothing_that_the_holder_runs_in_sight() -> None:
-    both = with_view(running_on={"eip": frozenset({"n1", "n2"})})
-    clone = sight(status=status(PEER), pacemaker=both)
+    both = with_view(resources__running_on={"eip": frozenset({"n1", "n2"})})
+    clone = sight(arbiter__status=status(PEER), pacemaker=both)
     assert list_pending_claims(clone, {"eip": "started"}) == ()
     for change in (
-        {"links": {2: False}},
-        {"pacemaker": with_view(running_on={"eip": frozenset({"n1"})})},
+        {"corosync__links": {2: False}},
+        {"pacemaker": with_view(resources__running_on={"eip": frozenset({"n1"})})},
         {"last_actions": {"eip": LastAction("started", 50.0)}},
-        {"status": status(None)},
+        {"arbiter__status": status(None)},
     ):
-        assert list_pending_claims(dataclasses.replace(clone, **change), {"eip": "started"}) == (
-            "eip",
-        )
+        assert list_pending_claims(with_fields(clone, **change), {"eip": "started"}) == ("eip",)
 
 
 def test_a_start_is_a_claim_whatever_pacemaker_can_be_read_to_say() -> None:
@@ -209,7 +215,7 @@ def test_a_claim_that_nothing_answers_is_repeated_ever_more_rarely(
     ("changes", "seconds"),
     [
         ({}, 1.0),
-        ({"pacemaker": with_view(running_on={"eip": frozenset({"n2"})})}, 10.0),
+        ({"pacemaker": with_view(resources__running_on={"eip": frozenset({"n2"})})}, 10.0),
         ({"pacemaker": with_view(state="offline")}, 10.0),
         ({"pending_cleanups": frozenset()}, 10.0),
     ],
@@ -217,23 +223,27 @@ def test_a_claim_that_nothing_answers_is_repeated_ever_more_rarely(
 def test_a_refused_start_keeps_the_node_alert_while_the_service_runs_nowhere(
     changes: dict[str, Any], seconds: float
 ) -> None:
-    s = dataclasses.replace(sight(pending_cleanups=frozenset({"eip"})), **changes)
+    s = with_fields(sight(pending_cleanups=frozenset({"eip"})), **changes)
     assert choose_report_interval(s, SETTINGS, frozenset(), ()) == seconds
 
 
 def test_red_health_is_told_only_by_a_view_of_now() -> None:
-    red = sight(pacemaker=with_view(failing=("Pacemaker node health is red",)))
+    red = sight(pacemaker=with_view(health_failures=("Pacemaker node health is red",)))
     assert list_health_failures(red) == ("Pacemaker node health is red",)
-    assert list_health_failures(dataclasses.replace(red, cluster_error="no answer")) == ()
+    assert list_health_failures(with_fields(red, errors__cluster_poll="no answer")) == ()
 
 
 def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_unfit() -> None:
     why = ("Pacemaker node health is red",)
-    asked = sight(pacemaker=with_view(failing=why), placements_at=99.0, tolerated=why)
+    asked = sight(
+        pacemaker=with_view(health_failures=why),
+        readiness__checked_at=99.0,
+        readiness__ignored_health_failures=why,
+    )
     assert list_health_failures(asked) == ()
-    assert list_health_failures(dataclasses.replace(asked, tolerated=())) == why
+    assert list_health_failures(with_fields(asked, readiness__ignored_health_failures=())) == why
     long_ago = asked.now - PLACEMENT_MAX_AGE_SECONDS - 1
-    assert list_health_failures(dataclasses.replace(asked, placements_at=long_ago)) == why
+    assert list_health_failures(with_fields(asked, readiness__checked_at=long_ago)) == why
 
 
 @pytest.mark.parametrize(
@@ -245,11 +255,11 @@ def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_u
         ({"pacemaker": with_view(state="unknown")}, (), (), 1.0),
         ({"pacemaker": with_view(state="pending")}, (), (), 1.0),
         ({"pacemaker": with_view(state="offline")}, (), (), 10.0),
-        ({"status": status(ME, replies={PEER: Reply("split")})}, (), (), 1.0),
-        ({"status": status(PEER, replies={ME: Reply("split")})}, (), (), 10.0),
-        ({"status": status(ME, phase="moving")}, (), (), 1.0),
-        ({"status": status(ME, phase="moving", target_stopped=True)}, (), (), 10.0),
-        ({"status": status(PEER, phase="moving")}, (), (), 10.0),
+        ({"arbiter__status": status(ME, replies={PEER: Reply("split")})}, (), (), 1.0),
+        ({"arbiter__status": status(PEER, replies={ME: Reply("split")})}, (), (), 10.0),
+        ({"arbiter__status": status(ME, phase="moving")}, (), (), 1.0),
+        ({"arbiter__status": status(ME, phase="moving", target_stopped=True)}, (), (), 10.0),
+        ({"arbiter__status": status(PEER, phase="moving")}, (), (), 10.0),
     ],
 )
 def test_the_cadence_follows_the_trouble(
@@ -273,7 +283,7 @@ def report(**changes: Any) -> NodeReport:
         pacemaker=PacemakerStatus("online", "n1", True, "two_node", ("n1", "n2")),
         resources={"eip": ResourceState("started", 5)},
     )
-    return dataclasses.replace(base, **changes)
+    return with_fields(base, **changes)
 
 
 @pytest.mark.parametrize(
@@ -315,27 +325,33 @@ def test_a_report_that_hangs_on_its_way_is_seen_in_the_state(
     known: tuple[int, int] | None, read_at: float, *, unheard: bool
 ) -> None:
     last = {PEER: (1, 1)} if known is None else {ME: known}
-    s = sight(status=with_reports(status(), last), status_at=read_at)
+    s = sight(arbiter__status=with_reports(status(), last), arbiter__read_at=read_at)
     assert is_report_undelivered(s, report(), taken_at=100.0) is unheard
 
 
 def test_an_old_view_does_not_say_that_a_resource_is_stopped() -> None:
     """Pacemaker may have started it since, and `stopped` would give its address away."""
     assert get_resource_state(sight(), "eip") == "stopped"
-    assert get_resource_state(sight(cluster_error="crm_mon hangs"), "eip") == "unknown"
+    assert get_resource_state(sight(errors__cluster_poll="crm_mon hangs"), "eip") == "unknown"
 
 
 def test_an_address_whose_service_has_failed_behind_a_cut_is_given_up_once() -> None:
-    view = with_view(top_level={"eip": "web"}, broken=frozenset({"web"}), lost=frozenset({"n2"}))
+    view = with_view(
+        resources__top_level={"eip": "web"},
+        resources__failed_groups=frozenset({"web"}),
+        membership__lost=frozenset({"n2"}),
+    )
     down = sight(
-        pacemaker=view, last_actions={"eip": LastAction("started", 10.0)}, whole_at={"eip": 20.0}
+        pacemaker=view,
+        last_actions={"eip": LastAction("started", 10.0)},
+        history__fully_started_at={"eip": 20.0},
     )
     assert get_resource_state(down, "eip") == "failed"
     less: list[dict[str, Any]] = [
-        {"whole_at": {"eip": 5.0}},  # it has not served since it came
+        {"history__fully_started_at": {"eip": 5.0}},  # it has not served since it came
         {"pacemaker": dataclasses.replace(view, is_in_transition=True)},
-        {"pacemaker": dataclasses.replace(view, lost=frozenset())},
-        {"cluster_error": "no answer"},
+        {"pacemaker": with_fields(view, membership__lost=frozenset())},
+        {"errors__cluster_poll": "no answer"},
     ]
     for changes in less:
-        assert get_resource_state(dataclasses.replace(down, **changes), "eip") == "started"
+        assert get_resource_state(with_fields(down, **changes), "eip") == "started"

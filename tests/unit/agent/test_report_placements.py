@@ -16,7 +16,9 @@ CHANCES = {"eip": Placement(could_run=True, next_node="n1")}
 
 def told(**changes: Any) -> ResourceState:
     return with_placement(
-        sight(**{"placements": CHANCES, "placements_at": 99.0, **changes}), "eip", STOPPED
+        sight(**{"readiness__placements": CHANCES, "readiness__checked_at": 99.0, **changes}),
+        "eip",
+        STOPPED,
     )
 
 
@@ -30,9 +32,9 @@ def test_no_answer_is_told_while_pacemakers_view_is_not_to_be_believed(state: st
 
 
 def test_an_answer_that_nobody_renews_ends() -> None:
-    assert told(placements_at=100.0 - PLACEMENT_MAX_AGE_SECONDS).could_run is True
-    assert told(placements_at=99.0 - PLACEMENT_MAX_AGE_SECONDS) == STOPPED
+    assert told(readiness__checked_at=100.0 - PLACEMENT_MAX_AGE_SECONDS).could_run is True
+    assert told(readiness__checked_at=99.0 - PLACEMENT_MAX_AGE_SECONDS) == STOPPED
 
 
 def test_nothing_is_told_of_a_resource_that_was_not_asked_about() -> None:
-    assert told(placements={}) == STOPPED
+    assert told(readiness__placements={}) == STOPPED

@@ -10,6 +10,7 @@ from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from eip_contract.report import MAX_NODES, MAX_PUBLIC_IPS, NodeReport, parse_report
+from support.agent.records import update_store
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ class Node:
 
     def report(self, **facts: Any) -> NodeReport:
         """The report of what is known now, as the control plane reads it."""
-        self.board.update(**facts)
+        update_store(self.board, **facts)
         self.reporter.tick()
         return parse_report(self.sent.reports[-1].to_detail())
 
@@ -67,7 +68,9 @@ def node(tmp_path: Path) -> Node:
 
 def test_of_many_addresses_the_clusters_own_are_told_first(node: Node) -> None:
     many = tuple(f"198.51.100.{number}" for number in range(10, 40))
-    told = node.report(public_ips=(*many, "203.0.113.7"), status=status(ME)).public_ips
+    told = node.report(
+        imds__public_ips=(*many, "203.0.113.7"), arbiter__status=status(ME)
+    ).public_ips
     assert told is not None
     assert len(told) == MAX_PUBLIC_IPS
     assert told[0] == "203.0.113.7"
@@ -76,7 +79,9 @@ def test_of_many_addresses_the_clusters_own_are_told_first(node: Node) -> None:
 
 def test_of_many_members_this_node_is_told_first(node: Node) -> None:
     names = (*(f"a{number}" for number in range(MAX_NODES)), "n1")
-    view = with_view(members=names, node_ids={name: i for i, name in enumerate(names, 1)})
+    view = with_view(
+        membership__members=names, membership__node_ids={name: i for i, name in enumerate(names, 1)}
+    )
     members = node.report(pacemaker=view).pacemaker.members
     assert len(members) == MAX_NODES
     assert members[0] == "n1"
@@ -103,9 +108,9 @@ def test_a_claim_is_urgent_again_when_it_meets_another_holder_or_a_loss(
         (0.0, {}),
         (30.0, {}),
         (300.0, {}),
-        (1.0, {"status": status(PEER)}),
+        (1.0, {"arbiter__status": status(PEER)}),
         (40.0, {}),
-        (1.0, {"links": {2: False}, "ever_seen": frozenset({"n2"})}),
+        (1.0, {"corosync__links": {2: False}, "history__seen_nodes": frozenset({"n2"})}),
     ):
         now[0] += after
         claims |= facts

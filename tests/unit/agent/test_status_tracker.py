@@ -35,8 +35,11 @@ def test_an_answer_counts_by_its_version(
     answer = dataclasses.replace(status(ME), version=version, table_id=table)
     state.apply_response(answer, began)
     seen = board.snapshot()
-    assert seen.status is not None
-    assert (seen.status.addresses["eip"].holder, seen.status_at) == (holder, status_at)
+    assert seen.arbiter.status is not None
+    assert (seen.arbiter.status.addresses["eip"].holder, seen.arbiter.read_at) == (
+        holder,
+        status_at,
+    )
 
 
 def test_a_new_order_is_looked_at_at_once() -> None:
@@ -63,4 +66,4 @@ def test_a_late_report_is_no_sign_of_life(late: frozenset[str], heard_at: float)
     state.apply_status(status(), 10.0)
     peer = NodeStatus("n2", (1, 6), is_late=PEER in late)
     state.apply_status(dataclasses.replace(status(), nodes={PEER: peer}), 20.0)
-    assert board.snapshot().advanced_at[PEER] == heard_at
+    assert board.snapshot().arbiter.report_seen_at[PEER] == heard_at

@@ -11,6 +11,7 @@ from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from support.agent.builders import clean_up_in, operations_of
+from support.agent.records import update_store
 from unit.agent.test_report_fields import ME, status
 
 
@@ -28,7 +29,7 @@ class StoppedMeanwhile(ResourceStateMachine):
 @pytest.mark.parametrize("overtaken", [False, True])
 def test_a_grant_that_a_stop_overtook_starts_nothing(tmp_path: Path, overtaken: bool) -> None:
     board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
-    board.update(status=status(ME), status_at=time.monotonic() + 1.0)
+    update_store(board, arbiter__status=status(ME), arbiter__read_at=time.monotonic() + 1.0)
     clean_up = clean_up_in(tmp_path, lambda _: "")
     operations = operations_of(
         board, clean_up, StoppedMeanwhile if overtaken else ResourceStateMachine

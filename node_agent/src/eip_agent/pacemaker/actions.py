@@ -112,7 +112,7 @@ class FailureCleanup:
                 self._clean_up(snapshot, resource, debt)
 
     def _is_due(self, snapshot: NodeState, resource: str, debt: _PendingCleanup) -> bool:
-        address = snapshot.address(resource)
+        address = snapshot.get_address(resource)
         if resource not in self._pauses or not (
             address and is_running_on_holder(snapshot, resource, address)
         ):
@@ -127,7 +127,7 @@ class FailureCleanup:
         if debt.ready_since is None:
             debt.ready_since = snapshot.now
         is_stable = snapshot.now - debt.ready_since >= _STABLE_SECONDS
-        is_left = not debt.cleaned or resource in snapshot.pacemaker.failed_here
+        is_left = not debt.cleaned or resource in snapshot.resources.failed_here
         paused = snapshot.now - self._tried_at.get(resource, NEVER) < self._pauses[resource]
         return is_stable and is_left and not paused
 
@@ -136,7 +136,7 @@ class FailureCleanup:
 
         While nodes join, what one of them remembers is missing for some seconds.
         """
-        is_shown = is_view_current(snapshot) and resource in snapshot.pacemaker.failed_here
+        is_shown = is_view_current(snapshot) and resource in snapshot.resources.failed_here
         just_gone = snapshot.now - self._gone_at.get(resource, NEVER) < _RETURN_SECONDS
         return (is_shown and just_gone) or has_stale_failure(snapshot, resource)
 
@@ -177,8 +177,8 @@ class Reprobe:
             if not is_view_current(snapshot) or not has_lost_grant(snapshot, resource):
                 self._noticed_at.pop(resource, None)
                 continue
-            known_for = snapshot.status_at - self._noticed_at.setdefault(
-                resource, snapshot.status_at
+            known_for = snapshot.arbiter.read_at - self._noticed_at.setdefault(
+                resource, snapshot.arbiter.read_at
             )
             unmonitored = (
                 is_holder_unreachable(snapshot, resource) and known_for >= _MONITORED_SECONDS
@@ -234,13 +234,15 @@ class FailoverRequests:
         """Does the next thing for each order; tells whether the progress changed."""
         for resource, followed in list(self._followed.items()):
             if (
-                resource not in snapshot.orders
-                or snapshot.orders[resource].request_id != followed.progress.id
+                resource not in snapshot.failover_requests
+                or snapshot.failover_requests[resource].request_id != followed.progress.id
             ):
                 self._take_back(snapshot, self._followed.pop(resource))
-        for resource, address in snapshot.orders.items():
+        for resource, address in snapshot.failover_requests.items():
             new = _Followed(
-                RequestProgress(address.request_id or "", "seen"), snapshot.status_at, snapshot.now
+                RequestProgress(address.request_id or "", "seen"),
+                snapshot.arbiter.read_at,
+                snapshot.now,
             )
             followed = self._followed.setdefault(resource, new)
             stands = followed.progress.state != "failed" and now_epoch_ms < address.request_until_ms
@@ -257,7 +259,8 @@ class FailoverRequests:
         resource, state = address.resource, get_resource_state(snapshot, address.resource)
         is_done = (
             state == "started"
-            and snapshot.pacemaker.top_level.get(resource) not in snapshot.pacemaker.unfinished
+            and snapshot.resources.top_level.get(resource)
+            not in snapshot.resources.incomplete_groups
         )
         if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
             followed.busy_at = snapshot.now
@@ -266,21 +269,23 @@ class FailoverRequests:
             return ""
         why_not = _why_not_now(snapshot, followed.seen_at)
         if not why_not and not followed.top:
-            followed.top = snapshot.pacemaker.top_level.get(resource, resource)
+            followed.top = snapshot.resources.top_level.get(resource, resource)
             if address.request_force:
                 return self._lift(snapshot, followed.top)
-        chance = snapshot.placements.get(resource, Placement())
+        chance = snapshot.readiness.placements.get(resource, Placement())
         if followed.asked_at == NEVER:
             # An answer that still holds is confirmed at each look: an older one is being replaced.
-            is_awaited = not why_not and snapshot.now - snapshot.placements_at > _KNOWN_SECONDS
+            is_awaited = (
+                not why_not and snapshot.now - snapshot.readiness.checked_at > _KNOWN_SECONDS
+            )
             if is_awaited and snapshot.now - followed.seen_at <= _ANSWER_SECONDS:
                 followed.busy_at = snapshot.now
             why_not = why_not or _why_not_here(snapshot, address, followed.seen_at)
         elif chance.could_run is False and not snapshot.pacemaker.is_in_transition:
             # Its start failed, and the lease keeps the old node from serving.
-            return chance.why_not or _NO
+            return chance.reason or _NO
         if snapshot.now - followed.busy_at >= _IDLE_SECONDS:
-            quorum = "" if snapshot.pacemaker.quorate else ", and has no quorum"
+            quorum = "" if snapshot.membership.quorate else ", and has no quorum"
             return why_not or f"Pacemaker has done nothing for {_IDLE_SECONDS:.0f} s{quorum}"
         is_due = snapshot.now - followed.asked_at >= _RENEW_SECONDS
         return self._move(snapshot, resource, followed) if is_due and not why_not else ""
@@ -289,7 +294,7 @@ class FailoverRequests:
         """Lifts this node's failures, bans and standby; gives what went wrong."""
         here = ["--node", snapshot.node_name]
         said = [self._run(["--cleanup", "--resource", top, *here])]
-        banned = sorted(snapshot.pacemaker.banned_here.get(top, ()))
+        banned = sorted(snapshot.resources.banned_here.get(top, ()))
         said += [self._run(["--clear", "--resource", part, *here]) for part in banned]
         for lifetime in ("forever", "reboot") if snapshot.pacemaker.state == "standby" else ():
             standby = ["--name", "standby", "--lifetime", lifetime]
@@ -305,13 +310,13 @@ class FailoverRequests:
         lease = ["--resource", followed.top, "--lifetime", f"PT{LEASE_SECONDS}S", "--node"]
         # A ban that lapses stops a clone's copy, even with `--promoted`: try without one first.
         is_in_vain = followed.banned or snapshot.now - followed.busy_at >= _PREFER_SECONDS
-        only_prefer = followed.top in snapshot.pacemaker.promotable and not is_in_vain
+        only_prefer = followed.top in snapshot.resources.promotable and not is_in_vain
         if only_prefer and not self._run(["--move", *lease, snapshot.node_name]):
             return ""
         # `--move` bans only where it still runs, and what it depends on may be stopping there.
         for node in sorted(followed.banned):
             self._run(["--ban", *lease, node])
-        followed.banned |= snapshot.pacemaker.running_on.get(resource, frozenset()) - {
+        followed.banned |= snapshot.resources.running_on.get(resource, frozenset()) - {
             snapshot.node_name
         }
         return self._run(["--move", *lease, snapshot.node_name, "--force"])
@@ -334,27 +339,25 @@ class FailoverRequests:
 
 
 def _why_not_now(snapshot: NodeState, since: float) -> str:
-    if snapshot.now - snapshot.status_at > _KNOWN_SECONDS or snapshot.publish_error:
+    if snapshot.now - snapshot.arbiter.read_at > _KNOWN_SECONDS or snapshot.errors.publish:
         return "it has lost its way to AWS"
     return (
         ""
-        if is_view_current(snapshot) and snapshot.pacemaker_at >= since
+        if is_view_current(snapshot) and snapshot.poll.read_at >= since
         else "it cannot read its Pacemaker"
     )
 
 
 def _why_not_here(snapshot: NodeState, address: AddressStatus, since: float) -> str:
     """What the scheduler has said against it since; unknown is no yes, unless it is forced."""
-    chance = snapshot.placements.get(address.resource)
-    if chance is None or snapshot.placements_at < since:
+    chance = snapshot.readiness.placements.get(address.resource)
+    if chance is None or snapshot.readiness.checked_at < since:
         return "Pacemaker's scheduler has not answered"
     if chance.could_run is None:
         return (
-            ""
-            if address.request_force
-            else f"it takes `force`, since it may fail: {chance.why_not}"
+            "" if address.request_force else f"it takes `force`, since it may fail: {chance.reason}"
         )
-    return "" if chance.could_run else chance.why_not or _NO
+    return "" if chance.could_run else chance.reason or _NO
 
 
 _AGAIN_SECONDS, _JOIN_SECONDS = 30.0, 10.0
@@ -376,17 +379,17 @@ class NodeAttribute:
         """One look."""
         heard = is_arbiter_receiving(snapshot, self._settings)
         # `freeze` stops nothing, so a constraint does, while the other half is known to go on.
-        lost = heard and snapshot.vote == REFUSED
+        lost = heard and snapshot.quorum_vote.state == REFUSED
         self._lost_at = snapshot.now if lost or self._ban[0] else self._lost_at
         # It is lifted twice: a write during a join can get lost on the DC alone, unseen from here.
         ban = lost, snapshot.now - self._lost_at < _JOIN_SECONDS
         shown = (
-            snapshot.instance_id in snapshot.pacemaker.instances,
-            snapshot.node_name in snapshot.pacemaker.heard,
+            snapshot.instance_id in snapshot.membership.instance_ids,
+            snapshot.node_name in snapshot.membership.reporting,
         )
         if self._was_blind and is_view_current(snapshot) and not any(shown):
             self._cibadmin(_REMOVE_DAMAGE)
-        self._was_blind = bool(snapshot.cluster_error) or (
+        self._was_blind = bool(snapshot.errors.cluster_poll) or (
             self._was_blind and not is_view_current(snapshot)
         )
         if not is_view_current(snapshot) or (shown, ban) == ((not lost, heard), self._ban):

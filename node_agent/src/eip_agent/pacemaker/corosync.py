@@ -257,7 +257,7 @@ class QuorumMode:
 
     def get_mode(self, seen: ClusterView, known: str, now: float) -> str:
         """The mode now; `known` is the last one, which stands while there is no need to ask."""
-        who, (asked_for, at) = (seen.members, seen.node_ids), self._asked
+        who, (asked_for, at) = (seen.membership.members, seen.membership.node_ids), self._asked
         if known != "unknown" and who == asked_for and now - at < _AGAIN_SECONDS:
             return known
         done = self._system.run(self._command, QUERY_TIMEOUT_SECONDS)

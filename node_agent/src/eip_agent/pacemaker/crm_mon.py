@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
-from eip_agent.state import ClusterView
+from eip_agent.state import ClusterView, Membership, ResourceStatus
 
 OPERATION = re.compile(
     r"(?P<resource>[^:]+?)(?::[0-9]+)?_(?P<task>migrate_(?:to|from)|[a-z-]+)_[0-9]+\Z"
@@ -271,7 +271,7 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
     try:
         root = ET.fromstring(text)  # noqa: S314 - Pacemaker's own
     except ET.ParseError:
-        return ClusterView(unreadable="crm_mon prints no XML")
+        return ClusterView(error="crm_mon prints no XML")
     status = root.find("status")
     if status is not None and status.get("code") == str(RC_DISCONNECTED):
         return ClusterView(state="offline")
@@ -279,49 +279,56 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
     nodes = {name: node for name, node in listed.items() if NAME_PATTERN.match(name)}
     own = _spelled(node_name, nodes)
     if not own:
-        return ClusterView(unreadable=_why_not_seen(node_name, root, listed))
+        return ClusterView(error=_why_not_seen(node_name, root, listed))
     node_name = own
     dc = root.find("summary/current_dc")
     view = ClusterView(
         state=_own_state(nodes[node_name], get_cluster_options(root)),
         node_name=node_name,
-        invalid_names=tuple(sorted(listed.keys() - nodes.keys())),
-        dc=dc.get("name") if dc is not None and dc.get("name") in nodes else None,
-        quorate=dc is not None and is_true(dc, "with_quorum"),
-        members=tuple(sorted(name for name, node in nodes.items() if is_true(node, "online"))),
-        online=frozenset(name for name in nodes if _own_state(nodes[name], {}) == "online"),
-        lost=_offline(nodes, expected_up=True) - {node_name},
-        left=_offline(nodes, expected_up=False) - {node_name},
-        node_ids={
-            name: int(node.get("id", "0"))
-            for name, node in nodes.items()
-            if node.get("id", "").isdigit()
-        },
-        failed_here=frozenset(
-            failed["resource"]
-            for failure in root.iterfind("failures/failure")
-            if failure.get("node") == node_name
-            and (failed := OPERATION.match(failure.get("op_key", "")))
-            and failed["task"] in _BANNING
-        ),
-        failing=("Pacemaker node health is red",)
+        health_failures=("Pacemaker node health is red",)
         if nodes[node_name].get("health") == "red"
         else (),
+        membership=Membership(
+            invalid_names=tuple(sorted(listed.keys() - nodes.keys())),
+            dc=dc.get("name") if dc is not None and dc.get("name") in nodes else None,
+            quorate=dc is not None and is_true(dc, "with_quorum"),
+            members=tuple(sorted(name for name, node in nodes.items() if is_true(node, "online"))),
+            online=frozenset(name for name in nodes if _own_state(nodes[name], {}) == "online"),
+            lost=_offline(nodes, expected_up=True) - {node_name},
+            shut_down=_offline(nodes, expected_up=False) - {node_name},
+            node_ids={
+                name: int(node.get("id", "0"))
+                for name, node in nodes.items()
+                if node.get("id", "").isdigit()
+            },
+        ),
+        resources=ResourceStatus(
+            failed_here=frozenset(
+                failed["resource"]
+                for failure in root.iterfind("failures/failure")
+                if failure.get("node") == node_name
+                and (failed := OPERATION.match(failure.get("op_key", "")))
+                and failed["task"] in _BANNING
+            )
+        ),
     )
     said = {
         name: value
-        for name in view.members
+        for name in view.membership.members
         for attribute in root.iterfind(f"node_attributes/node[@name='{name}']/attribute")
         if attribute.get("name") == INSTANCE_ATTRIBUTE and (value := attribute.get("value"))
     }
     view = dataclasses.replace(
         view,
         is_in_transition=any(map(_is_under_way, root.iter("resource"))),
-        instances=tuple(
-            filter(INSTANCE_ID_PATTERN.match, (v.partition("@")[0] for v in said.values()))
-        ),
-        heard=frozenset(
-            name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+        membership=dataclasses.replace(
+            view.membership,
+            instance_ids=tuple(
+                filter(INSTANCE_ID_PATTERN.match, (v.partition("@")[0] for v in said.values()))
+            ),
+            reporting=frozenset(
+                name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+            ),
         ),
     )
     return _with_resources(view, root, node_name, watched)
@@ -428,7 +435,7 @@ def _with_resources(
             if found:
                 tops[name] = top.get("id", name)
                 banned[tops[name]] = frozenset(map(get_base_name, top.iter())) & bans
-        by_node = {node: get_state_on_node(node, ways, root) for node in view.node_ids}
+        by_node = {node: get_state_on_node(node, ways, root) for node in view.membership.node_ids}
         roles[name] = by_node.get(node_name, "stopped")
         if roles[name] in _LATER:
             roles[name], incomplete[name] = "starting", _LATER[roles[name]]
@@ -442,19 +449,22 @@ def _with_resources(
     broken = frozenset(
         top.get("id", "")
         for top in root.iterfind("resources/group")
-        for member in view.failed_here.intersection(map(get_base_name, top))
+        for member in view.resources.failed_here.intersection(map(get_base_name, top))
         if get_state_on_node(node_name, find_instance_sets_in(top, member), root) == "stopped"
     )
     promotable = root.iterfind("resources/clone[@multi_state='true']")
     return dataclasses.replace(
         view,
-        broken=broken & unfinished,
-        unfinished=unfinished,
-        promotable=frozenset(clone.get("id", "") for clone in promotable),
-        followed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
-        roles=roles,
-        running_on=running_on,
-        top_level=tops,
-        incomplete=incomplete,
-        banned_here=banned,
+        resources=dataclasses.replace(
+            view.resources,
+            failed_groups=broken & unfinished,
+            incomplete_groups=unfinished,
+            promotable=frozenset(clone.get("id", "") for clone in promotable),
+            externally_managed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
+            roles=roles,
+            running_on=running_on,
+            top_level=tops,
+            partially_started=incomplete,
+            banned_here=banned,
+        ),
     )

@@ -26,7 +26,7 @@ import dataclasses
 import os
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Callable, Protocol
+from typing import Callable, Protocol
 
 from eip_contract.report import MAX_NODES
 
@@ -48,7 +48,7 @@ from eip_agent.pacemaker.crm_mon import (
     parse_crm_mon,
 )
 from eip_agent.resources import apply_released_flag
-from eip_agent.state import NEVER, ClusterView, NodeState, StateStore
+from eip_agent.state import NEVER, ClusterHistory, ClusterPoll, ClusterView, NodeState, StateStore
 from eip_agent.system import (
     QUERY_TIMEOUT_SECONDS,
     REAL_SYSTEM,
@@ -143,8 +143,8 @@ class CrmMonCommand:
             name = seen.node_name
             logger.info("Using the node name from Pacemaker", name=name, previous_name=node_name)
         if seen.state == "unknown" and done.status != 0:
-            reason = seen.unreadable if is_xml(done.output) else ""
-            seen = dataclasses.replace(seen, unreadable=done.describe_error(reason))
+            reason = seen.error if is_xml(done.output) else ""
+            seen = dataclasses.replace(seen, error=done.describe_error(reason))
         return seen, done.output
 
     def _ask_name(self) -> str:
@@ -182,7 +182,7 @@ class Probes:
         if seen.state not in SETTLED_STATES:
             return seen, crm_mon
         now, since = self._system.monotonic(), self._doubted_since
-        stopped = [name for name, role in seen.roles.items() if role == "stopped"]
+        stopped = [name for name, role in seen.resources.roles.items() if role == "stopped"]
         doubted = [name for name in stopped if _is_doubted(before, name, crm_mon)]
         self._doubted_since = since = {name: since.get(name, now) for name in doubted}
         if not doubted:
@@ -193,8 +193,13 @@ class Probes:
         left = [name for name in left if now - since[name] < patience]
         if left != doubted:
             seen, crm_mon = look()  # a result may be newer than the first one
-        unknown = {name: "unknown" for name in left if seen.roles.get(name) == "stopped"}
-        return dataclasses.replace(seen, roles={**seen.roles, **unknown}), crm_mon
+        unknown = {name: "unknown" for name in left if seen.resources.roles.get(name) == "stopped"}
+        return dataclasses.replace(
+            seen,
+            resources=dataclasses.replace(
+                seen.resources, roles={**seen.resources.roles, **unknown}
+            ),
+        ), crm_mon
 
     def _unprobed(self, names: Collection[str], crm_mon: str, node: str) -> list[str] | None:
         """Those that have yet to be probed, None where the CIB cannot be read."""
@@ -217,7 +222,7 @@ def _is_doubted(before: NodeState, name: str, crm_mon: str) -> bool:
     word = before.last_actions.get(name)
     if word is not None:
         return word.state == "started"
-    role = before.last_roles.get(name)
+    role = before.history.last_roles.get(name)
     return role in ("started", "unknown") or (role is None and not is_ours(crm_mon, name))
 
 
@@ -230,7 +235,7 @@ def is_ours(crm_mon: str, name: str) -> bool:
 
 def is_uninstalled(snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
     """Whether Pacemaker shows now that it has no resource of ours; a stop waits little for that."""
-    if snapshot.cluster_error or snapshot.pacemaker.state == "offline":
+    if snapshot.errors.cluster_poll or snapshot.pacemaker.state == "offline":
         return False
     command = ["crm_mon", "-1", "--inactive", "--output-as=xml"]
     shown = system.run(command, 2.0)
@@ -300,52 +305,63 @@ class ClusterMonitor:
         unread = seen.state in _UNREADABLE
         if not unread:
             self._controller.identify()
-        mode = "unknown" if unread else self._quorum.get_mode(seen, known.quorum_mode, began)
+        mode = "unknown" if unread else self._quorum.get_mode(seen, known.poll.quorum_mode, began)
         with self._store.changed:
             if seen.node_name:
                 self._store.update(node_name=seen.node_name)
             before = self._store.snapshot()
             for name in self._settings.resources:
                 apply_released_flag(self._store, name, began)
-            self._note_reading(seen, gone=before.corosync_gone)
+            self._note_reading(seen, gone=before.corosync.is_stopped)
             if seen.state not in _UNREADABLE:
-                facts = self._facts(before, seen, began)
-                facts |= {"pacemaker_at": began, "crm_mon": text}
-                self._store.update(pacemaker=seen, quorum_mode=mode, **facts)
+                self._store.update(
+                    pacemaker=seen,
+                    poll=ClusterPoll(read_at=began, crm_mon_xml=text, quorum_mode=mode),
+                    history=self._extend_history(before, seen, began),
+                )
             elif self._stands(before, began):
                 self._store.update()
             else:
                 # Corosync may still tell of links: keep who is who. While it answers, no
                 # connection to Pacemaker is no more than a look that failed: both must say so.
                 kept, state = before.pacemaker, seen.state
-                if not before.corosync_gone:
+                if not before.corosync.is_stopped:
                     state = "unknown"
                 # The arbiter knows a group only from its holder, so that is kept as well.
                 seen = dataclasses.replace(
                     seen,
                     state=state,
-                    node_ids=kept.node_ids,
-                    left=kept.left,
-                    top_level=kept.top_level,
+                    membership=dataclasses.replace(
+                        seen.membership,
+                        node_ids=kept.membership.node_ids,
+                        shut_down=kept.membership.shut_down,
+                    ),
+                    resources=dataclasses.replace(
+                        seen.resources, top_level=kept.resources.top_level
+                    ),
                 )
-                self._store.update(pacemaker=seen, quorum_mode=mode)
+                poll = dataclasses.replace(before.poll, quorum_mode=mode)
+                self._store.update(pacemaker=seen, poll=poll)
         snapshot = self._store.snapshot()
         self._tell_membership(before.pacemaker, snapshot.pacemaker)
         self._store.readiness_wake.set()
         if is_any_resource_starting(snapshot):
             return _STARTING_SECONDS
         troubled = (
-            seen.state not in ("online", "standby") or find_lost_peers(snapshot) or snapshot.orders
+            seen.state not in ("online", "standby")
+            or find_lost_peers(snapshot)
+            or snapshot.failover_requests
         )
         # No alert tells that a new member has published its instance id.
         meets = (
-            len(seen.instances) < len(seen.members) and began - self._joined_at < SETTLING_SECONDS
+            len(seen.membership.instance_ids) < len(seen.membership.members)
+            and began - self._joined_at < SETTLING_SECONDS
         )
         return _TROUBLED_SECONDS if troubled or meets else self._settings.report_seconds
 
     def _note_reading(self, seen: ClusterView, *, gone: bool) -> None:
         if seen.state == "unknown":
-            reason = seen.unreadable or "crm_mon gives no readable answer"
+            reason = seen.error or "crm_mon gives no readable answer"
             self._store.cluster_polls.record_failure("unreadable", reason)
         elif seen.state == "offline" and not gone:
             self._store.cluster_polls.record_failure(
@@ -359,65 +375,67 @@ class ClusterMonitor:
 
         Not where Corosync is gone: Pacemaker cannot do without, so two sources agree.
         """
-        if before.corosync_gone:
+        if before.corosync.is_stopped:
             return False
         if self._first_look_at is None:
             self._first_look_at = now
-        since = max(before.pacemaker_at, self._first_look_at)
+        since = max(before.poll.read_at, self._first_look_at)
         # Half of a group serves nobody, and a Pacemaker that has crashed will not start the rest.
         parts = {
             (top, get_resource_state(before, name))
-            for name, top in before.pacemaker.top_level.items()
+            for name, top in before.resources.top_level.items()
         }
         is_half = any((top, "started") in parts for top, state in parts if state in _NOT_RUNNING)
         return now - since < (_HALF_SECONDS if is_half else self._stands_seconds)
 
     @staticmethod
-    def _facts(before: NodeState, seen: ClusterView, began: float) -> dict[str, Any]:
+    def _extend_history(before: NodeState, seen: ClusterView, began: float) -> ClusterHistory:
         """What follows from a view that was read; only a settled one tells of resources."""
         if seen.state not in SETTLED_STATES:
-            return {}
+            return before.history
         incomplete_since = {
-            name: before.incomplete_since.get(name, began) for name in seen.incomplete
+            name: before.history.partially_started_since.get(name, began)
+            for name in seen.resources.partially_started
         }
         # A part that runs alone is a start under way only for as long as the rest may follow.
         for_good = {
-            name: seen.incomplete[name]
+            name: seen.resources.partially_started[name]
             for name, since in incomplete_since.items()
             if began - since > SETTLING_SECONDS
         }
-        met = dict.fromkeys((*seen.instances, *before.peers))
+        met = dict.fromkeys((*seen.membership.instance_ids, *before.history.peer_instance_ids))
         whole = {
             name: began
-            for name, top in seen.top_level.items()
-            if seen.roles.get(name) == "started" and top not in seen.unfinished
+            for name, top in seen.resources.top_level.items()
+            if seen.resources.roles.get(name) == "started"
+            and top not in seen.resources.incomplete_groups
         }
-        return {
-            "whole_at": {**before.whole_at, **whole},
+        return ClusterHistory(
+            fully_started_at={**before.history.fully_started_at, **whole},
             # What Pacemaker has yet to look at is as it was.
-            "last_roles": {
-                name: before.last_roles.get(name, role) if role == "unknown" else role
-                for name, role in {**seen.roles, **for_good}.items()
+            last_roles={
+                name: before.history.last_roles.get(name, role) if role == "unknown" else role
+                for name, role in {**seen.resources.roles, **for_good}.items()
             },
-            "incomplete_since": incomplete_since,
-            "peers": tuple(i for i in met if i != before.instance_id)[:MAX_NODES],
-            "ever_seen": before.ever_seen | set(seen.members),
-            "contradicted_since": {
-                name: before.contradicted_since.get(name, began)
+            partially_started_since=incomplete_since,
+            peer_instance_ids=tuple(i for i in met if i != before.instance_id)[:MAX_NODES],
+            seen_nodes=before.history.seen_nodes | set(seen.membership.members),
+            shown_stopped_since={
+                name: before.history.shown_stopped_since.get(name, began)
                 for name, word in before.last_actions.items()
-                if word.state == "started" and seen.roles.get(name) == "stopped"
+                if word.state == "started" and seen.resources.roles.get(name) == "stopped"
             },
-        }
+        )
 
     def _tell_membership(self, before: ClusterView, after: ClusterView) -> None:
-        if (before.state, before.members) != (after.state, after.members):
+        if (before.state, before.membership.members) != (after.state, after.membership.members):
             self._joined_at = self._system.monotonic()
             logger.info(
                 "Pacemaker membership changed",
                 state=after.state,
-                members=",".join(after.members),
-                lost=",".join(sorted(after.lost)),
-                quorate=after.quorate,
+                members=",".join(after.membership.members),
+                lost=",".join(sorted(after.membership.lost)),
+                quorate=after.membership.quorate,
             )
 
     def poll_links(self) -> float:
@@ -426,10 +444,12 @@ class ClusterMonitor:
             self._store.cluster_wake.set()
         snapshot = self._store.peek()
         names = {
-            i: name for name, i in snapshot.pacemaker.node_ids.items() if name != snapshot.node_name
+            i: name
+            for name, i in snapshot.membership.node_ids.items()
+            if name != snapshot.node_name
         }
         links, gone = self._read_links(snapshot, names)
-        if links != snapshot.links or gone != snapshot.corosync_gone:
+        if links != snapshot.corosync.links or gone != snapshot.corosync.is_stopped:
             reached = ",".join(sorted(names.get(i, "?") for i, up in (links or {}).items() if up))
             logger.info(
                 "Corosync links changed", reachable_nodes=reached, readable=links is not None
@@ -439,9 +459,12 @@ class ClusterMonitor:
                 if seen.state == "offline" and not gone:
                     # It takes both to say so, and Pacemaker may start before the next look at it.
                     seen = dataclasses.replace(seen, state="unknown")
-                self._store.update(pacemaker=seen, links=links, corosync_gone=gone)
+                corosync = dataclasses.replace(
+                    self._store.peek().corosync, links=links, is_stopped=gone
+                )
+                self._store.update(pacemaker=seen, corosync=corosync)
             self._store.cluster_wake.set()
-            if snapshot.ballot:
+            if snapshot.quorum_vote.ballot:
                 self._store.status_wake.set()  # or a calm node would take itself for unheard
         return self._settings.link_seconds
 
@@ -454,11 +477,13 @@ class ClusterMonitor:
             links = self._links.read(names)
         except LinkQueryError as error:
             self._asking_corosync.record_failure("unreadable", str(error))
-            self._store.update(links_unread=True)
+            self._store.update_record("corosync", query_failed=True)
             stands = began - self._links_at < self._stands_seconds
-            return (snapshot.links, snapshot.corosync_gone) if stands else (None, False)
+            return (
+                (snapshot.corosync.links, snapshot.corosync.is_stopped) if stands else (None, False)
+            )
         self._asking_corosync.record_success()
-        if snapshot.links_unread:
-            self._store.update(links_unread=False)
+        if snapshot.corosync.query_failed:
+            self._store.update_record("corosync", query_failed=False)
         self._links_at = began
         return links, links is None

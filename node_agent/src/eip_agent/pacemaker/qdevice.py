@@ -22,7 +22,7 @@ from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import find_lost_peers
 from eip_agent.pacemaker.corosync import QDEVICE_MODEL, is_corosync_stopped, read_qdevice_node_count
 from eip_agent.report import is_arbiter_receiving
-from eip_agent.state import NEVER, VOTE_PENDING, NodeState, StateStore
+from eip_agent.state import NEVER, VOTE_PENDING, NodeState, QuorumVote, StateStore
 
 logger = Logger(__name__)
 
@@ -103,7 +103,7 @@ class Lease:
         self, snapshot: NodeState, ring: int, next_report: tuple[int, int], *, whole: bool
     ) -> bool:
         """Whether the answers let this node vote; `word` is `VOTE_PENDING` while Corosync is to wait."""
-        ballot, status = self.ballot, snapshot.status
+        ballot, status = self.ballot, snapshot.arbiter.status
         if ring != ballot.ring:
             ballot = Ballot(ring, ring if whole else ballot.last_full_ring)
             self._ring_at, self._until = snapshot.now, NEVER
@@ -144,7 +144,7 @@ class QuorumDevice:
     def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
         self._store, self._settings, self._reporter = store, settings, reporter
         self._voting = CallStatus("cast_quorum_vote")
-        store.update(ballot=Ballot())
+        store.update_record("quorum_vote", ballot=Ballot())
 
     def run(self) -> None:
         """Votes whenever Corosync runs, until corosync.conf no longer asks for it."""
@@ -159,9 +159,9 @@ class QuorumDevice:
             # MemoryError: an old libffi makes no callback under MemoryDenyWriteExecute.
             except (OSError, MemoryError) as error:
                 self._voting.record_failure("votequorum", str(error) or "ctypes makes no callback")
-                self._store.update(vote="", casts=False)
+                self._store.update_record("quorum_vote", state="", is_cast=False)
             time.sleep(_STEP_SECONDS)
-        self._store.update(ballot=None, vote="", casts=False)
+        self._store.update_record("quorum_vote", ballot=None, state="", is_cast=False)
 
     def _vote(self, device: Votequorum, lease: Lease, nodes: int) -> None:
         store = self._store
@@ -178,18 +178,20 @@ class QuorumDevice:
         word = lease.word
         if whole:
             # It decides nothing now, but lets Corosync's own tools show whether it is there.
-            is_known = snapshot.own_node.is_voter and not snapshot.publish_error
+            is_known = snapshot.own_node.is_voter and not snapshot.errors.publish
             casts = nodes < _TWO or (is_known and is_arbiter_receiving(snapshot, self._settings))
         if word != VOTE_PENDING:
             device.poll(casts=casts)
         # Only now: the arbiter takes a new ballot for the end of the old vote.
-        facts = {"ballot": lease.ballot, "vote": word, "casts": casts}
-        if (
-            facts != {name: getattr(snapshot, name) for name in facts}
-            or snapshot.now - snapshot.voted_at > _ALIVE_SECONDS
-        ):
-            store.update(**facts, voted_at=snapshot.now)
-        if (word, casts) != (snapshot.vote, snapshot.casts):
+        previous = snapshot.quorum_vote
+        has_changed = (lease.ballot, word, casts) != (
+            previous.ballot,
+            previous.state,
+            previous.is_cast,
+        )
+        if has_changed or snapshot.now - previous.updated_at > _ALIVE_SECONDS:
+            store.update(quorum_vote=QuorumVote(lease.ballot, word, casts, snapshot.now))
+        if (word, casts) != (snapshot.quorum_vote.state, snapshot.quorum_vote.is_cast):
             logger.info(
                 "Quorum device vote changed",
                 voting=casts,

@@ -98,8 +98,11 @@ class ReadinessCheck:
     def step(self) -> float:
         """Asks if there is reason to; returns the seconds until it looks for one again."""
         snapshot, now = self._store.peek(), self._system.monotonic()
-        if snapshot.crm_mon is not self._text:
-            self._text, shown = snapshot.crm_mon, _CLOCKS.sub("", snapshot.crm_mon)
+        if snapshot.poll.crm_mon_xml is not self._text:
+            self._text, shown = (
+                snapshot.poll.crm_mon_xml,
+                _CLOCKS.sub("", snapshot.poll.crm_mon_xml),
+            )
             if shown != self._shown:
                 self._shown, self._changed_at, self._is_restless = shown, now, False
         holders = _holders(snapshot, self._settings.resources)
@@ -118,11 +121,11 @@ class ReadinessCheck:
             if self._is_due(now):
                 self._ask()
             elif self._asked_at > self._changed_at and not self._asking.error:
-                self._store.update(placements_at=now)
+                self._store.update_record("readiness", checked_at=now)
         return _LOOK_SECONDS if now - self._changed_at < SETTLING_SECONDS else _CALM_SECONDS
 
     def _look_at_votes(self, now: float) -> None:
-        casts = self._store.peek().casts
+        casts = self._store.peek().quorum_vote.is_cast
         if now - self._votes_at < _VOTES_SECONDS and casts == self._casts:
             return
         self._votes_at, self._casts = now, casts
@@ -135,7 +138,7 @@ class ReadinessCheck:
         # The scheduler may have been asked about a state that came and went between two looks.
         # Only its last answer to a new text is checked: a CIB may change unseen all the time.
         is_last = self._asked_at >= self._changed_at + _AGAIN_SECONDS and not self._is_restless
-        is_next_look = self._version_at < self._not_before <= self._store.peek().pacemaker_at
+        is_next_look = self._version_at < self._not_before <= self._store.peek().poll.read_at
         is_long_ago = now - max(self._version_at, self._asked_at) >= _TIMED_SECONDS
         if not (is_long_ago or (is_last and is_next_look and self._version)):
             return
@@ -154,14 +157,14 @@ class ReadinessCheck:
         return due and now >= self._not_before
 
     def _ask(self) -> None:
-        began, failing = self._system.monotonic(), self._store.peek().pacemaker.failing
+        began, failing = self._system.monotonic(), self._store.peek().pacemaker.health_failures
         self._asked_in_state = self._store.peek().pacemaker.state
         text = ""
         try:
             # Pacemaker's own name for this node, whatever the machine's is.
             settings = dataclasses.replace(self._settings, node_name=self._store.peek().node_name)
             cib = self._copy_cib(settings)
-            self._store.update(corosync_cluster=_name_of(cib.root))
+            self._store.update_record("readiness", cluster_name=_name_of(cib.root))
             text = ET.tostring(cib.root, "unicode")
             chances = cib.forecast(self._holders)
         except (CommandError, OSError) as error:
@@ -180,7 +183,9 @@ class ReadinessCheck:
         self._at_least_every = _UNKNOWN_SECONDS if unknown else lasts
         tolerates = any(each.could_run for each in chances.values())
         tolerated = failing if tolerates else ()
-        self._store.update(placements=chances, placements_at=began, tolerated=tolerated)
+        self._store.update_record(
+            "readiness", placements=chances, checked_at=began, ignored_health_failures=tolerated
+        )
 
 
 def _name_of(cib: ET.Element) -> str:
@@ -197,5 +202,5 @@ def _version_of(cib: str) -> list[str]:
 
 def _holders(snapshot: NodeState, resources: Iterable[str]) -> dict[str, str]:
     """By resource, the node whose loss would take the address from it."""
-    found = {name: snapshot.address(name) for name in resources}
-    return {name: snapshot.holder_name(address) for name, address in found.items() if address}
+    found = {name: snapshot.get_address(name) for name in resources}
+    return {name: snapshot.get_holder_name(address) for name, address in found.items() if address}

@@ -364,7 +364,7 @@ def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict
     """Return an unknown result for each resource, with the error as its reason."""
     is_too_large = isinstance(error, ClusterTooLargeError)
     code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
-    return dict.fromkeys(resources, Placement(why_not=_printable(str(error)), reason_code=code))
+    return dict.fromkeys(resources, Placement(reason=_printable(str(error)), reason_code=code))
 
 
 class _Question:
@@ -415,7 +415,9 @@ class _Question:
         without others is for `_next`.
         """
         node, parts = self._cib.settings.node_name, self._parts[name]
-        alone = Scenario(frozenset(self._view.members) - {node}, True, aside=remotes(self._root))
+        alone = Scenario(
+            frozenset(self._view.membership.members) - {node}, True, aside=remotes(self._root)
+        )
         for case in (alone, dataclasses.replace(alone, failed=self._lost(name)[0] - {node})):
             if all(node in self._simulation.after(case).running[each] for each in parts):
                 why = self._fails_again(parts, case, node)
@@ -458,8 +460,10 @@ class _Question:
         failed, unclear = self._lost(name)
         if unclear:
             return None, unclear
-        ids = [self._view.node_ids.get(node, 0) for node in failed]
-        quorate = is_quorate_without(self._quorumtool, ids) if failed else self._view.quorate
+        ids = [self._view.membership.node_ids.get(node, 0) for node in failed]
+        quorate = (
+            is_quorate_without(self._quorumtool, ids) if failed else self._view.membership.quorate
+        )
         cases = (True, False) if quorate is None else (quorate,)
         found = [self._placed(name, Scenario(failed, case)) for case in cases]
         without = f"without {' and '.join(sorted(failed))}, " if failed else ""
@@ -473,8 +477,8 @@ class _Question:
 
     def _lost(self, name: str) -> tuple[frozenset[str], Reason | None]:
         """The node whose loss is the question, none if it is lost; or why that is not clear."""
-        members, holder = frozenset(self._view.members), self._holders.get(name, "")
-        if holder in self._view.node_ids:
+        members, holder = frozenset(self._view.membership.members), self._holders.get(name, "")
+        if holder in self._view.membership.node_ids:
             return members & {holder}, None
         placed = (
             find_running_nodes(self._root, name) or find_assigned_nodes(self._root, name)

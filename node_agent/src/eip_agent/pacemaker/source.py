@@ -173,7 +173,10 @@ class PacemakerSource:
 
     def _start_quorum_device(self) -> None:
         """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
-        if self._store.peek().ballot is None and self._environment.quorum_device_nodes():
+        if (
+            self._store.peek().quorum_vote.ballot is None
+            and self._environment.quorum_device_nodes()
+        ):
             from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
 
             voter = QuorumDevice(self._store, self._settings, self._reporter)
@@ -191,7 +194,7 @@ class PacemakerSource:
         if self._failover_requests.step(snapshot, self._clock.now_ms()):
             self._store.update()
         self._node_attribute.step(snapshot)
-        if snapshot.orders:
+        if snapshot.failover_requests:
             return self._settings.claim_seconds
         is_calm = not owed and self._store.report_interval_seconds >= self._settings.report_seconds
         return _STEADY_ACTION_SECONDS if is_calm else _ACTION_SECONDS

@@ -151,7 +151,7 @@ def _links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
     """Which nodes Corosync reaches, by their ids; none while nobody can say."""
     command = shlex.split(settings.corosync_cfgtool or "corosync-cfgtool")
     try:
-        return CommandLinks(command).read(view.node_ids.values()) or {}
+        return CommandLinks(command).read(view.membership.node_ids.values()) or {}
     except LinkQueryError:
         return {}
 
@@ -170,7 +170,7 @@ def advise(
         return Advice(resource, "", f"no address of {resource} was known", "")
     holder = status.node(address.holder).name or address.holder or "no node"
     told = f"it was on {holder}"
-    if address.ip in ips and view.roles.get(resource) == "started":
+    if address.ip in ips and view.resources.roles.get(resource) == "started":
         done = f"it is on {view.node_name} now, which runs {resource}: there is nothing to do"
         return Advice(resource, address.ip, done, "")
     interface, private_ips = status.node(here).interface_id, status.node(here).private_ips or ()
@@ -181,16 +181,18 @@ def advise(
     index = address.private_ip_index
     private_ip = "" if index == NO_PRIVATE_IP else private_ips[index]
     ec2 = move_command(address.allocation_id, interface, private_ip, known.region)
-    runs_on = next(iter(sorted(view.running_on.get(resource, frozenset()) - {view.node_name})), "")
+    runs_on = next(
+        iter(sorted(view.resources.running_on.get(resource, frozenset()) - {view.node_name})), ""
+    )
     about = _warning(view)
     if runs_on:
         about += f"{runs_on} runs it now, in sight of this node: ask yourself why it should not."
     elif address.holder not in (None, here):
-        about += _ABOUT[links.get(view.node_ids.get(holder, 0))].format(holder=holder)
-    if view.roles.get(resource) == "started" and not address.metadata_ip:
+        about += _ABOUT[links.get(view.membership.node_ids.get(holder, 0))].format(holder=holder)
+    if view.resources.roles.get(resource) == "started" and not address.metadata_ip:
         about = f"{resource} runs here. If you have changed the routes, there is nothing to do."
-    begins = view.roles.get(resource) in ("starting", "started")
-    moved = view.top_level.get(resource, resource) if runs_on else resource
+    begins = view.resources.roles.get(resource) in ("starting", "started")
+    moved = view.resources.top_level.get(resource, resource) if runs_on else resource
     return Advice(
         resource,
         address.ip,
@@ -258,7 +260,11 @@ def _warning(view: ClusterView) -> str:
     if view.state != "online":
         return f"Pacemaker here is {view.state}, and starts nothing before that changes. "
     todo = "type `crm_attribute -n no-quorum-policy -v ignore`, and undo that when they return"
-    return "" if view.quorate else f"There is no quorum here. If the other nodes are off, {todo}. "
+    return (
+        ""
+        if view.membership.quorate
+        else f"There is no quorum here. If the other nodes are off, {todo}. "
+    )
 
 
 _ABOUT: Mapping[bool | None, str] = {

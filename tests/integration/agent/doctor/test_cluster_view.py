@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_agent.state import ClusterView, Placement
+from eip_agent.state import ClusterView, Membership, Placement
 from eip_agent.tools.doctor import node
 from eip_agent.tools.doctor.resources import judge_chance
 from support.agent.doctor_samples import bad, only
@@ -19,8 +19,8 @@ def test_this_node_in_pacemakers_eyes() -> None:
     assert here("online") == []
     assert here("offline")[0][0] == "failure"
     assert here("standby")[0][0] == "warning"
-    assert "red" in here("online", failing=("x",))[0][1]
-    unknown = here("unknown", unreadable="crm_mon: exit status 4: Permission denied")
+    assert "red" in here("online", health_failures=("x",))[0][1]
+    unknown = here("unknown", error="crm_mon: exit status 4: Permission denied")
     assert unknown[0] == ("failure", unknown[0][1])
     assert "exit status 4: Permission denied" in unknown[0][1]
 
@@ -60,7 +60,7 @@ def test_names_are_told_as_pacemaker_says_them() -> None:
     (silent,) = node.judge_names(ClusterView(), "no", "ip-1")
     assert other.found == "Pacemaker calls this node n1, not ip-1"
     assert "no; taken for ip-1" in silent.found
-    strange = ClusterView("online", "n1", invalid_names=("n 3",))
+    strange = ClusterView("online", "n1", membership=Membership(invalid_names=("n 3",)))
     assert "'n 3'" in only(node.judge_names(strange, "", "n1"))[1]
 
 

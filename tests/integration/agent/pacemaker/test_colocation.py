@@ -83,7 +83,7 @@ def test_a_standby_where_the_service_cannot_follow_the_address_is_none(
 ) -> None:
     found = files.ask(text, holder="n1")
     assert found.could_run is False
-    assert found.why_not.startswith(why)
+    assert found.reason.startswith(why)
 
 
 def test_what_only_likes_to_be_near_or_does_not_run_anyway_counts_for_nothing(files: Files) -> None:

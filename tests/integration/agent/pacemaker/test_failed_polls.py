@@ -18,10 +18,13 @@ from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError, is_corosy
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, StateStore
 from eip_agent.system import CommandResult
 from support.agent.fake_sources import FakeCommands, build_cluster_monitor
+from support.agent.records import with_fields
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 HUNG, DISCONNECTED = ClusterView(), ClusterView(state="offline")
-RUNS_HERE = with_view(roles={"eip": "started"}, running_on={"eip": frozenset({"n1"})})
+RUNS_HERE = with_view(
+    resources__roles={"eip": "started"}, resources__running_on={"eip": frozenset({"n1"})}
+)
 
 
 class Node:
@@ -84,11 +87,11 @@ def test_what_was_read_last_stands_for_looks_that_bring_nothing(
     for after in (0.0, 2.0, 27.0):
         s = node.poll(nothing, after)
         assert (s.pacemaker, get_resource_state(s, "eip")) == (RUNS_HERE, "started")
-        assert s.pacemaker_at == 1_000.0, "a view that stands is no newer for it"
+        assert s.poll.read_at == 1_000.0, "a view that stands is no newer for it"
         assert not is_view_current(s), "and nobody acts on it"
     s = node.poll(nothing, 2.0)
     assert (s.pacemaker.state, get_resource_state(s, "eip")) == (at_last, "unknown")
-    assert s.pacemaker.node_ids, "Corosync may still tell of links"
+    assert s.membership.node_ids, "Corosync may still tell of links"
     assert is_view_current(node.poll(RUNS_HERE, 2.0))
 
 
@@ -118,13 +121,17 @@ def test_links_that_cannot_be_read_stand_as_well_and_say_nothing_of_corosync(nod
     node.poll(RUNS_HERE)
     node.links = LinkQueryError("the tool hangs")
     s = node.poll(HUNG, 29.0)
-    assert (s.links, s.corosync_gone, s.pacemaker.state) == ({2: True}, False, "online")
+    assert (s.corosync.links, s.corosync.is_stopped, s.pacemaker.state) == (
+        {2: True},
+        False,
+        "online",
+    )
     s = node.poll(HUNG, 1.0)
-    assert (s.links, s.corosync_gone) == (None, False)
+    assert (s.corosync.links, s.corosync.is_stopped) == (None, False)
     node.links = None
-    assert node.poll(HUNG).corosync_gone
+    assert node.poll(HUNG).corosync.is_stopped
     node.links = LinkQueryError("the tool hangs")
-    assert node.poll(HUNG, 1.0).corosync_gone, "what Corosync said last stands"
+    assert node.poll(HUNG, 1.0).corosync.is_stopped, "what Corosync said last stands"
 
 
 @pytest.mark.parametrize(
@@ -186,29 +193,31 @@ def test_offline_does_not_stand_once_corosync_is_back(node: Node) -> None:
 
 def test_the_quorum_mode_is_asked_for_again_when_who_takes_part_changes(node: Node) -> None:
     for _ in range(10):
-        assert node.poll(RUNS_HERE, 10.0).quorum_mode == "two_node"
+        assert node.poll(RUNS_HERE, 10.0).poll.quorum_mode == "two_node"
     assert node.asked_quorum == 1
-    three = dataclasses.replace(RUNS_HERE, members=("n1", "n2", "n3"))
+    three = with_fields(RUNS_HERE, membership__members=("n1", "n2", "n3"))
     node.quorum = "unknown"  # the tool fails, which is no word about the quorum
-    assert node.poll(three, 10.0).quorum_mode == "two_node"
+    assert node.poll(three, 10.0).poll.quorum_mode == "two_node"
     node.quorum = "majority"
-    assert node.poll(three, 10.0).quorum_mode == "majority"
+    assert node.poll(three, 10.0).poll.quorum_mode == "majority"
     assert node.asked_quorum == 3
 
 
 def test_the_quorum_mode_is_asked_for_again_now_and_then(node: Node) -> None:
     node.poll(RUNS_HERE)
     node.quorum = "device"
-    seen = [node.poll(RUNS_HERE, 10.0).quorum_mode for _ in range(60)]
+    seen = [node.poll(RUNS_HERE, 10.0).poll.quorum_mode for _ in range(60)]
     assert (seen[0], seen[-1]) == ("two_node", "device")
     assert node.asked_quorum <= 3
 
 
 def test_a_part_that_runs_alone_is_a_start_only_while_the_rest_may_follow(node: Node) -> None:
-    part = with_view(roles={"eip": "starting"}, incomplete={"eip": "started"})
+    part = with_view(
+        resources__roles={"eip": "starting"}, resources__partially_started={"eip": "started"}
+    )
     states = [get_resource_state(node.poll(part, 5.0), "eip") for _ in range(6)]
     assert states == ["starting"] * 4 + ["started"] * 2
-    really = with_view(roles={"eip": "starting"})
+    really = with_view(resources__roles={"eip": "starting"})
     assert get_resource_state(node.poll(really, 60.0), "eip") == "starting"
     assert get_resource_state(node.poll(part, 60.0), "eip") == "starting", "it begins anew"
 
@@ -223,8 +232,8 @@ def test_held_by_us_renews_the_grant_that_a_running_copy_remembers(node: Node) -
     )
     node.read(table("new", 1))
     word = node.board.snapshot().last_actions["eip"]
-    assert (word.term, word.table_id, word.at) == (1, "new", 1_000.0)
-    assert word.associated_at == node.board.snapshot().status_at
+    assert (word.term, word.table_id, word.recorded_at) == (1, "new", 1_000.0)
+    assert word.associated_at == node.board.snapshot().arbiter.read_at
     node.read(table("new", 4, PEER))
     assert node.board.snapshot().last_actions["eip"] is word, "somebody else's grant is not ours"
 
@@ -237,4 +246,4 @@ def test_a_read_from_before_the_start_renews_nothing(node: Node) -> None:
 
 def test_before_the_first_look_nothing_was_seen() -> None:
     s = NodeState("n1", ME, 1.0)
-    assert (s.pacemaker_at, get_resource_state(s, "eip")) == (NEVER, "unknown")
+    assert (s.poll.read_at, get_resource_state(s, "eip")) == (NEVER, "unknown")

@@ -75,7 +75,7 @@ def test_of_several_that_fail_the_one_is_named_that_it_needs(files: Files) -> No
         nodes=both,
         transient=counted,
     )
-    assert "a start or promotion of db failed on n2 (fail count 57)" in files.ask(text).why_not
+    assert "a start or promotion of db failed on n2 (fail count 57)" in files.ask(text).reason
 
 
 def test_a_start_that_failed_of_what_it_does_not_need_is_no_reason(files: Files) -> None:

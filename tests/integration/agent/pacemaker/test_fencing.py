@@ -87,7 +87,7 @@ def test_nothing_would_fence_the_node(files: Files, kind: str, node: str) -> Non
 @pytest.mark.parametrize("kind", list(CANNOT)[:5])
 def test_it_is_said_whom_nothing_could_fence(files: Files, kind: str) -> None:
     text, fencer = CANNOT[kind]
-    assert "could fence n1" in files.ask(text, fencer=fencer).why_not
+    assert "could fence n1" in files.ask(text, fencer=fencer).reason
 
 
 CAN = {
@@ -121,14 +121,14 @@ def test_a_device_that_fails_to_start_for_ever_is_no_yes(files: Files) -> None:
     )
     why = "a start or promotion of fence failed on n1 (fail count 57), and it is tried again"
     assert files.ask(text) == Placement(
-        could_run=True, next_node=None, why_not=why, reason_code=ReasonCode.START_RETRYING
+        could_run=True, next_node=None, reason=why, reason_code=ReasonCode.START_RETRYING
     )
 
 
 def test_a_fencer_that_cannot_be_asked_is_no_yes(files: Files) -> None:
     found = files.ask(cib(EIP + device(), options=FENCING), fencer=None)
     assert (found.could_run, found.next_node) == (True, None)
-    assert "whether n1 can be fenced is not known: stonith_admin: exit status 1" in found.why_not
+    assert "whether n1 can be fenced is not known: stonith_admin: exit status 1" in found.reason
 
 
 def test_without_fencing_nobody_asks_the_fencer(files: Files) -> None:
@@ -142,7 +142,7 @@ def test_the_node_that_fails_cannot_fence_itself(files: Files) -> None:
     assert files.ask(text, "n1", fencer="") == Placement(could_run=True, next_node="n2")
     asked = cib(EIP + device(""), options=FENCING, constraints=avoids)
     found = files.ask(asked, "n1", fencer="")
-    assert (found.next_node, found.why_not) == (
+    assert (found.next_node, found.reason) == (
         None,
         "whether fence can fence n1 is for another node to say",
     )
@@ -165,4 +165,4 @@ def test_a_fencing_that_is_due_and_cannot_be_done_holds_everything_back(files: F
     )
     assert lost != text
     found = files.ask(lost, fencer="")
-    assert (found.next_node, "fence n1" in found.why_not) == ("", True)
+    assert (found.next_node, "fence n1" in found.reason) == ("", True)

@@ -58,7 +58,7 @@ def test_of_what_runs_on_both_the_holder_alone_fails(files: Files, kind: str) ->
     assert unknown.next_node is None
     if unknown.could_run:
         why = "it is on n1 and n2, and which of them holds the address is not known"
-        assert unknown.why_not == why
+        assert unknown.reason == why
 
 
 def test_the_holder_fails_wherever_the_resource_is(files: Files) -> None:

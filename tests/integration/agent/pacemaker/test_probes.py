@@ -18,8 +18,8 @@ from support.agent.fake_commands import FakeCommands
 from support.agent.offline_cluster import EIP, TOOLS
 from unit.agent.test_report_fields import sight
 
-RAN = sight(last_actions={}, last_roles={"eip": "started", "web": "started"})
-WORD = sight(last_actions={"eip": LastAction("started", 10.0)}, last_roles={})
+RAN = sight(last_actions={}, history__last_roles={"eip": "started", "web": "started"})
+WORD = sight(last_actions={"eip": LastAction("started", 10.0)}, history__last_roles={})
 SETTINGS = replace(Settings(), node_name="n1", resources=("eip",))
 
 
@@ -51,12 +51,12 @@ class Cluster:
 
         def look() -> tuple[ClusterView, str]:
             seen = CrmMonCommand(settings).poll("n1")
-            first.append(seen[0].roles[watched])
+            first.append(seen[0].resources.roles[watched])
             if between:
                 self.remembers(between)
             return seen
 
-        role = (probes or Probes()).checked(look, before)[0].roles[watched]
+        role = (probes or Probes()).checked(look, before)[0].resources.roles[watched]
         assert first[0] == "stopped", "what crm_mon alone would say"
         return role
 
@@ -117,7 +117,7 @@ def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_
     cluster: Cluster,
 ) -> None:
     """It was restarted along with Pacemaker. Our resource agent would have told it what runs."""
-    nothing_known = sight(last_actions={}, last_roles={})
+    nothing_known = sight(last_actions={}, history__last_roles={})
     cluster.remembers("")
     assert cluster.role(nothing_known) == "unknown"
     cluster.remembers("", OURS)
@@ -127,8 +127,11 @@ def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_
 @pytest.mark.parametrize(
     "before",
     [
-        sight(last_actions={}, last_roles={"eip": "stopped"}),
-        sight(last_actions={"eip": LastAction("stopped", 10.0)}, last_roles={"eip": "started"}),
+        sight(last_actions={}, history__last_roles={"eip": "stopped"}),
+        sight(
+            last_actions={"eip": LastAction("stopped", 10.0)},
+            history__last_roles={"eip": "started"},
+        ),
     ],
     ids=["stopped before", "stopped by its resource agent"],
 )

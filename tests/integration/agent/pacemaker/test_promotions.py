@@ -35,7 +35,7 @@ def test_whether_a_copy_that_has_yet_to_start_is_promoted_is_not_known(files: Fi
     text = cib(ONLY, nodes={**PROMOTED, "n2": ""}, transient={"n1": "master-db=10"})
     found = files.ask(text, resource="db")
     assert (found.could_run, found.next_node) == (None, None)
-    assert "is for its resource agent" in found.why_not
+    assert "is for its resource agent" in found.reason
 
 
 WITH_PROMOTED = (
@@ -50,7 +50,7 @@ def test_what_needs_a_promotion_that_nobody_knows_is_not_known_either(files: Fil
     text = cib(ONLY + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=scores)
     found = files.ask(text)
     assert (found.could_run, found.next_node) == (None, None)
-    assert "is for its resource agent" in found.why_not
+    assert "is for its resource agent" in found.reason
     kept = {"n1": "master-db=10", "n2": "master-db=5"}
     text = cib(ONLY + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=kept)
     assert files.ask(text) == Placement(could_run=True, next_node="n2")

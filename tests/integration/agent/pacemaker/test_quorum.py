@@ -14,7 +14,7 @@ def test_a_rest_without_quorum_runs_it_nowhere(files: Files) -> None:
     found = files.ask(cib(EIP), quorum=votes(1, 1, quorum=2))
     why = "without n1, the cluster would not be quorate"
     assert found == Placement(
-        could_run=True, next_node="", why_not=why, reason_code=ReasonCode.NO_QUORUM
+        could_run=True, next_node="", reason=why, reason_code=ReasonCode.NO_QUORUM
     )
     ignored = cib(EIP, options="no-quorum-policy=ignore")
     assert files.ask(ignored, quorum=votes(1, 1, quorum=2)) == Placement(True, "n2")
@@ -23,7 +23,7 @@ def test_a_rest_without_quorum_runs_it_nowhere(files: Files) -> None:
 def test_a_quorum_that_nobody_tells_is_not_known_where_it_decides(files: Files) -> None:
     found = files.ask(cib(EIP), quorum="")
     assert (found.could_run, found.next_node) == (True, None)
-    assert "depends on the quorum" in found.why_not
+    assert "depends on the quorum" in found.reason
     ignored = cib(EIP, options="no-quorum-policy=ignore")
     assert files.ask(ignored, quorum="") == Placement(could_run=True, next_node="n2")
 

@@ -19,6 +19,7 @@ from eip_contract.report import ReasonCode, ResourceState
 from support.agent.fake_sources import FakeCommands
 from support.agent.log import capture_log, format_without_details
 from support.agent.offline_cluster import TWO_NODES
+from support.agent.records import update_store
 from unit.agent.test_report_fields import status, with_view
 
 READY = {"eip": Placement(could_run=True, next_node="n2")}
@@ -66,7 +67,9 @@ class Asked:
 
     def shows(self, text: str, **view: Any) -> None:
         text = f"<last_update time='{self.now}'/>{text}"
-        self.board.update(crm_mon=text, pacemaker=with_view(**view), pacemaker_at=self.now)
+        update_store(
+            self.board, poll__crm_mon_xml=text, pacemaker=with_view(**view), poll__read_at=self.now
+        )
 
     def for_seconds(self, seconds: int) -> list[float]:
         """Steps each second; tells when it was asked meanwhile, rounded, from now on."""
@@ -83,7 +86,7 @@ def asked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Asked:
 
 def test_a_calm_cluster_has_it_asked_each_hour_only(asked: Asked) -> None:
     assert asked.for_seconds(60) == [0, 3]
-    assert asked.board.snapshot().placements == READY
+    assert asked.board.snapshot().readiness.placements == READY
     assert asked.for_seconds(7200) == pytest.approx([3545, 7146], abs=12)
 
 
@@ -132,7 +135,7 @@ def test_what_came_and_went_between_two_looks_is_not_believed_for_minutes(asked:
     asked.answer, asked.updates = READY, 1
     asked.shows("calm")
     asked.for_seconds(1)
-    assert asked.board.snapshot().placements == READY
+    assert asked.board.snapshot().readiness.placements == READY
 
 
 def test_a_cib_that_changes_unseen_all_the_time_has_it_asked_every_few_minutes_only(
@@ -156,10 +159,10 @@ def test_a_vote_that_is_lost_is_seen_within_a_minute(asked: Asked) -> None:
 
 def test_whose_loss_is_the_question_is_asked_anew_when_the_address_moves(asked: Asked) -> None:
     asked.for_seconds(60)
-    asked.board.update(status=status("i-2"))
+    update_store(asked.board, arbiter__status=status("i-2"))
     assert asked.for_seconds(10) == [0, 3]
     assert asked.holders == {"eip": "i-2"}
-    asked.board.update(status=status("i-2"))
+    update_store(asked.board, arbiter__status=status("i-2"))
     assert asked.for_seconds(10) == []
 
 
@@ -205,13 +208,13 @@ def test_without_an_answer_it_is_unknown_with_the_reason_and_asked_again(asked: 
     asked.shows("acls")
     asked.for_seconds(10)
     assert len(asked.at) >= 4
-    assert asked.board.snapshot().placements == {
+    assert asked.board.snapshot().readiness.placements == {
         "eip": Placement(None, None, asked.refuses, ReasonCode.SCHEDULER_UNAVAILABLE)
     }
     assert asked.said == ["Operation failed  operation=query_scheduler"]
     asked.refuses = ""
     asked.for_seconds(10)
-    assert asked.board.snapshot().placements == READY
+    assert asked.board.snapshot().readiness.placements == READY
     assert asked.said[1:] == ["Operation recovered  operation=query_scheduler"]
 
 
@@ -222,14 +225,16 @@ def test_bad_health_is_tolerated_where_the_scheduler_would_run_the_service_all_t
     red = ("Pacemaker node health is red",)
     asked.for_seconds(10)
     asked.answer = {"eip": Placement(could_run)}
-    asked.shows("red", failing=red)
-    assert asked.board.snapshot().tolerated == (), "what it said while all was green is no yes"
+    asked.shows("red", health_failures=red)
+    assert asked.board.snapshot().readiness.ignored_health_failures == (), (
+        "what it said while all was green is no yes"
+    )
     asked.for_seconds(10)
-    assert asked.board.snapshot().tolerated == (red if could_run else ())
+    assert asked.board.snapshot().readiness.ignored_health_failures == (red if could_run else ())
 
 
 def test_a_cluster_that_is_too_large_is_not_asked_about_at_each_look(asked: Asked) -> None:
     asked.refuses, asked.error = "400 resources", ClusterTooLargeError
     asked.for_seconds(10)
     assert len(asked.for_seconds(125)) == 2
-    assert asked.board.snapshot().placements["eip"].why_not == asked.refuses
+    assert asked.board.snapshot().readiness.placements["eip"].reason == asked.refuses

@@ -140,7 +140,7 @@ def test_pacemaker_would_run_it_on_the_other_node(files: Files, kind: str) -> No
 def test_pacemaker_would_not_run_it_on_the_other_node(files: Files, kind: str) -> None:
     text, why = NO[kind]
     found = files.ask(text)
-    assert (found.could_run, found.next_node, found.why_not) == (False, "", why)
+    assert (found.could_run, found.next_node, found.reason) == (False, "", why)
 
 
 def test_a_failed_member_keeps_the_rest_of_its_group_from_being_whole(files: Files) -> None:
@@ -149,11 +149,11 @@ def test_a_failed_member_keeps_the_rest_of_its_group_from_being_whole(files: Fil
     for_group, for_member = files.ask(text, resource="web"), files.ask(text)
     why = "app has failed (fail count 1000000)"
     assert for_group == Placement(
-        could_run=False, next_node="", why_not=why, reason_code=ReasonCode.RESOURCE_FAILED
+        could_run=False, next_node="", reason=why, reason_code=ReasonCode.RESOURCE_FAILED
     )
     # Pacemaker would start the first member all the same, and the address would follow it.
     assert for_member == Placement(
-        could_run=False, next_node="n2", why_not=why, reason_code=ReasonCode.RESOURCE_FAILED
+        could_run=False, next_node="n2", reason=why, reason_code=ReasonCode.RESOURCE_FAILED
     )
 
 
@@ -161,7 +161,7 @@ def test_what_is_blocked_is_called_that_though_it_is_not_managed_either(files: F
     stop_failed = {"n1": ran("eip") + ran("app", task="stop", rc=1), "n2": ""}
     text = cib(IN_GROUP, nodes=stop_failed, transient={"n1": "fail-count-app#stop_0=INFINITY"})
     found = files.ask(text, "n1")
-    assert (found.could_run, found.why_not) == (
+    assert (found.could_run, found.reason) == (
         False,
         "app is blocked: it could not be stopped, or runs more than once",
     )
@@ -185,7 +185,7 @@ def test_the_holder_says_the_same_of_the_next_node(files: Files) -> None:
     assert files.ask(cib(EIP), "n1") == Placement(could_run=True, next_node="n2")
     banned = files.ask(NO["a ban"][0], "n1")
     assert (banned.could_run, banned.next_node) == (True, "")
-    assert banned.why_not == "Pacemaker's scheduler would leave it stopped"
+    assert banned.reason == "Pacemaker's scheduler would leave it stopped"
 
 
 def test_of_three_nodes_the_scheduler_names_the_one_that_it_prefers(files: Files) -> None:

@@ -39,6 +39,6 @@ def test_a_cib_of_which_acls_hide_a_part_is_not_simulated(files: Files) -> None:
 
 
 def test_a_reason_fits_a_report() -> None:
-    why = build_unknown_placements(["eip"], OSError("\x1b" + "x" * 500))["eip"].why_not
+    why = build_unknown_placements(["eip"], OSError("\x1b" + "x" * 500))["eip"].reason
     assert why.startswith("?xxx")
     assert len(why) == 120

@@ -15,4 +15,4 @@ HALF = """<pacemaker-result><nodes><node name="n1" id="1" online="true" type="me
 
 @pytest.mark.parametrize("watched", [("eip",), ("eip", "later")], ids=["service", "address"])
 def test_a_later_member_that_failed_breaks_the_group(watched: tuple[str, ...]) -> None:
-    assert parse_crm_mon(HALF, "n1", watched).broken == {"web"}
+    assert parse_crm_mon(HALF, "n1", watched).resources.failed_groups == {"web"}

@@ -42,24 +42,27 @@ def test_of_a_group_those_members_count_that_pacemaker_means_to_run(
     members: str, state: str, in_the_end: str | None
 ) -> None:
     view = built(f"<group id='eip'>{members}</group>")
-    assert (view.roles["eip"], view.incomplete.get("eip")) == (state, in_the_end)
-    assert bool(view.unfinished) == (state != "started")
+    assert (view.resources.roles["eip"], view.resources.partially_started.get("eip")) == (
+        state,
+        in_the_end,
+    )
+    assert bool(view.resources.incomplete_groups) == (state != "started")
 
 
 def test_a_group_with_a_disabled_member_is_started_where_the_others_run() -> None:
     text = (SAMPLES / "group_member_disabled.n1.xml").read_text()
     here, there = (parse_crm_mon(text, node, ["web"]) for node in ("n1", "n2"))
-    assert (here.roles["web"], there.roles["web"]) == ("started", "stopped")
-    assert here.running_on["web"] == frozenset({"n1"})
+    assert (here.resources.roles["web"], there.resources.roles["web"]) == ("started", "stopped")
+    assert here.resources.running_on["web"] == frozenset({"n1"})
 
 
 @pytest.mark.parametrize("watched", ["web", "httpd"])
 def test_a_bundle_is_what_its_best_replica_on_a_node_is(watched: str) -> None:
     text = (SAMPLES / "bundle.n1.xml").read_text()
     here, there = (parse_crm_mon(text, node, [watched]) for node in ("n1", "n2"))
-    assert (here.roles[watched], there.roles[watched]) == ("started", "stopped")
-    assert here.top_level == {watched: "web"}
-    assert here.running_on[watched] == frozenset({"n1"})
+    assert (here.resources.roles[watched], there.resources.roles[watched]) == ("started", "stopped")
+    assert here.resources.top_level == {watched: "web"}
+    assert here.resources.running_on[watched] == frozenset({"n1"})
 
 
 def test_a_replica_without_its_service_is_never_started() -> None:
@@ -67,10 +70,13 @@ def test_a_replica_without_its_service_is_never_started() -> None:
     begin, end = text.index('<resource id="httpd"'), text.index('<resource id="web-podman-0"')
     without = text[:begin] + '<resource id="httpd" role="Stopped"/>' + text[end:]
     view = parse_crm_mon(without, "n1", ["web"])
-    assert (view.roles, view.incomplete) == ({"web": "starting"}, {"web": "stopped"})
+    assert (view.resources.roles, view.resources.partially_started) == (
+        {"web": "starting"},
+        {"web": "stopped"},
+    )
     starts = without.replace('<resource id="httpd" role="Stopped"/>', httpd("Starting"))
     view = parse_crm_mon(starts, "n1", ["web"])
-    assert (view.roles, view.incomplete) == ({"web": "starting"}, {})
+    assert (view.resources.roles, view.resources.partially_started) == ({"web": "starting"}, {})
 
 
 def httpd(role: str) -> str:
@@ -80,8 +86,8 @@ def httpd(role: str) -> str:
 def test_a_clone_runs_on_every_node_and_on_each_it_is_started() -> None:
     text = (SAMPLES / "clone_everywhere.n1.xml").read_text()
     view = parse_crm_mon(text, "n1", ["web"])
-    assert view.roles == {"web": "started"}
-    assert view.running_on["web"] == frozenset({"n1", "n2"})
+    assert view.resources.roles == {"web": "started"}
+    assert view.resources.running_on["web"] == frozenset({"n1", "n2"})
 
 
 COPY = "<resource id='db' role='{}' {}><node name='{}'/></resource>"
@@ -107,8 +113,11 @@ def test_of_a_promotable_clone_the_promotion_counts(
     )
     for watched in ("db", "db-clone"):
         views = {node: seen(resources, node, watched) for node in ("n1", "n2")}
-        assert (views["n1"].roles[watched], views["n2"].roles[watched]) == (here, there)
-        assert not views["n1"].incomplete
+        assert (views["n1"].resources.roles[watched], views["n2"].resources.roles[watched]) == (
+            here,
+            there,
+        )
+        assert not views["n1"].resources.partially_started
 
 
 def seen(resources: str, node: str, watched: str, more: str = "") -> ClusterView:
@@ -124,15 +133,18 @@ def seen(resources: str, node: str, watched: str, more: str = "") -> ClusterView
 def test_a_failed_promotion_is_remembered_as_a_failure_here() -> None:
     failed = "<failures><failure op_key='db_promote_0' node='n1' task='promote'/></failures>"
     resources = f"<clone id='c' multi_state='true'>{COPY.format('Unpromoted', '', 'n1')}</clone>"
-    assert seen(resources, "n1", "db", failed).failed_here == {"db"}
-    assert seen(resources, "n2", "db", failed).failed_here == frozenset()
+    assert seen(resources, "n1", "db", failed).resources.failed_here == {"db"}
+    assert seen(resources, "n2", "db", failed).resources.failed_here == frozenset()
 
 
 def test_what_runs_on_a_remote_or_guest_node_runs_on_no_node_of_the_cluster() -> None:
     for node in ("n1", "n2"):
         view = seen(primitive("eip", "Started", "guest"), node, "eip")
-        assert (view.roles["eip"], view.running_on["eip"]) == ("stopped", frozenset())
-        assert (view.state, view.members) == ("online", ("n1", "n2"))
+        assert (view.resources.roles["eip"], view.resources.running_on["eip"]) == (
+            "stopped",
+            frozenset(),
+        )
+        assert (view.state, view.membership.members) == ("online", ("n1", "n2"))
 
 
 def test_a_cloned_group_has_a_state_on_each_node() -> None:
@@ -142,8 +154,8 @@ def test_a_cloned_group_has_a_state_on_each_node() -> None:
 
     resources = f"<clone id='c'>{copy(0, 'n1', 'Started')}{copy(1, 'n2', 'Stopping')}</clone>"
     views = [seen(resources, node, "web") for node in ("n1", "n2")]
-    assert [view.roles["web"] for view in views] == ["started", "started"]
-    assert views[0].running_on["web"] == frozenset({"n1", "n2"})
+    assert [view.resources.roles["web"] for view in views] == ["started", "started"]
+    assert views[0].resources.running_on["web"] == frozenset({"n1", "n2"})
 
 
 @pytest.mark.parametrize("unmanaged", ["managed='false'", "managed='false' blocked='true'"])
@@ -152,4 +164,7 @@ def test_an_unmanaged_member_that_stays_stopped_leaves_no_group_starting_for_eve
 ) -> None:
     stopped = f"<resource id='app' role='Stopped' {unmanaged}/>"
     view = built(f"<group id='eip'>{FS}{stopped}</group>")
-    assert (view.roles["eip"], view.incomplete) == ("starting", {"eip": "started"})
+    assert (view.resources.roles["eip"], view.resources.partially_started) == (
+        "starting",
+        {"eip": "started"},
+    )

@@ -46,10 +46,10 @@ def test_every_real_sample_is_read(
     role: str,
 ) -> None:
     view = sample(name, node)
-    assert (view.state, view.members) == (state, members)
-    assert (set(view.lost), set(view.left)) == (lost, left)
-    assert view.roles == {"eip": role}
-    assert view.node_ids == {"n1": 1, "n2": 2}
+    assert (view.state, view.membership.members) == (state, members)
+    assert (set(view.membership.lost), set(view.membership.shut_down)) == (lost, left)
+    assert view.resources.roles == {"eip": role}
+    assert view.membership.node_ids == {"n1": 1, "n2": 2}
 
 
 def test_a_node_without_pacemaker_is_offline() -> None:
@@ -57,15 +57,18 @@ def test_a_node_without_pacemaker_is_offline() -> None:
 
 
 def test_quorum_and_the_dc_are_read() -> None:
-    assert (sample("healthy", "n1").dc, sample("healthy", "n1").quorate) == ("n2", True)
-    assert not sample("cold_start_alone", "n1").quorate
+    assert (sample("healthy", "n1").membership.dc, sample("healthy", "n1").membership.quorate) == (
+        "n2",
+        True,
+    )
+    assert not sample("cold_start_alone", "n1").membership.quorate
 
 
 def test_a_failed_start_is_this_nodes_only() -> None:
     view = sample("api_outage_both_failed", "n1")
     other = parse_crm_mon((SAMPLES / "api_outage_both_failed.n1.xml").read_text(), "n9", ["eip"])
-    assert (view.failed_here, other.state) == (frozenset({"eip"}), "unknown")
-    assert sample("failed_stop_blocked", "n1").failed_here == frozenset()
+    assert (view.resources.failed_here, other.state) == (frozenset({"eip"}), "unknown")
+    assert sample("failed_stop_blocked", "n1").resources.failed_here == frozenset()
 
 
 @pytest.mark.parametrize(
@@ -90,25 +93,31 @@ def test_a_failed_start_or_monitor_is_told_by_its_operations_key(
     view = parse_crm_mon(
         re.sub(r"<failures>.*</failures>", one, text, flags=re.DOTALL), "n1", ["eip"]
     )
-    assert view.failed_here == failed
+    assert view.resources.failed_here == failed
 
 
 def test_a_resource_that_failed_there_does_not_run_there_unharmed() -> None:
-    assert sample("failed_stop_blocked", "n2").running_on == {"eip": frozenset()}
-    assert sample("healthy", "n2").running_on == {"eip": frozenset({"n1"})}
+    assert sample("failed_stop_blocked", "n2").resources.running_on == {"eip": frozenset()}
+    assert sample("healthy", "n2").resources.running_on == {"eip": frozenset({"n1"})}
 
 
 def test_after_a_heal_a_waiting_start_there_does_not_look_like_ours() -> None:
     text = (SAMPLES / "heal_while_starting.n2.xml").read_text()
     holder, loser = (parse_crm_mon(text, node, ["eip"]) for node in ("n1", "n2"))
-    assert (holder.roles, loser.roles) == ({"eip": "started"}, {"eip": "starting"})
-    assert loser.running_on == {"eip": frozenset({"n1"})}
+    assert (holder.resources.roles, loser.resources.roles) == (
+        {"eip": "started"},
+        {"eip": "starting"},
+    )
+    assert loser.resources.running_on == {"eip": frozenset({"n1"})}
 
 
 def test_after_a_heal_a_failed_start_there_is_no_failure_here() -> None:
     text = (SAMPLES / "heal_after_refusal.n2.xml").read_text()
     holder, loser = (parse_crm_mon(text, node, ["eip"]) for node in ("n1", "n2"))
-    assert (holder.roles, loser.roles) == ({"eip": "started"}, {"eip": "failed"})
+    assert (holder.resources.roles, loser.resources.roles) == (
+        {"eip": "started"},
+        {"eip": "failed"},
+    )
 
 
 def test_after_a_heal_another_resources_failure_is_no_failure_of_this_one() -> None:
@@ -116,8 +125,8 @@ def test_after_a_heal_another_resources_failure_is_no_failure_of_this_one() -> N
     text = (SAMPLES / "heal_after_refusal.n2.xml").read_text()
     failed = '<failure op_key="eip_metrics_monitor_10000" node="n1" exitstatus="not running"/>'
     holder = parse_crm_mon(text.replace("</failures>", f"{failed}</failures>"), "n1", ["eip"])
-    assert holder.roles == {"eip": "started"}
-    assert holder.failed_here == {"eip_metrics"}
+    assert holder.resources.roles == {"eip": "started"}
+    assert holder.resources.failed_here == {"eip_metrics"}
 
 
 @pytest.mark.parametrize("text", ["", "Pacemaker is running", "<a", "<pacemaker-result/>"])
@@ -162,7 +171,7 @@ COPY_THERE = primitive("eip", "Unpromoted", "n2")
 )
 def test_groups_clones_and_roles_become_one_state(resources: str, state: str, top: str) -> None:
     view = built(resources)
-    assert (view.roles["eip"], view.top_level["eip"]) == (state, top)
+    assert (view.resources.roles["eip"], view.resources.top_level["eip"]) == (state, top)
 
 
 @pytest.mark.parametrize(
@@ -191,12 +200,17 @@ def test_the_nodes_own_state(node: str, options: str, state: str) -> None:
 def test_an_address_that_another_agent_moves_is_only_followed(
     name: str, agent: str, followed: tuple[str, ...]
 ) -> None:
-    assert built(primitive(name, "Started", "n1", f'resource_agent="{agent}"')).followed == followed
+    assert (
+        built(
+            primitive(name, "Started", "n1", f'resource_agent="{agent}"')
+        ).resources.externally_managed
+        == followed
+    )
 
 
 def test_red_node_health_is_a_failing_health_check() -> None:
-    assert built("", 'online="true" health="red"').failing
-    assert not built("", 'online="true" health="green"').failing
+    assert built("", 'online="true" health="red"').health_failures
+    assert not built("", 'online="true" health="green"').health_failures
 
 
 def test_the_quorum_mode_comes_from_the_flags() -> None:
@@ -238,16 +252,16 @@ def test_nodes_without_corosync_are_nobodys_peers() -> None:
         <node name="n2" id="2" online="true" type="member"/></nodes>
         <status code="0"/></pacemaker-result>"""
     view = parse_crm_mon(text, "n1", ("eip",))
-    assert view.members == ("n1", "n2")
-    assert set(view.node_ids) == {"n1", "n2"}
-    assert (view.dc, view.quorate) == (None, True), "a report may not name it"
-    assert view.invalid_names == ("n 3",)
-    assert "a report cannot carry" in parse_crm_mon(text, "n 3", ("eip",)).unreadable
+    assert view.membership.members == ("n1", "n2")
+    assert set(view.membership.node_ids) == {"n1", "n2"}
+    assert (view.membership.dc, view.membership.quorate) == (None, True), "a report may not name it"
+    assert view.membership.invalid_names == ("n 3",)
+    assert "a report cannot carry" in parse_crm_mon(text, "n 3", ("eip",)).error
 
 
 def test_a_members_name_may_begin_with_an_underscore_as_in_pacemaker() -> None:
     text = (SAMPLES / "healthy.n1.xml").read_text().replace('"n2"', '"_n2"')
-    assert parse_crm_mon(text, "n1", ["eip"]).members == ("_n2", "n1")
+    assert parse_crm_mon(text, "n1", ["eip"]).membership.members == ("_n2", "n1")
 
 
 @pytest.mark.parametrize("name", ["hana01", "HANA01", "Hana01"])
@@ -255,10 +269,14 @@ def test_a_nodes_name_is_compared_without_regard_to_case(name: str) -> None:
     text = (SAMPLES / "healthy.n1.xml").read_text()
     text = text.replace('"n1"', '"HANA01"').replace('"n2"', '"HANA02"')
     view = parse_crm_mon(text, name, ["eip"])
-    assert (view.state, view.node_name, view.roles) == ("online", "HANA01", {"eip": "started"})
-    assert view.lost == view.left == frozenset()
+    assert (view.state, view.node_name, view.resources.roles) == (
+        "online",
+        "HANA01",
+        {"eip": "started"},
+    )
+    assert view.membership.lost == view.membership.shut_down == frozenset()
     other = parse_crm_mon(text, "hana02", ["eip"])
-    assert (other.node_name, other.roles) == ("HANA02", {"eip": "stopped"})
+    assert (other.node_name, other.resources.roles) == ("HANA02", {"eip": "stopped"})
 
 
 def test_two_nodes_whose_names_differ_in_case_alone_are_two() -> None:
@@ -286,11 +304,11 @@ def test_two_nodes_whose_names_differ_in_case_alone_are_two() -> None:
 def test_an_unknown_view_says_why(text: str, reason: str) -> None:
     view = parse_crm_mon(text, "n1", ["eip"])
     assert view.state == "unknown"
-    assert reason in view.unreadable
+    assert reason in view.error
 
 
 def test_a_dead_cib_daemon_is_told_in_the_tools_own_words_and_not_as_acls() -> None:
     """`crm_mon` ends with status 0 then, and shows no node."""
     view = parse_crm_mon((SAMPLES / "no_cib_daemon.xml").read_text(), "n1", ["eip"])
     why = "crm_mon says 'Could not connect to the CIB: Transport endpoint is not connected'"
-    assert (view.state, view.unreadable) == ("unknown", why)
+    assert (view.state, view.error) == ("unknown", why)

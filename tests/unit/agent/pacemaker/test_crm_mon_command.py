@@ -66,7 +66,7 @@ def test_pacemakers_own_name_counts_where_the_machine_has_another(pacemaker: Pac
 
 def test_a_machine_that_is_called_as_another_node_is_not_taken_for_it(pacemaker: Pacemaker) -> None:
     view = pacemaker.poll("n2")
-    assert (view.node_name, view.roles) == ("n1", {"eip": "started"})
+    assert (view.node_name, view.resources.roles) == ("n1", {"eip": "started"})
 
 
 def test_the_name_is_asked_again_after_pacemaker_was_away(pacemaker: Pacemaker) -> None:
@@ -86,7 +86,7 @@ def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
     assert "exit status 102" in pacemaker.said[0]
     view = pacemaker.poll("ip-10-0-1-11")
     assert view.state == "unknown"
-    assert view.unreadable == "Pacemaker knows no node ip-10-0-1-11, but n1, n2"
+    assert view.error == "Pacemaker knows no node ip-10-0-1-11, but n1, n2"
     pacemaker.calls_it("n2")
     assert pacemaker.poll("ip-10-0-1-11").node_name == "n2"
 
@@ -103,4 +103,4 @@ def test_a_look_that_fails_says_why(
     pacemaker: Pacemaker, text: str, status: int, reason: str
 ) -> None:
     pacemaker.shows(text, status)
-    assert pacemaker.poll("n1").unreadable.startswith(reason)
+    assert pacemaker.poll("n1").error.startswith(reason)

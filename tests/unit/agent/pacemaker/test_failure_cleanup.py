@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import dataclasses
 from typing import TYPE_CHECKING, Any
 
 from eip_agent.state import LastAction, NodeState
+from support.agent.records import with_fields
 from unit.agent.test_report_fields import PEER, status, with_view
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ def test_a_refused_start_is_forgotten_once_the_cluster_has_been_whole_for_a_whil
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.record_failure("eip", 10.0)
-    apart: dict[str, Any] = {"links": {2: False}, "status": status(PEER)}
+    apart: dict[str, Any] = {"corosync__links": {2: False}, "arbiter__status": status(PEER)}
     clean_up.step(at(11.0, **apart))
     clean_up.step(at(12.0))
     clean_up.step(at(13.0))
@@ -102,9 +102,11 @@ def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Pat
 
 def running(now: float, **changes: Any) -> NodeState:
     """Granted here long ago and running, while Pacemaker shows an old failure of it here."""
-    here = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n1"})})
+    here = with_view(
+        resources__failed_here=frozenset({"eip"}), resources__running_on={"eip": frozenset({"n1"})}
+    )
     base = at(now, pacemaker=here, last_actions={"eip": LastAction("started", 5.0, term=3)})
-    return dataclasses.replace(base, last_roles={"eip": "started"}, **changes)
+    return with_fields(base, history__last_roles={"eip": "started"}, **changes)
 
 
 def test_a_failure_that_a_join_brought_back_is_forgotten_on_the_holder(tmp_path: Path) -> None:
@@ -118,11 +120,14 @@ def test_a_failure_that_a_join_brought_back_is_forgotten_on_the_holder(tmp_path:
 def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_granted(
     tmp_path: Path,
 ) -> None:
-    twice = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n1", "n2"})})
+    twice = with_view(
+        resources__failed_here=frozenset({"eip"}),
+        resources__running_on={"eip": frozenset({"n1", "n2"})},
+    )
     changes: list[dict[str, Any]] = [
-        {"links": {2: False}},
+        {"corosync__links": {2: False}},
         {"pacemaker": twice},
-        {"pacemaker_at": 4.0},
+        {"poll__read_at": 4.0},
         {"last_actions": {"eip": LastAction("started", 5.0)}},
         {"last_actions": {"eip": LastAction("starting", 5.0)}},
     ]
@@ -130,7 +135,7 @@ def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_
         pacemaker = Pacemaker()
         clean_up = clean_up_in(tmp_path, pacemaker.run)
         for now in (10.0, 11.0, 12.0, 13.0):
-            clean_up.step(dataclasses.replace(running(now), **change))
+            clean_up.step(with_fields(running(now), **change))
         assert not pacemaker.asked
 
 
@@ -139,14 +144,16 @@ def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.record_failure("eip", 1.0)
     for now in range(10, 40):
-        clean_up.step(at(float(now), cluster_error="no answer"))
+        clean_up.step(at(float(now), errors__cluster_poll="no answer"))
     assert not pacemaker.asked
 
 
 def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Path) -> None:
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
-    served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
+    served = with_view(
+        resources__failed_here=frozenset({"eip"}), resources__running_on={"eip": frozenset({"n2"})}
+    )
     for minute in range(1, 8):
         now = 60.0 * minute
         clean_up.record_failure("eip", now)
@@ -160,7 +167,9 @@ def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path)
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.record_failure("eip", 1.0)
-    served = with_view(failed_here=frozenset({"eip"}), running_on={"eip": frozenset({"n2"})})
+    served = with_view(
+        resources__failed_here=frozenset({"eip"}), resources__running_on={"eip": frozenset({"n2"})}
+    )
     for now in range(10, 300):
         clean_up.step(at(float(now), pacemaker=served))
     assert len(pacemaker.asked) == 5
@@ -172,8 +181,10 @@ def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) 
     pacemaker = Pacemaker()
     clean_up = clean_up_in(tmp_path, pacemaker.run)
     clean_up.record_failure("eip", 1.0)
-    view = with_view(failed_here=frozenset({"eip"}), lost=frozenset({"n3"}))
+    view = with_view(resources__failed_here=frozenset({"eip"}), membership__lost=frozenset({"n3"}))
     words = {"eip": LastAction("started", 0.0)}
     for now in (10.0, 12.0):
-        clean_up.step(at(now, pacemaker=view, last_actions=words, last_roles={"eip": "failed"}))
+        clean_up.step(
+            at(now, pacemaker=view, last_actions=words, history__last_roles={"eip": "failed"})
+        )
     assert pacemaker.asked == ["--cleanup --resource eip --node n1"]

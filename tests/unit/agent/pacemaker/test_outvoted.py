@@ -6,7 +6,7 @@ from typing import Any
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.actions import NodeAttribute
-from eip_agent.state import ClusterView, NodeState
+from eip_agent.state import ArbiterView, CallErrors, ClusterView, Membership, NodeState, QuorumVote
 from eip_contract.vote import REFUSED
 
 Look = tuple[float, dict[str, Any]]
@@ -34,12 +34,22 @@ def written(*looks: Look) -> list[str]:
         shown = facts.get("shows", values[-1])
         view = ClusterView(
             facts.get("state", "online"),
-            instances=("i-1",) if shown.startswith("i-1") else (),
-            heard=frozenset(["n1"] if shown and not shown.endswith("-unheard") else []),
+            membership=Membership(
+                instance_ids=("i-1",) if shown.startswith("i-1") else (),
+                reporting=frozenset(["n1"] if shown and not shown.endswith("-unheard") else []),
+            ),
         )
         heard = {"i-1": facts.get("heard_at", now)}
-        said = {name: facts.get(name, "") for name in ("vote", "cluster_error")}
-        introduction.step(NodeState("n1", "i-1", now, view, advanced_at=heard, **said))
+        snapshot = NodeState(
+            "n1",
+            "i-1",
+            now,
+            view,
+            arbiter=ArbiterView(report_seen_at=heard),
+            quorum_vote=QuorumVote(state=facts.get("vote", "")),
+            errors=CallErrors(cluster_poll=facts.get("cluster_error", "")),
+        )
+        introduction.step(snapshot)
     return values[1:]
 
 

@@ -9,14 +9,15 @@ import pytest
 from eip_agent.pacemaker.actions import Reprobe
 from eip_agent.state import ClusterView, LastAction, NodeState
 from support.agent.builders import Pacemaker, at
+from support.agent.records import with_fields
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 
 def lost(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
     """n1 runs what was granted to n2, which is behind a cut."""
     started = {"eip": LastAction("started", 1.0, term=2, public_ip="203.0.113.7")}
-    changes = {"links": {2: False}, **changes}
-    return at(20.0, last_actions=started, status=status(holder, term=term), **changes)
+    changes = {"corosync__links": {2: False}, **changes}
+    return at(20.0, last_actions=started, arbiter__status=status(holder, term=term), **changes)
 
 
 def losses() -> tuple[Pacemaker, Reprobe]:
@@ -28,12 +29,16 @@ def test_behind_a_cut_the_copys_monitor_has_time_to_tell_that_it_lost_its_addres
     pacemaker, watch = losses()
     for now in range(20, 51):
         assert bool(pacemaker.asked) == (now > 40)
-        watch.step(dataclasses.replace(lost(), now=float(now), status_at=float(now)))
+        watch.step(with_fields(lost(), now=float(now), arbiter__read_at=float(now)))
     assert pacemaker.asked == ["--refresh --resource eip --node n1"] * 2
 
 
-TWICE = with_view(roles={"eip": "started"}, running_on={"eip": frozenset({"n1", "n2"})})
-FAILED = with_view(roles={"eip": "failed"}, running_on={"eip": frozenset({"n2"})})
+TWICE = with_view(
+    resources__roles={"eip": "started"}, resources__running_on={"eip": frozenset({"n1", "n2"})}
+)
+FAILED = with_view(
+    resources__roles={"eip": "failed"}, resources__running_on={"eip": frozenset({"n2"})}
+)
 """A start that took too long, which was granted all the same: Pacemaker finds two copies."""
 
 
@@ -42,15 +47,15 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
     view: ClusterView,
 ) -> None:
     pacemaker, watch = losses()
-    s = lost(links={2: True}, pacemaker=view)
+    s = lost(corosync__links={2: True}, pacemaker=view)
     for now in range(20, 32):
         assert bool(pacemaker.asked) == (now > 21), "one read of the state is not enough"
-        watch.step(dataclasses.replace(s, now=float(now), status_at=float(now)))
+        watch.step(with_fields(s, now=float(now), arbiter__read_at=float(now)))
     assert pacemaker.asked == ["--refresh --resource eip --node n1"] * 2
     pacemaker.asked.clear()
-    for change in ({"status": status(ME, term=3)}, {"pacemaker": with_view()}):
+    for change in ({"arbiter__status": status(ME, term=3)}, {"pacemaker": with_view()}):
         for now in range(40, 60):
-            alone = dataclasses.replace(s, now=float(now), status_at=float(now), **change)
+            alone = with_fields(s, now=float(now), arbiter__read_at=float(now), **change)
             watch.step(alone)
     assert not pacemaker.asked
 
@@ -60,10 +65,10 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
     [
         lost(term=2),
         lost(holder=ME),
-        lost(links={2: True}),
+        lost(corosync__links={2: True}),
         lost(pacemaker=with_view(state="unknown")),
-        dataclasses.replace(lost(), status=status(None, term=3)),
-        dataclasses.replace(lost(), status_at=1.0),
+        with_fields(lost(), arbiter__status=status(None, term=3)),
+        with_fields(lost(), arbiter__read_at=1.0),
         dataclasses.replace(lost(), last_actions={"eip": LastAction("started", 1.0)}),
         dataclasses.replace(lost(), last_actions={"eip": LastAction("stopped", 1.0, term=2)}),
     ],
@@ -81,12 +86,14 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
 def test_nothing_less_than_a_later_grant_to_another_node_is_a_loss(s: NodeState) -> None:
     pacemaker, watch = losses()
     watch.step(s)
-    watch.step(dataclasses.replace(s, status_at=s.status_at + 30.0 * (s.status_at > 1.0)))
+    watch.step(
+        with_fields(s, arbiter__read_at=s.arbiter.read_at + 30.0 * (s.arbiter.read_at > 1.0))
+    )
     assert not pacemaker.asked
 
 
 def test_an_address_that_came_back_between_two_reads_was_not_lost() -> None:
     pacemaker, watch = losses()
     for read_at, s in ((20.0, lost()), (41.0, lost(holder=ME, term=4)), (42.0, lost(term=5))):
-        watch.step(dataclasses.replace(s, status_at=read_at))
+        watch.step(with_fields(s, arbiter__read_at=read_at))
     assert not pacemaker.asked

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from eip_agent.pacemaker.monitor import is_uninstalled
+from eip_agent.state import ClusterView, NodeState
 from support.agent.fake_commands import FakeCommands
 
 SHOWN = '<nodes><node name="n1"/></nodes><resources><resource resource_agent="{}"/></resources>'
@@ -28,5 +27,5 @@ def test_it_has_left_only_if_pacemaker_shows_no_resource_of_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shown: str, status: int, left: bool
 ) -> None:
     FakeCommands(tmp_path, monkeypatch).install("crm_mon", f"echo '{shown}'; exit {status}")
-    sight: Any = SimpleNamespace(cluster_error="", pacemaker=SimpleNamespace(state="online"))
+    sight = NodeState("n1", "i-1", 0.0, ClusterView("online"))
     assert is_uninstalled(sight) is left

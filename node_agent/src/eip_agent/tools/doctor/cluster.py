@@ -135,8 +135,10 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
     yield from _rivals(cib)
     yield judge_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
     for name, chance in chances_of(cib, holders).items():
-        yield from _said_of(f"Resource {name}", judge_resource(cib, name, view.failed_here))
-        yield judge_chance(name, chance, cib.settings.node_name, view.node_ids)
+        yield from _said_of(
+            f"Resource {name}", judge_resource(cib, name, view.resources.failed_here)
+        )
+        yield judge_chance(name, chance, cib.settings.node_name, view.membership.node_ids)
 
 
 def _said_of(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
@@ -205,7 +207,8 @@ def _fencers(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     check_cib_complete(cib.root)
     fencers = FencingForecast(Simulation(cib, cib.shown, cib.settings.resources))
     verdicts = {
-        node: fencers.fence(Scenario(frozenset({node}), True), node) for node in view.members
+        node: fencers.fence(Scenario(frozenset({node}), True), node)
+        for node in view.membership.members
     }
     todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
     for level, verdict in ((failure, False), (warning, None)):

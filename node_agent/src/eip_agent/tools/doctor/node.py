@@ -132,13 +132,13 @@ def check_here(view: ClusterView) -> Iterator[Finding]:
         text = "Pacemaker does not answer on this node"
         yield failure("This node", text, "systemctl start pacemaker")
     elif view.state == "unknown":
-        text = f"this node is not seen in Pacemaker: {view.unreadable}"
+        text = f"this node is not seen in Pacemaker: {view.error}"
         yield failure("This node", text, "run doctor as root; correct `node_name`")
     elif view.state != "online":
         text = f"this node is {view.state}: it takes nothing over"
         todo = "pcs node unstandby, pcs node unmaintenance, pcs resource cleanup after a failure"
         yield warning("This node", text, f"{todo}, or wait")
-    elif view.failing:
+    elif view.health_failures:
         text = "Pacemaker's node health is red here: it takes nothing over"
         yield warning("This node", text, "look at the health attributes: crm_mon -A")
     else:
@@ -210,8 +210,8 @@ def judge_names(view: ClusterView, trouble: str, settings_name: str) -> Iterator
         yield note(check, f"{text}; taken for {settings_name}")
     elif view.node_name.lower() not in ("", settings_name.lower()):
         yield note(check, f"Pacemaker calls this node {view.node_name}, not {settings_name}")
-    if view.invalid_names:
-        text = f"a report cannot carry the names of {', '.join(map(ascii, view.invalid_names))}"
+    if view.membership.invalid_names:
+        text = f"a report cannot carry the names of {', '.join(map(ascii, view.membership.invalid_names))}"
         todo = "give each node a name of at most 64 letters, digits, dots, dashes and underscores"
         yield warning("Node names", text, todo)
 

@@ -52,18 +52,18 @@ def judge_chance(name: str, chance: Placement, node: str, members: Collection[st
     check = f"Failover of {name}"
     todo = f"crm_resource --why --resource {name}; pcs constraint"
     if chance.could_run is False:
-        text = f"{node} cannot take {name} over: {chance.why_not}"
+        text = f"{node} cannot take {name} over: {chance.reason}"
         return failure(check, text, todo)
     if chance.could_run is None:
-        text = f"nobody knows whether {node} could take {name} over: {chance.why_not}"
+        text = f"nobody knows whether {node} could take {name} over: {chance.reason}"
         is_too_large = chance.reason_code is ReasonCode.CLUSTER_TOO_LARGE
         todo = "prove it with a switchover" if is_too_large else ""
         return warning(check, text, todo or "run doctor as root, where Pacemaker runs")
     if chance.next_node is None:
-        text = f"{node} could run {name}; where it would go now is not known: {chance.why_not}"
+        text = f"{node} could run {name}; where it would go now is not known: {chance.reason}"
         return warning(check, text, "look at corosync-quorumtool -s")
     if not chance.next_node:
-        text = f"no node would take {name} over now: {chance.why_not}"
+        text = f"no node would take {name} over now: {chance.reason}"
         return failure(check, text, f"{todo}; run doctor on the other nodes")
     if members and chance.next_node not in members:
         text = f"now it would go to {chance.next_node}, a remote node, where no address can go"

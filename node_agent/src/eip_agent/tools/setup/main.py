@@ -192,7 +192,7 @@ class Setup:
             raise CommandError(
                 f"The arbiter has no address for {', '.join(unknown)}.\nType: eip-agent doctor"
             )
-        if unheard := sorted(set(nodes) - view.heard):
+        if unheard := sorted(set(nodes) - view.membership.reporting):
             raise CommandError(
                 f"The arbiter does not hear an agent on {', '.join(unheard)}.\n"
                 "Type there, once it is installed and Pacemaker runs: eip-agent doctor"
