@@ -104,7 +104,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 
 @pytest.fixture
-def board(aws: EmbeddedAws, local: Local) -> Dashboard:
+def dashboard(aws: EmbeddedAws, local: Local) -> Dashboard:
     """Build the dashboard in this process."""
     environment = aws.functions.get("Dashboard").spec.environment
     return Dashboard(

@@ -126,7 +126,9 @@ class Cluster:
     @property
     def snapshot(self) -> ClusterState:
         """The cluster's state, as the production store reads it."""
-        state = DynamoDbStore(self.aws.client("dynamodb", "looks"), self.table_name).read(self.id)
+        state = DynamoDbStore(self.aws.client("dynamodb", "inspector"), self.table_name).read(
+            self.id
+        )
         assert state is not None
         return state
 
@@ -146,7 +148,7 @@ class Cluster:
 
     def table(self) -> dict[tuple[str, str], Item]:
         """Return the table's items for all clusters, by key."""
-        pages = self.aws.client("dynamodb", "looks").get_paginator("scan")
+        pages = self.aws.client("dynamodb", "inspector").get_paginator("scan")
         return {
             (item["pk"]["S"], item["sk"]["S"]): item
             for page in pages.paginate(TableName=self.table_name)
@@ -163,7 +165,7 @@ class Cluster:
 
     def history(self, kind: str = "") -> list[Item]:
         """Return the cluster's history entries, oldest first."""
-        response = self.aws.client("dynamodb", "looks").query(
+        response = self.aws.client("dynamodb", "inspector").query(
             TableName=self.table_name,
             KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
             ExpressionAttributeValues={

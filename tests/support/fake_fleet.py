@@ -66,7 +66,7 @@ class Clusters:
         return ZONES
 
 
-def board(clusters: Clusters) -> Dashboard:
+def build_dashboard(clusters: Clusters) -> Dashboard:
     """Build the production dashboard on top of the given clusters."""
     return Dashboard(
         reader=clusters,

@@ -41,7 +41,7 @@ OF_CLUSTER = {
     "other": [builders.instance_id(5), builders.instance_id(6)],
 }
 """The instance IDs of each cluster."""
-STRANGER = builders.instance_id(9)
+UNTAGGED_INSTANCE = builders.instance_id(9)
 """An instance that is not tagged for any cluster."""
 CONTEXT = FakeLambdaContext(9_000)
 """The context object that Lambda passes to a handler."""
@@ -173,7 +173,7 @@ class Region:
         pass
 
     def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
-        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a sentence", "", "R050"),)[
+        return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a message", "", "R050"),)[
             :limit
         ]
 

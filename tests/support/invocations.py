@@ -104,7 +104,7 @@ def refused(response: Item) -> str:
 
 def dead_letters(aws: EmbeddedAws) -> list[Item]:
     """Remove and return all messages in the dead-letter queue."""
-    sqs, url = aws.client("sqs", "looks"), aws.stack.resources["DeadLetters"].ref
+    sqs, url = aws.client("sqs", "inspector"), aws.stack.resources["DeadLetters"].ref
     return list(_drain(sqs, url))
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from eip_contract.report import ReasonCode
 
-Said = Mapping[str, Any] | None
+ReportOverrides = Mapping[str, Any] | None
 """How a node's report differs from a healthy report, or None if the node does not report."""
 
 _OFF = {"could_run": False, "next_node": ""}
@@ -24,7 +24,7 @@ _FAILED = {
     "reason": "eip has failed (fail count 1)",
     "reason_code": ReasonCode.RESOURCE_FAILED,
 }
-KINDS: dict[str, tuple[str, Said, Said]] = {
+KINDS: dict[str, tuple[str, ReportOverrides, ReportOverrides]] = {
     # Each value is the suffix of the alert key ("" for no page), then n1's and n2's reports.
     "standby dead": ("n2/node", {"lost": ("n2",)}, None),
     "standby banned": ("n2/node", {}, _BANNED),

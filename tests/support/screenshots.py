@@ -22,7 +22,7 @@ from lab.demo_page import Visit, dashboard  # noqa: E402
 from lab.playground import Playground  # noqa: E402
 from lab.widget_page import cleaned  # noqa: E402
 from support.chromium import chromium  # noqa: E402 - needs sys.path
-from support.fake_fleet import ARN, Clusters, board, fleet, ill, moved, well  # noqa: E402
+from support.fake_fleet import ARN, Clusters, build_dashboard, fleet, ill, moved, well  # noqa: E402
 
 PICTURES = ROOT / "docs" / "pictures"
 WIDTH = 1200
@@ -49,7 +49,7 @@ def show(
 ) -> None:
     """Open a dashboard page in the browser, rendered as in the local demo."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
-    widget = cleaned(board(clusters).render(event, f"{ARN}-Dashboard"))
+    widget = cleaned(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
     visit = Visit("a-token", dark=theme == "dark")
     file = folder / "page.html"
     file.write_text(dashboard(widget, f"{ARN}-Dashboard", visit, playground, "a-nonce"))

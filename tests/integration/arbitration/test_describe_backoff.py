@@ -116,7 +116,7 @@ def test_backoff_evicts_the_oldest_instance_when_it_is_full() -> None:
 def test_tag_that_is_added_late_is_found_after_the_backoff(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
-    ec2: Any = aws.client("ec2", "looks")
+    ec2: Any = aws.client("ec2", "inspector")
     instance = cluster.instance("n1")
     ec2.delete_tags(Resources=[instance], Tags=[{"Key": CLUSTER_TAG}])
     with pytest.raises(ReportRejected, match="is not tagged"):

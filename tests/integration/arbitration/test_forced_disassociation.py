@@ -262,7 +262,7 @@ def test_forced_disassociation_completes_a_move_whose_response_was_lost(
     ec2 = LostResponseProvider(local.arbiter.providers[ELASTIC_IP])
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.deliver(local.n1_dies(cluster))
-    ec2.loses_answers = False
+    ec2.loses_responses = False
     local.deliver(
         cluster.claims("n2", state="started"), after_seconds=FORCE_DISASSOCIATE_AFTER_MS // 1000
     )
@@ -275,7 +275,7 @@ class LostResponseProvider(OutageProvider):
 
     def __init__(self, real: FloatingIps) -> None:
         super().__init__(real, first="")
-        self.loses_answers = True
+        self.loses_responses = True
 
     def associate(
         self,
@@ -288,7 +288,7 @@ class LostResponseProvider(OutageProvider):
         trust_describe: bool = False,
     ) -> str:
         if not allow_reassociation and self.real.locate(allocation_id):
-            raise Ec2Error(ALREADY_ASSOCIATED, "it is with somebody", FailureKind.REJECTED)
+            raise Ec2Error(ALREADY_ASSOCIATED, "already associated", FailureKind.REJECTED)
         association_id = self.real.associate(
             allocation_id,
             interface_id,
@@ -296,6 +296,6 @@ class LostResponseProvider(OutageProvider):
             allow_reassociation=allow_reassociation,
             trust_describe=trust_describe,
         )
-        if self.loses_answers:
+        if self.loses_responses:
             raise Ec2Error("ReadTimeoutError", "no answer")
         return association_id

@@ -66,7 +66,7 @@ def test_invalid_interface_nofailover_and_resource_tags_are_reported() -> None:
 
 @pytest.fixture
 def ec2(aws: EmbeddedAws) -> Any:
-    return aws.client("ec2", "looks")
+    return aws.client("ec2", "inspector")
 
 
 @pytest.fixture
@@ -188,7 +188,7 @@ class TestNodeTags:
         assert expected in node(cluster, "n2").tag_errors
         prefix = "n2 has an invalid tag. Tag eip-arbiter:interface is"
         assert f"{prefix} {expected}" in doctor_problems(watched.local, cluster)
-        item = aws.client("dynamodb", "looks").get_item(
+        item = aws.client("dynamodb", "inspector").get_item(
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]

@@ -273,7 +273,7 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
 
     def retag_n2() -> None:
         tag = [{"Key": CLUSTER_TAG, "Value": "another"}]
-        aws.client("ec2", "looks").create_tags(Resources=[cluster.instance("n2")], Tags=tag)
+        aws.client("ec2", "inspector").create_tags(Resources=[cluster.instance("n2")], Tags=tag)
         local.deliver(cluster.claims("n2", incarnation=2))
         holders.append(cluster.holder)
 

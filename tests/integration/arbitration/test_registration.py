@@ -30,7 +30,7 @@ pytestmark = pytest.mark.long
 
 
 def tag(aws: EmbeddedAws, resource: str, name: str, value: str) -> None:
-    aws.client("ec2", "looks").create_tags(
+    aws.client("ec2", "inspector").create_tags(
         Resources=[resource], Tags=[{"Key": name, "Value": value}]
     )
 
@@ -57,7 +57,7 @@ def test_agent_restart_adds_a_newly_tagged_address(
     aws: EmbeddedAws, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
-    ec2 = aws.client("ec2", "looks")
+    ec2 = aws.client("ec2", "inspector")
     allocation = ec2.allocate_address(Domain="vpc")["AllocationId"]
     tag(aws, allocation, CLUSTER_TAG, cluster.id)
     tag(aws, allocation, "eip-arbiter:resource", "vip")
@@ -73,7 +73,7 @@ class TestNodeWithItsOwnElasticIp:
     @staticmethod
     def associate_own_ip(aws: EmbeddedAws, cluster: Cluster, private_ip: str | None = None) -> str:
         """Associate an unmanaged Elastic IP with n2, by default with its primary private IP."""
-        ec2, interface = aws.client("ec2", "looks"), cluster.world.nodes["n2"].interface_id
+        ec2, interface = aws.client("ec2", "inspector"), cluster.world.nodes["n2"].interface_id
         own = ec2.allocate_address(Domain="vpc")
         options = {"PrivateIpAddress": private_ip} if private_ip else {}
         ec2.associate_address(
@@ -90,7 +90,7 @@ class TestNodeWithItsOwnElasticIp:
         assert f"details=n2 would lose its own Elastic IP {own}" in str(local.telemetry)
         status = local.call_api({"action": "status", "cluster": cluster.id})
         assert [node["displaced_elastic_ips"] for node in status["nodes"]] == [[], [own]]
-        item = aws.client("dynamodb", "looks").get_item(
+        item = aws.client("dynamodb", "inspector").get_item(
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
         )["Item"]
@@ -118,7 +118,7 @@ class TestNodeWithItsOwnElasticIp:
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
         node = cluster.world.nodes["n2"]
-        ec2 = aws.client("ec2", "looks")
+        ec2 = aws.client("ec2", "inspector")
         secondary_ip = f"{node.private_ips[0].rpartition('.')[0]}.77"
         ec2.assign_private_ip_addresses(
             NetworkInterfaceId=node.interface_id, PrivateIpAddresses=[secondary_ip]
@@ -134,7 +134,7 @@ class TestNodeWithItsOwnElasticIp:
     def test_auto_assigned_ip_and_floating_ip_do_not_count_as_own_ips(
         self, aws: EmbeddedAws, cluster: Cluster, local: Local
     ) -> None:
-        ec2 = aws.client("ec2", "looks")
+        ec2 = aws.client("ec2", "inspector")
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1", incarnation=2))
         assert all(not node.own_elastic_ips for node in cluster.snapshot.nodes.values())
@@ -153,7 +153,7 @@ class TestNodeWithItsOwnElasticIp:
 
 def retag_to_new_elastic_ip(aws: EmbeddedAws, cluster: Cluster) -> str:
     """Move the cluster tag to a new Elastic IP, and return the new public IP."""
-    ec2 = aws.client("ec2", "looks")
+    ec2 = aws.client("ec2", "inspector")
     old = cluster.world.addresses["eip"].allocation_id
     ec2.delete_tags(Resources=[old], Tags=[{"Key": CLUSTER_TAG}])
     new = ec2.allocate_address(Domain="vpc")
@@ -198,7 +198,7 @@ def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
 
 
 def untag(aws: EmbeddedAws, resource: str) -> None:
-    aws.client("ec2", "looks").delete_tags(Resources=[resource], Tags=[{"Key": CLUSTER_TAG}])
+    aws.client("ec2", "inspector").delete_tags(Resources=[resource], Tags=[{"Key": CLUSTER_TAG}])
 
 
 def test_untagged_node_is_removed_when_its_agent_restarts(

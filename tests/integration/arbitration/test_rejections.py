@@ -181,7 +181,7 @@ def test_report_is_rejected_when_two_addresses_have_conflicting_tags(
 ) -> None:
     other_cluster = new_cluster(resources=("eip", "vip"))
     first, second = other_cluster.world.addresses.values()
-    ec2 = other_cluster.aws.client("ec2", "looks")
+    ec2 = other_cluster.aws.client("ec2", "inspector")
     ec2.create_tags(Resources=[second.allocation_id], Tags=[{"Key": tag, "Value": value}])
     details = assert_rejected(other_cluster.send(other_cluster.claims("n1")), "ambiguous_address")
     both = " and ".join(sorted([first.public_ip, second.public_ip]))
@@ -193,7 +193,7 @@ def test_report_from_an_untagged_instance_is_rejected(
     shared_cluster: Cluster, new_cluster: Callable[..., Cluster]
 ) -> None:
     other_cluster = new_cluster()
-    ec2 = shared_cluster.aws.client("ec2", "looks")
+    ec2 = shared_cluster.aws.client("ec2", "inspector")
     ec2.delete_tags(Resources=[other_cluster.instance("n1")], Tags=[{"Key": CLUSTER_TAG}])
     assert_rejected(other_cluster.send(other_cluster.claims("n1")), "not_tagged")
 

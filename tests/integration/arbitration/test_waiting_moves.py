@@ -108,11 +108,11 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
 
 
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
-    unfinished: Cluster, local: Local, board: Dashboard
+    unfinished: Cluster, local: Local, dashboard: Dashboard
 ) -> None:
     local.deliver(unfinished.stands_by("n2"), after_seconds=120)
     state = unfinished.snapshot
-    health = board.checker.check_cluster(state, CheckResult())
+    health = dashboard.checker.check_cluster(state, CheckResult())
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
     assert f"and has {unfinished.public_ip}. n2" in str(render_diagram(health, nodes, {}))
 

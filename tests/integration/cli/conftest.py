@@ -39,7 +39,7 @@ class Ran:
     err: str
 
     @property
-    def answer(self) -> Any:
+    def response(self) -> Any:
         """The parsed output of a run with `--json`."""
         return json.loads(self.out)
 

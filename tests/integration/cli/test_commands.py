@@ -109,13 +109,13 @@ class TestQueries:
         assert len(run("dashboard").out.splitlines()) == 1, "a wrapped URL would not work"
 
     def test_json_option_prints_the_api_response(self, run: Run, web: Cluster) -> None:
-        (address,) = run("status", web.id, "--json").answer["addresses"]
+        (address,) = run("status", web.id, "--json").response["addresses"]
         assert (address["active_node"], address["address"]) == ("n1", web.public_ip)
-        assert run("--json", "history", web.id).answer["entries"][0]["rule"]
+        assert run("--json", "history", web.id).response["entries"][0]["rule"]
 
     def test_plan_defaults_to_the_active_node(self, run: Run, web: Cluster) -> None:
-        assert run("plan", web.id, "--json").answer["node"] == "n1"
-        assert run("plan", web.id, "--node", "n2", "--json").answer["node"] == "n2"
+        assert run("plan", web.id, "--json").response["node"] == "n1"
+        assert run("plan", web.id, "--node", "n2", "--json").response["node"] == "n2"
 
     def test_plan_for_a_standby_node_shows_that_the_address_stays(
         self, run: Run, web: Cluster
@@ -168,7 +168,7 @@ class TestActions:
         assert f"Now: {web.public_ip} (eip) is on n1" in result.err
         assert f"Then: Pacemaker would move {web.public_ip} (eip) from n1 to n2." in result.err
         assert result.status == 7
-        assert run("status", web.id, "--json").answer["addresses"][0]["request"] is None
+        assert run("status", web.id, "--json").response["addresses"][0]["request"] is None
 
     def test_repeated_failover_command_does_not_move_the_address_back(
         self, run: Run, web: Cluster
@@ -194,7 +194,7 @@ class TestActions:
     ) -> None:
         web.send(web.stands_by("n1"))
         result = run("move-ip", web.id, "--to", "n2", "--yes", "-m", "n1 is on fire", "--json")
-        assert (result.status, result.answer["outcome"], web.holder) == (0, "moved", "n2")
+        assert (result.status, result.response["outcome"], web.holder) == (0, "moved", "n2")
         history = run("history", web.id).out
         assert "n1 is on fire" in history
         assert "@" in history
@@ -245,7 +245,7 @@ class TestActions:
         assert run("resume", web.id).status == 2
         assert "fails over automatically again" in run("resume", web.id, "--yes").out
         assert run("remove-node", web.id, "n2").status == 2, "a reporting node needs confirmation"
-        assert run("remove-node", web.id, "n2", "--yes", "--json").answer["outcome"] == "removed"
+        assert run("remove-node", web.id, "n2", "--yes", "--json").response["outcome"] == "removed"
 
 
 class TestErrors:
@@ -322,7 +322,7 @@ class TestErrors:
         file = tmp_path / "config"
         shell.setenv("EIP_ARBITER_CONFIG", str(file))
         file.write_text(f"[eip-arbiter]\ncluster = {web.id}\n")
-        assert run("status", "--json").answer["cluster"] == web.id
+        assert run("status", "--json").response["cluster"] == web.id
         file.write_text("[eip-arbiter]\nclutser = web\n")
         result = run("status")
         assert (result.status, "unknown settings: clutser" in result.err) == (2, True)

@@ -154,8 +154,8 @@ def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Clus
     result = run(*join_args(mixed))
     assert result.status == ExitCode.OK, result.err
     assert read_setup(mixed) == expected_setup(mixed)
-    assert result.answer["settings"]["resources"] == "eip vip"
-    assert result.answer["message"].endswith(f"Then run here: eip-arbiter doctor {mixed.id}")
+    assert result.response["settings"]["resources"] == "eip vip"
+    assert result.response["message"].endswith(f"Then run here: eip-arbiter doctor {mixed.id}")
     moving_routes(mixed.aws, mixed.local)
     runs = mixed.runs("n1")
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
@@ -169,9 +169,9 @@ def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Clus
 def test_repeated_join_changes_nothing_and_needs_only_the_cluster_name(
     run: Run, mixed: Cluster
 ) -> None:
-    first, since = run(*join_args(mixed)).answer, mixed.aws.journal.now()
+    first, since = run(*join_args(mixed)).response, mixed.aws.journal.now()
     for command_line in (join_args(mixed), ["join", mixed.id, "--yes", "--json"]):
-        response = run(*command_line).answer
+        response = run(*command_line).response
         assert (response["changes"], response["sha256"]) == ([], first["sha256"])
     assert list_writes(mixed.aws, since) == []
 
@@ -241,7 +241,7 @@ def test_join_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clust
             break
         if BUCKET in aws.s3.buckets and aws.s3.buckets[BUCKET].objects:
             assert_installers_expire(aws)
-        assert len(run(*join_args(mixed)).answer["installed"]) == 2
+        assert len(run(*join_args(mixed)).response["installed"]) == 2
         assert read_setup(mixed) == expected_setup(mixed)
         assert_installers_expire(aws)
         del aws.s3.buckets[BUCKET]
@@ -257,14 +257,16 @@ def test_later_join_adds_a_node_or_renames_a_resource(run: Run, new_cluster: New
     three = reset_setup(new_cluster(3))
     run(*(arg for arg in join_args(three) if three.instance("n3") not in arg))
     assert "n3" not in read_setup(three)
-    response = run("join", three.id, "--node", three.instance("n3"), "--yes", "--json").answer
+    response = run("join", three.id, "--node", three.instance("n3"), "--yes", "--json").response
     assert (len(response["changes"]), len(response["by_hand"])) == (2, 3)
     allocation = three.world.addresses["eip"].allocation_id
     result = run(
         "join", three.id, "--address", allocation, "--resource", "other", "--yes", "--json"
     )
-    assert read_setup(three)["eip"]["resource"] == result.answer["settings"]["resources"] == "other"
-    assert run(*join_args(three)).answer["changes"] == [], "the default must not undo the rename"
+    assert (
+        read_setup(three)["eip"]["resource"] == result.response["settings"]["resources"] == "other"
+    )
+    assert run(*join_args(three)).response["changes"] == [], "the default must not undo the rename"
 
 
 def test_join_keeps_an_address_on_its_secondary_private_ip(
@@ -338,7 +340,7 @@ def test_join_tags_a_new_overlay_ip_but_creates_no_route(run: Run, mixed: Cluste
     table, since = mixed.world.overlays["vip"].tables[0], mixed.aws.journal.now()
     extra_args = ("--address", "10.99.0.11", "--resource", "vip2", "--route-table", table)
     assert (
-        run("join", mixed.id, *extra_args, "-y", "--json").answer["settings"]["resources"]
+        run("join", mixed.id, *extra_args, "-y", "--json").response["settings"]["resources"]
         == "eip vip vip2"
     )
     assert read_setup(mixed)["table0"]["route:10.99.0.11/32"].startswith(
@@ -361,7 +363,7 @@ def test_join_warns_until_nodes_can_reach_aws_without_the_floating_ip(
     ec2(web).create_route(**default, GatewayId=gateway["InternetGatewayId"])
 
     def check_connectivity() -> tuple[str, bool]:
-        response = run(*join_args(web)).answer
+        response = run(*join_args(web)).response
         return " ".join(response["warnings"]), response["settings"]["function_url"] != "none"
 
     assert "(n1) reaches AWS only through its public IPv4 address" in check_connectivity()[0]
@@ -437,7 +439,7 @@ def test_installer_url_on_aws_is_regional_and_dual_stack(
         return original(account, service, operation, **params)
 
     monkeypatch.setattr("eip_arbiter_cli.account.Account.call", call)
-    link = urlsplit(run(*join_args(web)).answer["line"].split('"')[3])
+    link = urlsplit(run(*join_args(web)).response["line"].split('"')[3])
     assert (link.scheme, link.netloc) == (
         "https",
         f"{BUCKET}.s3.dualstack.eu-central-1.amazonaws.com",
@@ -451,7 +453,7 @@ def test_join_uploads_nothing_to_a_bucket_of_another_account(
     web.aws.s3.buckets[BUCKET] = Bucket("999999999999")
     assert "another account owns the bucket" in run(*join_args(web)).err
     assert web.aws.s3.buckets[BUCKET] == Bucket("999999999999")
-    saved = run(*join_args(web, "--save", str(tmp_path / "agent.sh"))).answer
+    saved = run(*join_args(web, "--save", str(tmp_path / "agent.sh"))).response
     assert "sudo sh agent.sh" in saved["message"]
     assert web.id in (tmp_path / "agent.sh").read_text()
 
@@ -527,9 +529,9 @@ def test_join_installs_via_systems_manager_on_managed_nodes(
 ) -> None:
     (n1, n2), shells = sorted(map(web.instance, web.world.nodes)), web.aws.ssm.shells
     shells |= {n1: run_on_node, n2: None}
-    response = run(*join_args(web)).answer
+    response = run(*join_args(web)).response
     assert (response["installed"], response["by_hand"]) == ([n1], [n2])
-    assert run(*join_args(web, "--paste")).answer["by_hand"] == [n1, n2]
+    assert run(*join_args(web, "--paste")).response["by_hand"] == [n1, n2]
     n2_scripts: list[str] = []
     shells |= {n1: lambda _: run_on_node("echo no space >&2; false"), n2: n2_scripts.append}  # type: ignore[dict-item]
     result = run(*join_args(web))
@@ -540,7 +542,7 @@ def test_join_installs_via_systems_manager_on_managed_nodes(
     assert run(*join_args(web)).status == ExitCode.TIMEOUT
     web.aws.faults.set("error", operation="SendCommand", code="AccessDeniedException", status=400)
     result = run(*join_args(web))
-    assert result.answer["by_hand"] == [n1, n2]
+    assert result.response["by_hand"] == [n1, n2]
     assert "ssm:SendCommand" in result.err
 
 
@@ -553,7 +555,7 @@ def test_join_error_names_the_missing_permission(
 ) -> None:
     web.aws.faults.set("error", operation=action.partition(":")[2], code=code, status=403)
     result = run(*join_args(web))
-    assert (result.status, result.answer["message"]) == (5, f"Missing permission {action}")
+    assert (result.status, result.response["message"]) == (5, f"Missing permission {action}")
 
 
 def join_and_settle(run: Run, cluster: Cluster) -> Cluster:

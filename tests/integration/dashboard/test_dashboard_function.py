@@ -40,8 +40,8 @@ def steady_cluster(cluster: Cluster) -> Cluster:
     return cluster
 
 
-def render_page(board: Dashboard, cluster: Cluster) -> str:
-    return board.render({"cluster": cluster.id}, "arn:of:the:widget")
+def render_page(dashboard: Dashboard, cluster: Cluster) -> str:
+    return dashboard.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
 def test_cluster_page_makes_three_calls_and_writes_nothing(
@@ -61,23 +61,23 @@ def test_cluster_page_makes_three_calls_and_writes_nothing(
 
 
 def test_overview_of_300_clusters_makes_seven_calls(
-    steady_cluster: Cluster, board: Dashboard
+    steady_cluster: Cluster, dashboard: Dashboard
 ) -> None:
     store, calls = build_recording_store(steady_cluster)
     with fleet(steady_cluster, [f"c{number:03d}" for number in range(300)]):
-        page = replace(board, reader=store).render({}, "arn:of:the:widget")
+        page = replace(dashboard, reader=store).render({}, "arn:of:the:widget")
     assert collections.Counter(calls.made) == {"GetItem": 1, "BatchGetItem": 6}
     assert "300 clusters" in page
 
 
 def test_page_shows_unknown_zones_while_ec2_fails(
-    aws: EmbeddedAws, steady_cluster: Cluster, local: Local, board: Dashboard
+    aws: EmbeddedAws, steady_cluster: Cluster, local: Local, dashboard: Dashboard
 ) -> None:
     local.deliver(steady_cluster.runs("n1"))
     fault = aws.faults.set("error", service="ec2", operation="DescribeInstances")
-    assert "zone unknown" in render_page(board, steady_cluster)
+    assert "zone unknown" in render_page(dashboard, steady_cluster)
     fault.clear()
-    assert "zone unknown" not in render_page(board, steady_cluster)
+    assert "zone unknown" not in render_page(dashboard, steady_cluster)
 
 
 @pytest.mark.parametrize("operation", ["GetItem", "Query"])
@@ -114,19 +114,19 @@ def test_api_function_accepts_requests_of_buttons(
 
 
 def test_switchover_button_is_shown_only_for_eligible_node(
-    cluster: Cluster, local: Local, board: Dashboard
+    cluster: Cluster, local: Local, dashboard: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1"))
     local.deliver(cluster.stands_by("n2", lost=("n1",)))
-    assert "Switch over to n2" in render_page(board, cluster)
+    assert "Switch over to n2" in render_page(dashboard, cluster)
     local.wait(120)
     local.deliver(cluster.stands_by("n2"))
-    assert "Switch over to n2" in render_page(board, cluster), (
+    assert "Switch over to n2" in render_page(dashboard, cluster), (
         "n1 cannot reach AWS, but n2 can reach n1"
     )
     local.deliver(cluster.stands_by("n2", failing=("disk full",)))
-    assert "over to n2" not in render_page(board, cluster)
+    assert "over to n2" not in render_page(dashboard, cluster)
 
 
 def test_markup_from_node_is_shown_as_text(steady_cluster: Cluster) -> None:
@@ -161,7 +161,7 @@ def test_widget_without_cluster_parameter_shows_clusters_known_to_reconciler(
 
 
 def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
-    cluster: Cluster, local: Local, board: Dashboard
+    cluster: Cluster, local: Local, dashboard: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1", for_ms=0))
@@ -169,14 +169,14 @@ def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
     local.deliver(local.n1_dies(cluster))
     local.deliver(cluster.runs("n2", for_ms=0, lost=("n1",)))
     assert cluster.holder == "n2"
-    page = render_page(board, cluster)
+    page = render_page(dashboard, cluster)
     assert f"{cluster.public_ip} is on n2" in page
     assert f"<b>{cluster.id} is at risk: n1 cannot take over.</b>" in page
     assert "DOWN" not in page
 
 
 def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
-    cluster: Cluster, local: Local, board: Dashboard
+    cluster: Cluster, local: Local, dashboard: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1"))
@@ -188,7 +188,7 @@ def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
     fleet_store.save_check(
         cluster.id, CheckResult({"eip": findings}, alerts={problem.key: AlertState(problem)})
     )
-    page = render_page(board, cluster)
+    page = render_page(dashboard, cluster)
     assert 'n2 cannot take over.</b><span class="dim"> Started 5 min ago.<' in page
     assert (
         "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation." in page

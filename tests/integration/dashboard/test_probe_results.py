@@ -41,8 +41,8 @@ def record_probe(
 
 
 @pytest.fixture
-def page(board: Dashboard, cluster: Cluster) -> Callable[[], str]:
-    return lambda: board.render({"cluster": cluster.id}, "arn:of:the:widget")
+def page(dashboard: Dashboard, cluster: Cluster) -> Callable[[], str]:
+    return lambda: dashboard.render({"cluster": cluster.id}, "arn:of:the:widget")
 
 
 def test_page_shows_outcome_and_age_of_probe_result(

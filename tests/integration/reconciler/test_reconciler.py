@@ -54,11 +54,13 @@ class TestDeployedFunction:
     def test_schedule_invokes_reconciler_every_minute(self, aws: EmbeddedAws) -> None:
         (rule,) = [
             rule
-            for rule in aws.client("events", "looks").list_rules()["Rules"]
+            for rule in aws.client("events", "inspector").list_rules()["Rules"]
             if rule.get("ScheduleExpression")
         ]
         assert rule["ScheduleExpression"] == "rate(1 minute)"
-        (target,) = aws.client("events", "looks").list_targets_by_rule(Rule=rule["Name"])["Targets"]
+        (target,) = aws.client("events", "inspector").list_targets_by_rule(Rule=rule["Name"])[
+            "Targets"
+        ]
         reconciler_arn = aws.functions.get("Reconciler").spec.arn
         assert target["Arn"] == reconciler_arn
         assert aws.functions.refusal(reconciler_arn, "events.amazonaws.com", rule["Arn"]) is None
@@ -191,7 +193,7 @@ class TestReadiness:
         watched.send_heartbeats()
         watched.run_once(1)
         allocation_id = watched.cluster.world.addresses["eip"].allocation_id
-        aws.client("ec2", "looks").delete_tags(
+        aws.client("ec2", "inspector").delete_tags(
             Resources=[allocation_id], Tags=[{"Key": "eip-arbiter:cluster"}]
         )
         watched.send_heartbeats()

@@ -25,7 +25,7 @@ def untagged(aws: EmbeddedAws, watched: LocalReconciler) -> LocalReconciler:
 
 
 def set_tag(aws: EmbeddedAws, watched: LocalReconciler, *, present: bool) -> None:
-    ec2, tag = aws.client("ec2", "looks"), {"Key": CLUSTER_TAG}
+    ec2, tag = aws.client("ec2", "inspector"), {"Key": CLUSTER_TAG}
     allocation_id = watched.cluster.world.addresses["eip"].allocation_id
     if present:
         tagged = {**tag, "Value": watched.cluster.id}

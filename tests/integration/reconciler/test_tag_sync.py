@@ -22,7 +22,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture
 def ec2(aws: EmbeddedAws) -> Any:
-    return aws.client("ec2", "looks")
+    return aws.client("ec2", "inspector")
 
 
 def tag(ec2: Any, resource: str, name: str, value: str) -> None:
@@ -183,7 +183,7 @@ class TestAddressSync:
         registered: str,
         tagged: str,
     ) -> None:
-        cluster, ec2 = watched.cluster, aws.client("ec2", "looks")
+        cluster, ec2 = watched.cluster, aws.client("ec2", "inspector")
         before, since = cluster.address, aws.journal.now()
         tag(ec2, self.allocation_id(watched), key, tagged)
         for _ in range(2):

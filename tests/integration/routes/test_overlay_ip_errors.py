@@ -40,7 +40,7 @@ def overlay_cluster(new_cluster: NewCluster) -> Cluster:
 
 @pytest.fixture
 def ec2(aws: EmbeddedAws) -> Any:
-    return aws.client("ec2", "looks")
+    return aws.client("ec2", "inspector")
 
 
 def settle(routing: Local, cluster: Cluster) -> tuple[str, ...]:

@@ -29,7 +29,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 @pytest.fixture
 def ec2(aws: EmbeddedAws) -> Any:
-    return aws.client("ec2", "looks")
+    return aws.client("ec2", "inspector")
 
 
 @pytest.fixture

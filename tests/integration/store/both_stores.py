@@ -44,14 +44,14 @@ class Subject:
     Attributes:
         store: The store.
         status: Reads a cluster's status as the nodes do.
-        at_once: Runs several functions concurrently.
+        run_concurrently: Runs several functions concurrently.
         retried: Runs a write whose response is lost. The second function runs before the client
             sends the write again.
     """
 
     store: Store
     status: Callable[[str], ClusterStatus | None]
-    at_once: Callable[[list[Callable[[], Any]]], None]
+    run_concurrently: Callable[[list[Callable[[], Any]]], None]
     retried: Retried
 
 
@@ -72,7 +72,7 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
         item = client.get_item(TableName=table, Key=key).get("Item")
         return read_status(item) if item else None
 
-    def at_once(tasks: list[Callable[[], Any]]) -> None:
+    def run_concurrently(tasks: list[Callable[[], Any]]) -> None:
         threads = [threading.Thread(target=task) for task in tasks]
         for thread in threads:
             thread.start()
@@ -94,7 +94,7 @@ def in_dynamodb(aws: EmbeddedAws) -> Subject:
         assert len(sent) > 1, "the client did not retry the write"
         return outcome
 
-    return Subject(DynamoDbStore(client, table), status, at_once, retried)
+    return Subject(DynamoDbStore(client, table), status, run_concurrently, retried)
 
 
 def in_memory() -> Subject:

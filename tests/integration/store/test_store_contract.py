@@ -280,7 +280,7 @@ def test_exactly_one_concurrent_commit_succeeds(
             (address, write_address(subject.store, known, address, seen(known)))
         )
 
-    subject.at_once([commit(number) for number in range(count)])
+    subject.run_concurrently([commit(number) for number in range(count)])
     winners = [address for address, outcome in outcomes if isinstance(outcome, Committed)]
     assert len(winners) == 1
     assert len(outcomes) == count
@@ -293,7 +293,7 @@ def test_newest_of_concurrent_reports_is_kept(
     subject: Subject, cluster_id: str, count: int
 ) -> None:
     seqs = random.Random(count).sample(range(2, 2 + count), count)  # noqa: S311 - not a secret
-    subject.at_once(
+    subject.run_concurrently(
         [
             lambda seq=seq: subject.store.record_report(report(cluster_id, seq=seq), NOW + seq)  # type: ignore[misc]
             for seq in seqs

@@ -45,7 +45,7 @@ STEP_WEIGHTS = {
     "settle": 2,
     "pause": 1,
     "forget": 1,
-    "tell": 2,
+    "flush_outbox": 2,
     "sync_addresses": 1,
     "read": 1,
     "history": 1,
@@ -216,7 +216,7 @@ class StorePair:
             store, state, (self._instance(number),), self._maybe_entry(state, rng)
         )
 
-    def tell(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
+    def flush_outbox(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
         flushed = self._pick_flushed(self._restore_rng(rng_state))
         if flushed:
             store.remove_from_outbox(self.cluster_id, flushed)
@@ -227,7 +227,7 @@ class StorePair:
 
     def history(self, store: Store, number: int, rng_state: Any) -> Any:  # noqa: ARG002
         store.append_history(
-            HistoryEntry(self.cluster_id, 1, "eip", number, NOW, "grant", "a sentence", "{}")
+            HistoryEntry(self.cluster_id, 1, "eip", number, NOW, "grant", "a message", "{}")
         )
         return store.read(self.cluster_id)
 

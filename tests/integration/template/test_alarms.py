@@ -22,7 +22,7 @@ def emitted_metrics(capsys: pytest.CaptureFixture[str], metric: str) -> list[dic
     if metric in GAUGES:
         telemetry.gauges({metric: 1})
     elif metric == "RejectedReports":
-        telemetry.rejected("stale", "said")
+        telemetry.rejected("stale", "a message")
     else:
         telemetry.count(metric, "web")
     lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]

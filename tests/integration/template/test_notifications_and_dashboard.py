@@ -66,7 +66,7 @@ def test_dashboard_searches_only_for_emitted_metrics(
         assert namespace == '"EipArbiter/${AWS::StackName}"'
         telemetry = PowertoolsTelemetry("the-stack")
         if metric == "RejectedReports":
-            telemetry.rejected("stale", "said")
+            telemetry.rejected("stale", "a message")
         else:
             telemetry.count(metric, "web")
         entries = [json.loads(entry) for entry in capsys.readouterr().out.splitlines()]

@@ -58,12 +58,14 @@ def test_sample_is_valid_and_each_of_its_properties_is_required(path: Path) -> N
 
 def test_move_notification_includes_both_nodes_and_the_duration() -> None:
     moved = notifications.build_move_notification(
-        MOVED, GRANTED, "eni-00000000000000001", "said"
+        MOVED, GRANTED, "eni-00000000000000001", "a message"
     ).detail
     assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
     assert (moved["term"], moved["rule"], moved["duration_ms"]) == (8, "R070", 41)
 
 
 def test_move_from_outside_the_cluster_has_no_source_node() -> None:
-    foreign = notifications.build_move_notification(MOVED, GRANTED, "eni-99999999999999999", "said")
+    foreign = notifications.build_move_notification(
+        MOVED, GRANTED, "eni-99999999999999999", "a message"
+    )
     assert foreign.detail["from"] is None

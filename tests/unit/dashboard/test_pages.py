@@ -26,7 +26,7 @@ from support.builders import N1, N2, N3, NOW, address
 from support.fake_fleet import (
     ARN,
     Clusters,
-    board,
+    build_dashboard,
     cluster,
     fleet,
     ill,
@@ -48,7 +48,7 @@ PAGE_BUDGET_BYTES = 512_000
 def page(clusters: Clusters, cluster_id: str = "", **context: Any) -> Widget:
     """Render a page as CloudWatch shows it, and check that sanitization removes nothing."""
     event = {"widgetContext": context, **({"cluster": cluster_id} if cluster_id else {})}
-    widget = cleaned(board(clusters).render(event, f"{ARN}-Dashboard"))
+    widget = cleaned(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
     assert widget.removed == ()
     return widget
 
@@ -127,7 +127,7 @@ def test_overview_is_small_for_300_clusters_and_below_lambda_limit_for_any_numbe
         return cluster(name, runs(**unhealthy), waits(**unhealthy))
 
     def response_bytes(count: int) -> int:
-        dashboard = board(fleet(*map(long_named_cluster, range(count))))
+        dashboard = build_dashboard(fleet(*map(long_named_cluster, range(count))))
         return len(json.dumps(dashboard.render({}, f"{ARN}-Dashboard")).encode())
 
     assert response_bytes(300) < PAGE_BUDGET_BYTES
@@ -161,7 +161,9 @@ def test_dashboard_refresh_stays_on_open_page() -> None:
     fields = page(clusters, "mail").fields()
     assert "DOWN: no node is serving mail" in text(page(clusters, forms={"all": fields}))
     back, _ = actions(page(clusters, "mail"))["← All clusters"]
-    html = board(clusters).render({**back, "widgetContext": {"forms": {"all": fields}}}, ARN)
+    html = build_dashboard(clusters).render(
+        {**back, "widgetContext": {"forms": {"all": fields}}}, ARN
+    )
     assert "5 clusters" in text(cleaned(html))
 
 

@@ -22,7 +22,7 @@ READ_SET = (ReportVersion(N2, 1, 102),)
 
 
 def grant(rule: str = "R070", holder: str = N2) -> Grant:
-    return Grant(rule, "a sentence", READ_SET, holder)
+    return Grant(rule, "a message", READ_SET, holder)
 
 
 def test_grant_increments_the_term_and_starts_a_move_with_a_deadline() -> None:
@@ -44,14 +44,14 @@ def test_grant_clears_the_split_brain_claimant() -> None:
 def test_update_changes_only_the_replies() -> None:
     refusal = refused(N2, NOW)
     after = apply_change(
-        address(), Update("R072", "a sentence", READ_SET, refusal, None), POLICY, NOW
+        address(), Update("R072", "a message", READ_SET, refusal, None), POLICY, NOW
     )
     assert after == address(replies=refusal)
 
 
 def test_grant_with_an_empty_read_set_violates_an_invariant() -> None:
     with pytest.raises(InvariantViolatedError, match="I3"):
-        apply_change(address(), Grant("R070", "a sentence", (), N2), POLICY, NOW)
+        apply_change(address(), Grant("R070", "a message", (), N2), POLICY, NOW)
 
 
 def test_confirming_a_move_records_the_new_association_and_interface() -> None:

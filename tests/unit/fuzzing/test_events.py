@@ -16,8 +16,8 @@ from support.fake_region import (
     JSON,
     OF_CLUSTER,
     SCHEMA,
-    STRANGER,
     THOROUGH,
+    UNTAGGED_INSTANCE,
     Region,
     envelope,
     request,
@@ -60,7 +60,7 @@ def corrupted(draw: st.DrawFn, document: Any) -> Any:
 
 
 TRANSPORTS = st.sampled_from([envelope, request])
-INSTANCE_IDS = st.sampled_from([*OF_CLUSTER["web"], *OF_CLUSTER["other"], STRANGER])
+INSTANCE_IDS = st.sampled_from([*OF_CLUSTER["web"], *OF_CLUSTER["other"], UNTAGGED_INSTANCE])
 
 
 @st.composite

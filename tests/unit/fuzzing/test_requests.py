@@ -7,7 +7,7 @@ from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_region import JSON, OF_CLUSTER, STRANGER, THOROUGH, Region
+from support.fake_region import JSON, OF_CLUSTER, THOROUGH, UNTAGGED_INSTANCE, Region
 
 ACTIONS = st.sampled_from(
     [
@@ -21,7 +21,9 @@ REQUESTS = st.fixed_dictionaries(
     optional={
         "cluster": st.sampled_from(["web", "other", "nobodys", "A" * 2000, "../web", 7]),
         "resource": st.sampled_from(["eip", "vip", "", None]),
-        "target": st.sampled_from(["n1", "n2", STRANGER, *OF_CLUSTER["other"], {}, "n2; id"]),
+        "target": st.sampled_from(
+            ["n1", "n2", UNTAGGED_INSTANCE, *OF_CLUSTER["other"], {}, "n2; id"]
+        ),
         "active_node": st.sampled_from(["n1", "n2", None, []]),
         "force": st.sampled_from([True, False, "yes", 1]),
         "node": st.sampled_from(["n1", "n2", "n9", None, []]),

@@ -19,7 +19,7 @@ from support.builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, going, sna
 from support.random_problems import (
     IN_A_PAUSE,
     KINDS,
-    Said,
+    ReportOverrides,
     by_minute,
     generate_problems,
     list_paging_errors,
@@ -36,7 +36,12 @@ class MonitoredCluster:
         self.nodes, self.notifications = dict[int, Node](), list[tuple[int, Notification]]()
         self.check()
 
-    def check(self, first: Said = {}, second: Said = {}, **changes: Any) -> None:  # noqa: B006
+    def check(
+        self,
+        first: ReportOverrides = {},  # noqa: B006
+        second: ReportOverrides = {},  # noqa: B006
+        **changes: Any,
+    ) -> None:
         """Run one check with these changes to the reports of n1 and n2. None sends no report."""
         now_ms = NOW + 60_000 * self.minute
         for number, overrides in ((1, first), (2, second)):
