@@ -35,9 +35,9 @@ NEWER_DOCUMENTS: dict[str, Callable[[Document], object]] = {
     "new key in an alert": lambda d: only_alert(d).update(added=1),
     "new key in a problem": lambda d: only_alert(d)["problem"].update(added=1),
     "new kind of problem": add_alert_of_unknown_kind,
-    "new severity": lambda d: only_alert(d).update(told="added"),
+    "new severity": lambda d: only_alert(d).update(notified_severity="added"),
     "removed key": lambda d: only_alert(d)["problem"].pop("message"),
-    "different shape": lambda d: d.update(episodes=[1, 2]),
+    "different shape": lambda d: d.update(alerts=[1, 2]),
 }
 
 
