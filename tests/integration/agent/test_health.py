@@ -100,8 +100,8 @@ def test_a_failing_unit_makes_the_node_red_and_a_working_one_green_again(
     health.step()
     assert pacemaker.calls() == [SET_GREEN]
     assert pacemaker.said == [
-        {"level": logging.WARNING, "check": "unit web.service", "is_well": False},
-        {"level": NOTICE, "check": "unit web.service", "is_well": True},
+        {"level": logging.WARNING, "check": "unit web.service", "healthy": False},
+        {"level": NOTICE, "check": "unit web.service", "healthy": True},
     ]
 
 
