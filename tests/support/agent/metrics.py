@@ -68,8 +68,13 @@ def export(folder: Path) -> str:
     board = StateStore("n1", ME, RuntimeFiles(str(folder)))
     late = board.snapshot().now - WHOLE.now
     facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(NodeState)}
-    times = {name: facts[name] + late for name in ("pacemaker_at", "placements_at", "status_at")}
-    update_store(board, **{**facts, **times})
+    update_store(
+        board,
+        **facts,
+        poll__read_at=WHOLE.poll.read_at + late,
+        readiness__checked_at=WHOLE.readiness.checked_at + late,
+        arbiter__read_at=WHOLE.arbiter.read_at + late,
+    )
     for outcome in (
         board.eventbridge_calls,
         board.function_url_calls,
