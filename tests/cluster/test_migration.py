@@ -75,7 +75,7 @@ def test_nobody_leaves_to_an_agent_that_cannot_ask_ec2(migration: Migration) -> 
     status, said = migration.type_on(
         migration.nodes[0], "eip-agent", *leave, "--option=awscli=false"
     )
-    assert (status, "awseip does not find the address here" in said) == (1, True), said
+    assert (status, "awseip did not find the floating IP" in said) == (1, True), said
     assert configured(migration) == before
 
 

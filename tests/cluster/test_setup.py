@@ -39,7 +39,7 @@ def test_it_does_not_guess_which_service_needs_the_address(migration: Migration)
     status, said = migration.type_on(migration.nodes[0], "eip-agent", "setup", "--yes")
     assert (status, said.splitlines()[-2]) == (
         1,
-        "Several resources could need the address: web, other.",
+        "Several resources could need the floating IP: web, other.",
     )
 
 

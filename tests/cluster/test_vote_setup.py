@@ -68,7 +68,7 @@ def test_without_yes_it_only_shows_the_change(web: Voting) -> None:
 
 def test_corosync_runs_as_before_until_both_nodes_cast_the_vote(web: Voting) -> None:
     said = web.setup("n1", "--quorum-device", "--yes", status=75)
-    assert said.endswith("Type the same command on n2.\n")
+    assert said.endswith("Run this command on n2.\n")
     assert all("2Node" in web.flags(node) for node in web.cluster.nodes)
     assert web.state()[1:] == web.first[1:]
     assert web.type_on("n1", "cat", f"{CONF}.old")[1] == web.first[0]
@@ -94,7 +94,7 @@ def test_the_doctor_misses_the_unit_that_pcs_needs(web: Voting) -> None:
 
 def test_nobody_leaves_a_cluster_that_counts_on_the_vote(web: Voting) -> None:
     said = web.setup("n1", "--leave", "nothing", "--yes", status=1)
-    assert said.endswith("Type: eip-agent setup --quorum-device off\n")
+    assert said.endswith("Run: eip-agent setup --quorum-device off\n")
 
 
 def test_the_doctor_warns_while_aws_is_away(web: Voting) -> None:

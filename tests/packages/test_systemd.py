@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 from eip_agent.tools.doctor.cluster import UNIT
-from eip_agent.tools.setup import main as vote
+from eip_agent.tools.setup.main import PLACEHOLDER_UNIT
 from eip_arbiter_cli import installer
 from needs import needed
 from packages.conftest import ROOT, Built
@@ -174,7 +174,7 @@ def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: Booted) ->
     machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
     machine.path("/etc/corosync/corosync.conf").write_text(ONE_VOTER)
     assert "corosync-qdevice" in machine.run("pcs", "cluster", "start", check=False).stderr
-    machine.path(UNIT).write_text(vote.IDLE)
+    machine.path(UNIT).write_text(PLACEHOLDER_UNIT)
     for verb in ("enable", "disable", "start"):
         machine.run("pcs", "cluster", verb)
     assert shown(machine, "ActiveState", "pacemaker") == "active"

@@ -167,11 +167,10 @@ def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
 
 def _run_setup(arguments: argparse.Namespace) -> int:
     from eip_agent.tools.doctor.main import run_doctor
-    from eip_agent.tools.setup.main import QuorumDeviceSetup, Setup, setup
+    from eip_agent.tools.setup.main import run_setup
 
     settings = load_settings(arguments.config, os.environ)
-    setup_class = QuorumDeviceSetup if arguments.quorum_device else Setup
-    exit_status = setup(setup_class, settings, arguments)
+    exit_status = run_setup(settings, arguments)
     is_removal = arguments.leave is not None or arguments.quorum_device == "off"
     if exit_status == os.EX_OK and not is_removal:
         # The findings are informational. The exit status only shows whether setup succeeded.

@@ -121,7 +121,7 @@ def test_setup_runs_the_doctor_unless_it_failed_or_removed_something(
 ) -> None:
     with (
         mock.patch("eip_agent.__main__.load_settings"),
-        mock.patch("eip_agent.tools.setup.main.setup", autospec=True, return_value=exit_status),
+        mock.patch("eip_agent.tools.setup.main.run_setup", autospec=True, return_value=exit_status),
         mock.patch("eip_agent.tools.doctor.main.run_doctor", autospec=True) as run_doctor,
     ):
         assert main(["setup", *options.split()]) == exit_status

@@ -1,4 +1,4 @@
-"""What `eip-agent setup` proposes. The real `pcs` and `crm` run it in tests/cluster."""
+"""Tests for the commands that `eip-agent setup` plans. tests/cluster runs them on real clusters."""
 
 from __future__ import annotations
 
@@ -10,61 +10,74 @@ from typing import Any
 
 import pytest
 from eip_agent.tools.setup.plan import (
-    ElsewhereError,
-    Plan,
-    RefusedError,
-    Situation,
-    former,
-    parameters,
+    CommandBuilder,
+    OtherNodeError,
+    Planner,
+    SetupError,
+    get_parameters,
+    read_original_definition,
 )
 
-ELASTIC = {
+ELASTIC_IP = {
     "address": "203.0.113.1",
     "allocation_id": "eipalloc-1",
     "private_ip_index": 0,
     "active_node": "",
 }
-OVERLAY = {"address": "10.99.0.10", "allocation_id": "rtb-1,rtb-2:10.99.0.10/32", "active_node": ""}
+OVERLAY_IP = {
+    "address": "10.99.0.10",
+    "allocation_id": "rtb-1,rtb-2:10.99.0.10/32",
+    "active_node": "",
+}
 ALERT = '<alerts><alert id="a" path="/usr/lib/eip-agent/eip-agent-alert"/></alerts>'
 
 
-def primitive(name: str, kind: str, **given: str) -> str:
-    pairs = "".join(f'<nvpair id="{name}-{k}" name="{k}" value="{v}"/>' for k, v in given.items())
-    provider = "eip-arbiter" if kind == "eip" else "heartbeat"
-    inner = f'<instance_attributes id="{name}-i">{pairs}</instance_attributes>'
-    agent = f'class="ocf" provider="{provider}" type="{kind}"'
-    return f'<primitive id="{name}" {agent}>{inner}</primitive>'
+def primitive(name: str, agent_type: str, **parameters: str) -> str:
+    pairs = "".join(
+        f'<nvpair id="{name}-{k}" name="{k}" value="{v}"/>' for k, v in parameters.items()
+    )
+    provider = "eip-arbiter" if agent_type == "eip" else "heartbeat"
+    attributes = f'<instance_attributes id="{name}-i">{pairs}</instance_attributes>'
+    agent = f'class="ocf" provider="{provider}" type="{agent_type}"'
+    return f'<primitive id="{name}" {agent}>{attributes}</primitive>'
 
 
-def plan(resources: str, **addresses: dict[str, Any]) -> Plan:
+def make_builder(resources: str, **addresses: dict[str, Any]) -> CommandBuilder:
     cib = f"<cib><configuration><resources>{resources}</resources>{ALERT}</configuration></cib>"
-    return Plan(ET.fromstring(cib), list(addresses), addresses, "pcs", "ens5", {}, "web")  # noqa: S314
+    return CommandBuilder(ET.fromstring(cib), list(addresses), addresses, "pcs", "ens5", {}, "web")  # noqa: S314
 
 
-def proposed(it: Plan) -> list[str]:
-    return [shlex.join(command[1:8]) for command in it.coming(it.service())]
+def summarize_commands(builder: CommandBuilder) -> list[str]:
+    """Return the first seven arguments of each command that adds the resources."""
+    return [shlex.join(command[1:8]) for command in builder.add_resources(builder.detect_service())]
 
 
-def test_addresses_of_a_bare_cluster_form_one_group() -> None:
-    assert proposed(plan("", eip=ELASTIC, vip=OVERLAY))[2:] == [
+def test_new_resources_form_one_group_when_there_is_no_service() -> None:
+    assert summarize_commands(make_builder("", eip=ELASTIC_IP, vip=OVERLAY_IP))[2:] == [
         "resource create vip-local ocf:heartbeat:IPaddr2 ip=10.99.0.10 cidr_netmask=32 nic=ens5",
         "resource group add service eip vip",
         "resource group add service vip-local --after vip",
     ]
 
 
-def test_fencing_and_plain_clones_are_no_service() -> None:
+def test_service_detection_ignores_fence_devices_and_plain_clones() -> None:
     others = f'<primitive id="f" class="stonith"/><clone id="c">{primitive("ping", "ping")}</clone>'
-    assert plan(others + primitive("app", "Dummy"), eip=ELASTIC).service() == "app"
+    assert (
+        make_builder(others + primitive("app", "Dummy"), eip=ELASTIC_IP).detect_service() == "app"
+    )
 
 
-def test_an_ipaddr2_of_the_users_own_is_enough() -> None:
+def test_local_resource_is_not_created_when_ipaddr2_already_has_the_ip() -> None:
     group = f'<group id="web">{primitive("ip", "IPaddr2", ip="10.99.0.10")}</group>'
-    assert not [each for each in proposed(plan(group, vip=OVERLAY)) if "local" in each]
+    assert not [
+        command
+        for command in summarize_commands(make_builder(group, vip=OVERLAY_IP))
+        if "local" in command
+    ]
 
 
 @pytest.mark.parametrize(
-    ("old", "to_type"),
+    ("original", "message"),
     [
         (
             primitive("res_ip", "aws-vpc-move-ip", ip="10.99.0.10", routing_table="rtb-1,rtb-2"),
@@ -75,139 +88,166 @@ def test_an_ipaddr2_of_the_users_own_is_enough() -> None:
             "--resource vip --route-table rtb-1 --route-table rtb-3",
         ),
         (primitive("vip", "awseip", elastic_ip="203.0.113.9"), "--address 203.0.113.9"),
-        ("".join(primitive(n, "aws-vpc-move-ip", ip="10.99.0.10") for n in "ab"), "Make them one"),
+        ("".join(primitive(n, "aws-vpc-move-ip", ip="10.99.0.10") for n in "ab"), "Merge them"),
     ],
-    ids=["another id", "a table that the arbiter lacks", "another address", "two for one"],
+    ids=["different ID", "unknown route table", "different IP", "duplicate resources"],
 )
-def test_an_old_agent_that_does_not_match_is_refused(old: str, to_type: str) -> None:
-    with pytest.raises(RefusedError, match=to_type):
-        plan(old, vip=OVERLAY).refuse_other_movers()
+def test_stock_agent_that_conflicts_with_arbiter_is_rejected(original: str, message: str) -> None:
+    with pytest.raises(SetupError, match=message):
+        make_builder(original, vip=OVERLAY_IP).check_stock_agents()
 
 
-def test_the_old_agent_of_another_address_is_left_alone() -> None:
-    it = plan(primitive("other", "awseip", elastic_ip="203.0.113.9"), eip=ELASTIC)
-    it.refuse_other_movers()
-    assert [command[3] for command in it.coming("none")] == ["eip"]
+def test_stock_agent_for_unrelated_ip_is_not_changed() -> None:
+    builder = make_builder(primitive("other", "awseip", elastic_ip="203.0.113.9"), eip=ELASTIC_IP)
+    builder.check_stock_agents()
+    assert [command[3] for command in builder.add_resources("none")] == ["eip"]
 
 
-def test_a_new_aws_vpc_move_ip_gets_all_tables_and_the_interface() -> None:
-    ours = primitive("vip", "eip") + primitive("vip-local", "IPaddr2", nic="eth1")
-    it = plan(ours, vip=OVERLAY)
-    assert parameters(it.successor("vip", "aws-vpc-move-ip")) == {
+def test_new_aws_vpc_move_ip_gets_all_route_tables_and_the_interface() -> None:
+    resources = primitive("vip", "eip") + primitive("vip-local", "IPaddr2", nic="eth1")
+    builder = make_builder(resources, vip=OVERLAY_IP)
+    assert get_parameters(builder.build_replacement("vip", "aws-vpc-move-ip")) == {
         "ip": "10.99.0.10",
         "routing_table": "rtb-1,rtb-2",
         "interface": "eth1",
     }
-    with pytest.raises(RefusedError, match="that awseip can move"):
-        it.successor("vip", "awseip")
+    with pytest.raises(SetupError, match="that awseip can move"):
+        builder.build_replacement("vip", "awseip")
 
 
-def test_who_leaves_to_nothing_keeps_the_overlay_address_on_the_interface() -> None:
-    it = plan(primitive("vip", "eip") + primitive("vip-local", "IPaddr2"), vip=OVERLAY)
-    assert [command[-1] for command in it.leaving("nothing")] == ["vip"]
+def test_leave_nothing_keeps_local_resource() -> None:
+    builder = make_builder(
+        primitive("vip", "eip") + primitive("vip-local", "IPaddr2"), vip=OVERLAY_IP
+    )
+    assert [command[-1] for command in builder.remove_resources("nothing")] == ["vip"]
 
 
-def replaced(old: str) -> str:
-    pair = f'<nvpair name="eip-agent-replaced" value="{base64.b64encode(old.encode()).decode()}"/>'
+def make_converted_resource(original: str) -> str:
+    """Return the XML of an arbiter resource `vip` that stores `original` as its predecessor."""
+    encoded = base64.b64encode(original.encode()).decode()
+    pair = f'<nvpair name="eip-agent-replaced" value="{encoded}"/>'
     return primitive("vip", "eip").replace(
         "</primitive>", f"<meta_attributes>{pair}</meta_attributes></primitive>"
     )
 
 
-def test_the_old_agent_comes_back_with_the_tables_of_today() -> None:
-    it = plan(replaced(primitive("vip", "aws-vpc-move-ip", routing_table="rtb-1")), vip=OVERLAY)
-    assert parameters(it.successor("vip", ""))["routing_table"] == "rtb-1,rtb-2"
-
-
-@pytest.mark.parametrize("old", [primitive("vip", "../../x"), primitive("other", "awseip"), "<"])
-def test_a_meta_attribute_cannot_name_any_agent(old: str) -> None:
-    assert former(plan(replaced(old)).find("vip")) is None
+def test_restored_agent_gets_current_route_tables() -> None:
+    builder = make_builder(
+        make_converted_resource(primitive("vip", "aws-vpc-move-ip", routing_table="rtb-1")),
+        vip=OVERLAY_IP,
+    )
+    assert get_parameters(builder.build_replacement("vip", ""))["routing_table"] == "rtb-1,rtb-2"
 
 
 @pytest.mark.parametrize(
-    ("to", "index", "said"), [("", 0, "--leave nothing"), ("awseip", 1, "private_ip_address=")]
+    "original", [primitive("vip", "../../x"), primitive("other", "awseip"), "<"]
 )
-def test_nobody_leaves_to_less_than_they_think(to: str, index: int, said: str) -> None:
-    with pytest.raises(RefusedError, match=said):
-        plan(primitive("eip", "eip"), eip={**ELASTIC, "private_ip_index": index}).successor(
-            "eip", to
-        )
+def test_invalid_original_definition_is_ignored(original: str) -> None:
+    builder = make_builder(make_converted_resource(original))
+    assert read_original_definition(builder.find("vip")) is None
 
 
-def on_n1(it: Plan, running: dict[str, str], mark: str = "", **asked: Any) -> Situation:
-    """`running`: by resource, its node. With a `mark`, the cluster is in maintenance mode."""
-    shown = "".join(
+@pytest.mark.parametrize(
+    ("target_agent", "index", "message"),
+    [("", 0, "--leave nothing"), ("awseip", 1, "private_ip_address=")],
+)
+def test_leave_fails_when_target_agent_or_private_ip_is_missing(
+    target_agent: str, index: int, message: str
+) -> None:
+    builder = make_builder(primitive("eip", "eip"), eip={**ELASTIC_IP, "private_ip_index": index})
+    with pytest.raises(SetupError, match=message):
+        builder.build_replacement("eip", target_agent)
+
+
+def make_planner(
+    builder: CommandBuilder, running: dict[str, str], marker: str = "", **options: Any
+) -> Planner:
+    """Return a planner for node n1 at time 10,000.
+
+    `running` maps each running resource to its node. A `marker` records an unfinished setup on n1
+    and puts the cluster in maintenance mode.
+    """
+    resources = "".join(
         f'<resource id="{name}" role="Started"><node name="{node}"/></resource>'
         for name, node in running.items()
     )
-    pair = f'<nvpair name="eip-agent-setup" value="{mark}"/>'
-    begun = (
+    pair = f'<nvpair name="eip-agent-setup" value="{marker}"/>'
+    unfinished_setup = (
         f'<nodes><node uname="n1"><instance_attributes>{pair}</instance_attributes></node></nodes>',
         '<crm_config><nvpair name="maintenance-mode" value="true"/></crm_config>',
     )
-    it.cib[0].extend([ET.fromstring(each) for each in begun if mark])  # noqa: S314
-    root = ET.fromstring(f"<r><resources>{shown}</resources></r>")  # noqa: S314
-    arguments = Namespace(**{"service": None, "leave": None, "yes": True, **asked})
-    return Situation(it, root, {"node_names": {}}, "n1", 10_000, arguments)
+    builder.cib[0].extend([ET.fromstring(xml) for xml in unfinished_setup if marker])  # noqa: S314
+    root = ET.fromstring(f"<r><resources>{resources}</resources></r>")  # noqa: S314
+    arguments = Namespace(**{"service": None, "leave": None, "yes": True, **options})
+    return Planner(builder, root, {"node_names": {}}, "n1", 10_000, arguments)
 
 
-def typed(commands: list[list[str]]) -> str:
+def format_commands(commands: list[list[str]]) -> str:
     return "\n".join(map(shlex.join, commands))
 
 
-def test_a_service_that_came_later_is_tied_to_the_address_on_request() -> None:
-    both = plan(primitive("eip", "eip") + primitive("app", "Dummy"), eip=ELASTIC)
-    assert not on_n1(both, {"eip": "n1", "app": "n1"}).coming().before
-    steps = on_n1(both, {"eip": "n1", "app": "n1"}, service="app").coming()
-    assert "colocation add app with eip" in typed(steps.before)
-    with pytest.raises(RefusedError, match="several nodes"):
-        on_n1(both, {"eip": "n1", "app": "n2"}, service="app").coming()
+def test_existing_resource_is_colocated_only_when_service_is_specified() -> None:
+    builder = make_builder(primitive("eip", "eip") + primitive("app", "Dummy"), eip=ELASTIC_IP)
+    assert not make_planner(builder, {"eip": "n1", "app": "n1"}).plan_join().maintenance_commands
+    plan = make_planner(builder, {"eip": "n1", "app": "n1"}, service="app").plan_join()
+    assert "colocation add app with eip" in format_commands(plan.maintenance_commands)
+    with pytest.raises(SetupError, match="several nodes"):
+        make_planner(builder, {"eip": "n1", "app": "n2"}, service="app").plan_join()
 
 
-def test_who_turns_back_half_way_out_gets_the_address_tied_again() -> None:
-    steps = on_n1(
-        plan(primitive("app", "Dummy"), eip=ELASTIC), {"app": "n1"}, "9999 - eip"
-    ).coming()
-    assert "colocation add app with eip" in typed(steps.before)
+def test_setup_after_interrupted_leave_colocates_resource_again() -> None:
+    builder = make_builder(primitive("app", "Dummy"), eip=ELASTIC_IP)
+    plan = make_planner(builder, {"app": "n1"}, "9999 - eip").plan_join()
+    assert "colocation add app with eip" in format_commands(plan.maintenance_commands)
 
 
-def test_each_node_hands_over_its_own_addresses_and_the_last_one_ends_the_agent() -> None:
-    two = plan(primitive("a", "eip") + primitive("b", "eip"), a=ELASTIC, b=OVERLAY)
-    steps = on_n1(two, {"a": "n1", "b": "n2"}, leave="nothing").leaving([["farewell"]])
-    assert [c[-1] for c in steps.before if "delete" in c] == ["a"]
-    assert (steps.elsewhere, ["farewell"] in steps.after) == (["n2"], False)
-    with pytest.raises(ElsewhereError, match="n2 is the active node"):
-        on_n1(two, {"a": "n2", "b": "n2"}, leave="nothing").leaving([])
+def test_leave_changes_only_this_node_and_keeps_agent_while_resources_remain() -> None:
+    builder = make_builder(
+        primitive("a", "eip") + primitive("b", "eip"), a=ELASTIC_IP, b=OVERLAY_IP
+    )
+    plan = make_planner(builder, {"a": "n1", "b": "n2"}, leave="nothing").plan_leave(
+        [["disable-agent"]]
+    )
+    assert [command[-1] for command in plan.maintenance_commands if "delete" in command] == ["a"]
+    assert plan.remaining_nodes == ["n2"]
+    assert ["disable-agent"] not in plan.final_commands
+    with pytest.raises(OtherNodeError, match="n2 is the active node"):
+        make_planner(builder, {"a": "n2", "b": "n2"}, leave="nothing").plan_leave([])
 
 
-def test_a_service_that_is_down_may_start_again_on_the_way_out() -> None:
-    steps = on_n1(plan(primitive("eip", "eip"), eip=ELASTIC), {}, leave="awseip").leaving([])
-    assert ('type="awseip"' in typed(steps.before), steps.running) == (True, [])
+def test_leave_allows_stopped_resource_to_start() -> None:
+    builder = make_builder(primitive("eip", "eip"), eip=ELASTIC_IP)
+    plan = make_planner(builder, {}, leave="awseip").plan_leave([])
+    assert 'type="awseip"' in format_commands(plan.maintenance_commands)
+    assert plan.running_resources == []
 
 
-def test_a_stopped_resource_is_not_taken_over() -> None:
-    old = plan(primitive("eip", "awseip", elastic_ip="203.0.113.1"), eip=ELASTIC)
-    with pytest.raises(RefusedError, match="eip is not running"):
-        on_n1(old, {}).coming()
+def test_stopped_stock_resource_is_not_converted() -> None:
+    builder = make_builder(primitive("eip", "awseip", elastic_ip="203.0.113.1"), eip=ELASTIC_IP)
+    with pytest.raises(SetupError, match="eip is not running"):
+        make_planner(builder, {}).plan_join()
 
 
-def test_only_a_person_ends_the_maintenance_of_an_old_setup() -> None:
-    def old(*, yes: bool) -> Situation:
-        return on_n1(plan(primitive("eip", "eip"), eip=ELASTIC), {}, "1 none eip", yes=yes)
+def test_stale_setup_resumes_only_without_yes() -> None:
+    def resume_stale_setup(*, yes: bool) -> Planner:
+        builder = make_builder(primitive("eip", "eip"), eip=ELASTIC_IP)
+        return make_planner(builder, {}, "1 none eip", yes=yes)
 
-    assert "maintenance-mode=false" in typed(old(yes=False).coming().after)
-    with pytest.raises(RefusedError, match="more than an hour ago"):
-        old(yes=True).coming()
+    plan = resume_stale_setup(yes=False).plan_join()
+    assert "maintenance-mode=false" in format_commands(plan.final_commands)
+    with pytest.raises(SetupError, match="more than an hour ago"):
+        resume_stale_setup(yes=True).plan_join()
 
 
-def test_on_a_new_cluster_pacemaker_starts_the_address_itself() -> None:
-    """So that a refusal of EC2 does not leave a first boot in maintenance mode."""
-    steps = on_n1(plan("", eip=ELASTIC), {}).coming()
-    assert ("--force-start" in typed(steps.before), steps.running) == (False, [])
+def test_resource_is_not_force_started_on_new_cluster() -> None:
+    """If EC2 rejected a forced start, the new cluster would remain in maintenance mode."""
+    plan = make_planner(make_builder("", eip=ELASTIC_IP), {}).plan_join()
+    assert "--force-start" not in format_commands(plan.maintenance_commands)
+    assert plan.running_resources == []
 
 
 @pytest.mark.parametrize("service", ["app", "multiple-active-app"])
-def test_address_needs_ties_whatever_the_service_is_named(service: str) -> None:
-    it = plan(primitive("eip", "eip") + primitive(service, "Dummy"), eip=ELASTIC)
-    situation = Situation(it, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
-    assert situation._is_left("eip", service)  # noqa: SLF001
+def test_resource_needs_placement_regardless_of_service_name(service: str) -> None:
+    builder = make_builder(primitive("eip", "eip") + primitive(service, "Dummy"), eip=ELASTIC_IP)
+    planner = Planner(builder, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
+    assert planner._needs_setup("eip", service)  # noqa: SLF001

@@ -1,4 +1,4 @@
-"""`setup --quorum-device` with Pacemaker's real tools on a file, and a fake Corosync."""
+"""Tests for `setup --quorum-device`, with real Pacemaker tools, a CIB file and a fake Corosync."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.tools.setup import main as command
-from eip_agent.tools.setup import main as vote
+from eip_agent.tools.setup import main
 from needs import needed
 from support.agent.cibs import cib, primitive
 
@@ -32,8 +31,11 @@ nodelist {
 \t}
 }
 """
-HEARD = {"n1": "eip-arbiter-instance=i-1", "n2": "eip-arbiter-instance=i-2"}
-FAKES = {
+REPORTING_NODES = {"n1": "eip-arbiter-instance=i-1", "n2": "eip-arbiter-instance=i-2"}
+# Values in the Qdevice column of corosync-quorumtool.
+VOTING = "A,V,NMW"
+NOT_VOTING = "A,NV,NMW"
+FAKE_COMMANDS = {
     "corosync": "test ! -e invalid",
     "corosync-cfgtool": "cp corosync.conf loaded",
     "corosync-cmapctl": "cat loaded",
@@ -44,29 +46,37 @@ FAKES = {
 
 
 class FakeNode:
-    """Its `pcs` says that it has copied the file, and its agents vote as a test says."""
+    """A node on which `pcs` always succeeds, and whose cluster state the test controls.
 
-    def __init__(self, folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
-        self.folder, self.conf, self._capsys = folder, folder / "corosync.conf", capsys
+    A reload of Corosync copies corosync.conf to a file named `loaded`.
+    """
+
+    def __init__(self, directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
+        self.directory, self.conf, self._capsys = directory, directory / "corosync.conf", capsys
         self.conf.write_text(CONF)
-        self.pacemaker()
-        self.corosync("A,V,NMW", "A,V,NMW")
+        self.write_cib()
+        self.set_members(VOTING, VOTING)
 
-    def pacemaker(self, options: str = "", heard: dict[str, str] = HEARD) -> None:
-        text = cib(primitive("eip"), options=f"no-quorum-policy=ignore {options}", transient=heard)
-        (self.folder / "cib.xml").write_text(text)
+    def write_cib(self, options: str = "", attributes: dict[str, str] = REPORTING_NODES) -> None:
+        """Write a CIB with these cluster options and transient node attributes."""
+        text = cib(
+            primitive("eip"), options=f"no-quorum-policy=ignore {options}", transient=attributes
+        )
+        (self.directory / "cib.xml").write_text(text)
 
-    def corosync(self, *devices: str, flags: str = "Quorate") -> None:
+    def set_members(self, *devices: str, flags: str = "Quorate") -> None:
+        """Set the output of `corosync-quorumtool`, given the Qdevice column of each member."""
         rows = (f"{n:10} {1:10} {device:>10} n{n}\n" for n, device in enumerate(devices, 1))
-        (self.folder / "quorum").write_text(f"Flags: {flags}\n{''.join(rows)}")
+        (self.directory / "quorum").write_text(f"Flags: {flags}\n{''.join(rows)}")
 
-    def setup(self, policy: str = "freeze") -> tuple[int, str]:
-        asked = Namespace(shell="pcs", leave=None, yes=True, quorum_device=policy)  # noqa: S604
-        status = command.setup(vote.QuorumDeviceSetup, Settings(), asked)
+    def run_setup(self, policy: str = "freeze") -> tuple[int, str]:
+        """Run `setup --quorum-device POLICY --yes`, and return its exit code and output."""
+        arguments = Namespace(shell="pcs", leave=None, yes=True, quorum_device=policy)  # noqa: S604
+        status = main.run_setup(Settings(), arguments)
         return status, "".join(self._capsys.readouterr())
 
-    def has(self, text: str) -> bool:
-        return text in (self.folder / "cib.xml").read_text()
+    def cib_contains(self, text: str) -> bool:
+        return text in (self.directory / "cib.xml").read_text()
 
 
 @pytest.fixture
@@ -74,118 +84,120 @@ def node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> FakeNode:
     needed("cibadmin", there=shutil.which("cibadmin") is not None)
-    for name, script in FAKES.items():
+    for name, script in FAKE_COMMANDS.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(vote, "COROSYNC_CONF", str(tmp_path / "corosync.conf"))
-    monkeypatch.setattr(vote, "UNIT", str(tmp_path / "qdevice.service"))
-    monkeypatch.setattr(command, "_LOCK", str(tmp_path / "lock"))
-    monkeypatch.setattr(command, "_take", lambda _: None)  # a run holds it until its process ends
-    monkeypatch.setattr(command.until, "__defaults__", (0.0,))
-    monkeypatch.setattr(command.Setup, "_status", lambda _: {"addresses": {"eip": {}}})
+    monkeypatch.setattr(main, "COROSYNC_CONF", str(tmp_path / "corosync.conf"))
+    monkeypatch.setattr(main, "UNIT", str(tmp_path / "qdevice.service"))
+    monkeypatch.setattr(main, "_LOCK_PATH", str(tmp_path / "lock"))
+    # Setup holds the lock until the process exits, and a test runs setup several times.
+    monkeypatch.setattr(main, "_acquire_lock", lambda _: None)
+    monkeypatch.setattr(main._retry, "__defaults__", (0.0,))  # noqa: SLF001 - do not wait
+    monkeypatch.setattr(main.Setup, "_query_agent_status", lambda _: {"addresses": {"eip": {}}})
     return FakeNode(tmp_path, capsys)
 
 
-def test_on_and_off_again_gives_back_the_file_and_the_first_policy(node: FakeNode) -> None:
+def test_disabling_restores_corosync_conf_and_original_policy(node: FakeNode) -> None:
     node.conf.chmod(0o600)
-    assert node.setup()[0] == 0
-    assert (node.has('"freeze"'), node.has("rsc-pattern")) == (True, True)
+    assert node.run_setup()[0] == 0
+    assert (node.cib_contains('"freeze"'), node.cib_contains("rsc-pattern")) == (True, True)
     assert stat.S_IMODE(node.conf.stat().st_mode) == 0o644
     assert "config_version: 7" in node.conf.read_text()
-    assert node.setup() == (0, "Nothing to change.\n")
-    assert (node.setup("stop")[0], node.has('"stop"')) == (0, True)
-    assert node.setup("off")[0] == 0
-    assert (node.has('"ignore"'), node.has("rsc-pattern")) == (True, False)
-    assert (node.folder / "loaded").read_text() == CONF
+    assert node.run_setup() == (0, "Nothing to change.\n")
+    assert (node.run_setup("stop")[0], node.cib_contains('"stop"')) == (0, True)
+    assert node.run_setup("off")[0] == 0
+    assert (node.cib_contains('"ignore"'), node.cib_contains("rsc-pattern")) == (True, False)
+    assert (node.directory / "loaded").read_text() == CONF
 
 
 @pytest.mark.parametrize(
     "line", ["expected_votes: 2", "auto_tie_breaker: 0", "last_man_standing: 0"]
 )
-def test_what_corosync_would_refuse_is_taken_out(node: FakeNode, line: str) -> None:
+def test_enabling_removes_conflicting_quorum_option(node: FakeNode, line: str) -> None:
     node.conf.write_text(CONF.replace("two_node: 1", line))
-    assert node.setup()[0] == 0
+    assert node.run_setup()[0] == 0
     assert line not in node.conf.read_text()
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "says"),
+    ("old", "new", "message"),
     [
         ("two_node: 1", "device {\nmodel: net\nnet {\nhost: q\n}\n}", "another quorum device"),
         ("quorum_votes: 1", "quorum_votes: 10", "quorum_votes is not 1"),
         ("config_version: 7", "key: secret", "a secret key"),
-        ("nodelist {", "nodelist {\nnode {\n}", "only two nodes, and there are 3"),
+        ("nodelist {", "nodelist {\nnode {\n}", "two nodes, but the cluster has 3"),
     ],
 )
-def test_such_a_file_is_refused_and_off_leaves_it_alone(
-    node: FakeNode, old: str, new: str, says: str
+def test_unsupported_corosync_conf_is_rejected_and_never_changed(
+    node: FakeNode, old: str, new: str, message: str
 ) -> None:
     node.conf.write_text(CONF.replace(old, new))
-    status, said = node.setup()
-    assert (status, says in said) == (1, True), said
-    assert node.setup("off") == (0, "Nothing to change.\n")
+    status, output = node.run_setup()
+    assert (status, message in output) == (1, True), output
+    assert node.run_setup("off") == (0, "Nothing to change.\n")
     assert node.conf.read_text() == CONF.replace(old, new)
 
 
-def test_such_a_cluster_is_refused(node: FakeNode) -> None:
-    node.corosync("", "", flags="Quorate AutoTieBreaker")
-    assert "which no reload ends" in node.setup()[1]
-    node.corosync("")
-    assert "not whole" in node.setup()[1]
-    node.corosync("", "")
-    node.pacemaker(heard={"n1": HEARD["n1"]})
-    assert "does not hear an agent on n2" in node.setup()[1]
+def test_enabling_fails_with_tie_breaker_missing_member_or_missing_agent(node: FakeNode) -> None:
+    node.set_members("", "", flags="Quorate AutoTieBreaker")
+    assert "which a reload cannot disable" in node.run_setup()[1]
+    node.set_members("")
+    assert "fewer than two members" in node.run_setup()[1]
+    node.set_members("", "")
+    node.write_cib(attributes={"n1": REPORTING_NODES["n1"]})
+    assert "not receiving reports from n2" in node.run_setup()[1]
     assert node.conf.read_text() == CONF
 
 
-def test_a_file_that_corosync_rejects_replaces_nothing(node: FakeNode) -> None:
-    (node.folder / "invalid").touch()
-    assert (node.setup()[0], node.conf.read_text()) == (1, CONF)
+def test_corosync_conf_is_unchanged_when_validation_fails(node: FakeNode) -> None:
+    (node.directory / "invalid").touch()
+    assert (node.run_setup()[0], node.conf.read_text()) == (1, CONF)
 
 
-def test_nothing_counts_on_the_vote_before_both_nodes_cast_it(node: FakeNode) -> None:
-    node.corosync("A,V,NMW", "A,NV,NMW")
-    assert node.setup()[0] == command.NOT_HERE
-    quorum = node.folder / "quorum"
+def test_corosync_is_not_reloaded_until_both_nodes_vote(node: FakeNode) -> None:
+    node.set_members(VOTING, NOT_VOTING)
+    assert node.run_setup()[0] == main.EXIT_RUN_ON_OTHER_NODE
+    quorum = node.directory / "quorum"
     quorum.write_text(quorum.read_text().replace("n2", "n2 (local)"))
-    status, said = node.setup()
-    assert (status, "n2 (local).\nThat agent or the stack is too old" in said) == (1, True)
-    assert not (node.folder / "loaded").exists()
-    assert (node.has("freeze"), node.has("rsc-pattern")) == (False, False)
-    node.corosync("A,V,NMW", "A,V,NMW")
-    assert (node.setup()[0], node.has("freeze")) == (0, True)
+    status, output = node.run_setup()
+    assert status == 1
+    assert "n2 (local).\nMake sure that the agent and the arbiter are up to date" in output
+    assert not (node.directory / "loaded").exists()
+    assert (node.cib_contains("freeze"), node.cib_contains("rsc-pattern")) == (False, False)
+    node.set_members(VOTING, VOTING)
+    assert (node.run_setup()[0], node.cib_contains("freeze")) == (0, True)
 
 
-def test_pcs_has_a_unit_to_start_for_as_long_as_the_vote_is_on(node: FakeNode) -> None:
-    unit = node.folder / "qdevice.service"
-    node.setup()
-    unit.unlink()  # as on a node that replaces another
-    assert (node.setup()[0], unit.read_text()) == (0, vote.IDLE)
-    assert (node.setup("off")[0], unit.exists()) == (0, False)
-    unit.write_text("somebody else's")
-    assert node.setup("off") == (0, "Nothing to change.\n")
+def test_placeholder_unit_exists_only_while_device_is_enabled(node: FakeNode) -> None:
+    unit = node.directory / "qdevice.service"
+    node.run_setup()
+    unit.unlink()  # A replacement node does not have the unit.
+    assert (node.run_setup()[0], unit.read_text()) == (0, main.PLACEHOLDER_UNIT)
+    assert (node.run_setup("off")[0], unit.exists()) == (0, False)
+    unit.write_text("# A unit that setup did not install")
+    assert node.run_setup("off") == (0, "Nothing to change.\n")
 
 
-def test_a_run_that_ended_before_the_reload_is_finished(node: FakeNode) -> None:
-    node.setup()
-    node.pacemaker()
+def test_run_interrupted_before_reload_is_completed_by_next_run(node: FakeNode) -> None:
+    node.run_setup()
+    node.write_cib()
     node.conf.write_text(CONF)
-    assert node.setup("off")[0] == 0
-    assert (node.folder / "loaded").read_text() == CONF
+    assert node.run_setup("off")[0] == 0
+    assert (node.directory / "loaded").read_text() == CONF
 
 
 def test_enabling_warns_before_the_first_change_and_disabling_does_not(node: FakeNode) -> None:
-    _, output = node.setup()
+    _, output = node.run_setup()
     assert "WARNING: The quorum device is experimental" in output.partition("\n1/")[0]
     assert "\n1/" in output, "the first command is numbered"
-    assert "experimental" not in node.setup("off")[1]
+    assert "experimental" not in node.run_setup("off")[1]
 
 
-def test_only_a_cluster_with_fencing_hears_that_its_delays_can_go(node: FakeNode) -> None:
-    assert "priority-fencing-delay" not in node.setup()[1]
-    node.pacemaker("stonith-enabled=true")
-    assert "priority-fencing-delay" in node.setup()[1]
+def test_fencing_advice_is_printed_only_when_fencing_is_enabled(node: FakeNode) -> None:
+    assert "priority-fencing-delay" not in node.run_setup()[1]
+    node.write_cib("stonith-enabled=true")
+    assert "priority-fencing-delay" in node.run_setup()[1]

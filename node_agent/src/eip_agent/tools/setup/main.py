@@ -1,10 +1,11 @@
-"""`eip-agent setup`: shows the commands, asks, and runs them.
+"""Run `eip-agent setup`: inspect the cluster, show the planned commands, confirm, and run them.
 
-Looks, shows the commands, asks, and runs them.
+`Setup` adds the arbiter's resources to Pacemaker or, with `--leave`, removes them. It changes
+resources in maintenance mode, and ends that mode only after Pacemaker's scheduler confirms that no
+resource would be stopped. `QuorumDeviceSetup` enables or disables the quorum device.
 
-Maintenance mode ends only when Pacemaker's own scheduler says that it would stop nothing.
-
-The third vote, on and off. Corosync reloads once both nodes cast it: a pause does no harm.
+Checks raise `CommandError` for conditions that may clear on their own, such as an agent that is
+still starting, and `_retry` waits for those. A `SetupError` ends the run immediately.
 """
 
 from __future__ import annotations
@@ -21,8 +22,9 @@ import sys
 import tempfile
 import time
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any, Callable, TypeVar
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name, parse_xml
@@ -42,348 +44,560 @@ from eip_agent.pacemaker.crm_mon import (
     parse_crm_mon,
 )
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
-from eip_agent.tools import status as client
 from eip_agent.tools.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, UNIT, without_vote
 from eip_agent.tools.setup.plan import (
-    MAINTENANCE,
+    MAINTENANCE_MODE_XPATH,
     Command,
-    ElsewhereError,
+    CommandBuilder,
+    OtherNodeError,
     Plan,
-    RefusedError,
-    Situation,
-    Steps,
-    is_in_maintenance,
-    parameters,
-    spelled,
+    Planner,
+    SetupError,
+    build_shell_command,
+    get_parameters,
+    is_in_maintenance_mode,
 )
-from eip_agent.tools.status import sanitize
+from eip_agent.tools.status import AgentUnavailableError, query_agent, sanitize
 
-FAILED, NOT_CONFIRMED, NOT_HERE = 1, 2, 75
-_LOCK, _OCF = "/run/eip-agent-setup.lock", "/usr/lib/ocf"
-_WAIT_SECONDS, _STEP_SECONDS = 60.0, 180.0
-_HARMFUL = ("stop", "demote", "migrate_to")
+_T = TypeVar("_T")
+
+# The Ansible role depends on these exit codes.
+EXIT_FAILED = 1
+EXIT_NOT_CONFIRMED = 2
+EXIT_RUN_ON_OTHER_NODE = 75
+
+_LOCK_PATH = "/run/eip-agent-setup.lock"
+_OCF_ROOT = "/usr/lib/ocf"
+_CHECK_TIMEOUT_SECONDS = 60.0
+_STEP_TIMEOUT_SECONDS = 180.0
+_WAIT_MESSAGE_DELAY_SECONDS = 3.0
+_DISRUPTIVE_OPERATIONS = ("stop", "demote", "migrate_to")
 
 
-def setup(kind: type[Setup], settings: Settings, arguments: argparse.Namespace) -> int:
-    """The command; gives its exit status."""
+def run_setup(settings: Settings, arguments: argparse.Namespace) -> int:
+    """Run `eip-agent setup`, and print any error to standard error.
+
+    Args:
+        settings: The agent's settings.
+        arguments: The parsed options: `leave`, `option`, `quorum_device`, `service`, `shell` and
+            `yes`. `leave` is None without `--leave`, and "" for `--leave` without a value.
+
+    Returns:
+        0 if the changes were made or none were needed, and otherwise one of the `EXIT_` codes.
+    """
+    setup_class = QuorumDeviceSetup if arguments.quorum_device else Setup
     try:
-        with tempfile.TemporaryDirectory(prefix="eip-agent-setup-") as folder:
-            return kind(settings, arguments, folder).run()
-    except (RefusedError, CommandError, KeyboardInterrupt) as error:
-        lines = str(error).splitlines() or ["Interrupted. To continue, type the command again."]
-        sys.stderr.write("".join(f"{sanitize(line)}\n" for line in lines))
-        return NOT_HERE if isinstance(error, ElsewhereError) else FAILED
+        with tempfile.TemporaryDirectory(prefix="eip-agent-setup-") as temp_dir:
+            return setup_class(settings, arguments, temp_dir).run()
+    except (SetupError, CommandError, KeyboardInterrupt) as error:
+        message = str(error) or "Setup was interrupted. To continue, run this command again."
+        sys.stderr.writelines(f"{sanitize(line)}\n" for line in message.splitlines())
+        return EXIT_RUN_ON_OTHER_NODE if isinstance(error, OtherNodeError) else EXIT_FAILED
 
 
 class Setup:
-    """One run, in or out."""
+    """One run of `eip-agent setup` or `eip-agent setup --leave`."""
 
-    def __init__(self, settings: Settings, arguments: argparse.Namespace, folder: str) -> None:
-        self._settings, self._arguments, self._folder = settings, arguments, folder
+    def __init__(self, settings: Settings, arguments: argparse.Namespace, temp_dir: str) -> None:
+        self._settings = settings
+        self._arguments = arguments
+        self._temp_dir = temp_dir
         self._shell = arguments.shell or ("pcs" if shutil.which("pcs") else "crm")
-        self._leaves = arguments.leave is not None
-        self._began = int(time.time())
+        self._is_leaving = arguments.leave is not None
+        # The time is part of a planned command. It is read once so that plans can be compared.
+        self._started_at = int(time.time())
 
     def run(self) -> int:
-        """Shows what is left, and does it if that is wanted."""
-        if os.geteuid():
-            raise RefusedError("Only root can change the cluster.\nType: sudo eip-agent setup")
-        # Each command holds it too, as it may outlive a setup that is killed.
-        lock = os.open(_LOCK, os.O_CREAT | os.O_NOFOLLOW, 0o600)
-        until(lambda: _take(lock))
-        steps = until(self._steps)
-        if not steps.before + steps.after:
-            say("Nothing to change.")
+        """Show the remaining commands, run them if confirmed, and return the exit code.
+
+        Raises:
+            SetupError: The cluster cannot be set up as requested, or a planned command failed.
+            CommandError: A query or a check was still failing at its timeout.
+        """
+        if os.geteuid() != 0:
+            raise SetupError("Only root can change the cluster.\nRun this command again with sudo.")
+        lock_fd = os.open(_LOCK_PATH, os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        _retry(lambda: _acquire_lock(lock_fd))
+        plan = _retry(self._create_plan)
+        if not plan.commands:
+            _print("Nothing to change.")
             return 0
-        if steps.before and not is_in_maintenance(self._cib().root):
-            until(lambda: self._at_rest(steps.running))
-        if steps.note:
-            say(steps.note)
-        say("These commands neither stop nor move what runs:\n")
-        say("".join(f"    {shlex.join(each)}\n" for each in steps.before + steps.after))
-        if not (self._arguments.yes or (sys.stdin.isatty() and _agrees())):
-            say("Nothing was changed. To run them without a question, add --yes.")
-            return NOT_CONFIRMED
-        for successor in steps.successors:
-            _prove(successor.get("type", ""), parameters(successor))
-        if until(self._steps) != steps:
-            raise RefusedError("The cluster has changed meanwhile.\nType the command again.")
-        self._carry_out(steps, lock)
-        if steps.elsewhere:
-            again = ", and then here again" if self._leaves else ""
-            say(f"More addresses are on {', '.join(steps.elsewhere)}. Type the same there{again}.")
-        elif self._leaves:
-            say("This node no longer needs the arbiter. Type the same on each other node,")
-            say(f"and then on your machine: eip-arbiter leave {self._settings.cluster_id}")
+        if plan.maintenance_commands and not is_in_maintenance_mode(self._read_cib().root):
+            _retry(lambda: self._check_no_disruption(plan.running_resources))
+        if not self._confirm(plan):
+            _print("Nothing was changed. To run these commands without a prompt, pass --yes.")
+            return EXIT_NOT_CONFIRMED
+        for primitive in plan.replacements:
+            _check_replacement_agent(primitive.get("type", ""), get_parameters(primitive))
+        if _retry(self._create_plan) != plan:
+            raise SetupError(
+                "The cluster changed after the commands were planned.\nRun this command again."
+            )
+        self._apply(plan, lock_fd)
+        self._print_next_steps(plan)
         return 0
 
-    def _carry_out(self, steps: Steps, lock: int) -> None:
-        numbered = list(enumerate(steps.before + steps.after, 1))
-        try:
-            for number, command in numbered:
-                if steps.before and number == len(steps.before) + 1:
-                    say("Waiting until Pacemaker has found everything where it runs")
-                    until(lambda: self._at_rest(steps.running), _STEP_SECONDS)
-                say(f"{number}/{len(numbered)} {shlex.join(command)[:100]}")
-                self._after(command, run_command(command, _STEP_SECONDS, pass_fds=[lock]))
-        except (RefusedError, CommandError) as error:
-            if self._arguments.quorum_device or not is_in_maintenance(self._cib().root):
-                raise
-            back = "" if self._leaves else " To go back: eip-agent setup --leave"
-            raise RefusedError(
-                f"{error}\nThe service runs on, but nothing fails over: Pacemaker is in "
-                f"maintenance mode.\nCorrect that and type the command again.{back}"
-            ) from error
-
-    def _after(self, _command: Command, done: CommandResult) -> None:
-        if done.status != 0:
-            raise RefusedError(done.describe_error(done.combined_output))
-
-    def _cib(self) -> Cib:
-        root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
-        return Cib(self._settings, self._folder, "cib", root)
-
-    def _steps(self) -> Steps:
-        """What is left to do.
-
-        Raises:
-            NoAnswerError: for what may be right in a moment.
-        """
-        cib, status, settings = self._cib(), self._status(), self._settings
-        here = check_command("crm_node", "--name").output.strip()
-        addresses, options = status.get("addresses", {}), dict(self._arguments.option)
-        about = self._shell, _default_nic(), options, settings.cluster_id
-        plan = Plan(cib.root, settings.resources, addresses, *about)
-        situation = Situation(plan, cib.shown, status, here, self._began, self._arguments)
-        if self._leaves and (read_qdevice_node_count() or counts_on_vote()):
-            raise RefusedError("The third vote is on.\nType: eip-agent setup --quorum-device off")
-        if self._leaves:
-            return situation.leaving(self._farewell(status))
-        self._require_agents(cib, status)
-        return situation.coming()
-
-    def _farewell(self, status: Mapping[str, Any]) -> list[Command]:
-        """Ends the agent, and takes back what it and the resource agent have left on this node."""
-        is_on = (
-            status
-            or run_command(["systemctl", "is-enabled", "eip-agent"], _WAIT_SECONDS).status == 0
+    def _create_plan(self) -> Plan:
+        """Inspect the cluster and return the commands that remain to be run on this node."""
+        cib = self._read_cib()
+        status = self._query_agent_status()
+        local_node = check_command("crm_node", "--name").output.strip()
+        builder = CommandBuilder(
+            cib=cib.root,
+            resources=self._settings.resources,
+            addresses=status.get("addresses", {}),
+            shell=self._shell,
+            default_nic=_find_default_nic(),
+            options=dict(self._arguments.option),
+            cluster_id=self._settings.cluster_id,
         )
-        last = [["systemctl", "disable", "--now", "eip-agent"]] if is_on else []
-        if self._settings.health_units + self._settings.health_tcp + self._settings.health_http:
-            last.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
-        marks = [f"/run/resource-agents/eip-arbiter-{n}.state" for n in self._settings.resources]
-        return last + [["rm", mark] for mark in marks if os.path.lexists(mark)]
+        planner = Planner(builder, cib.shown, status, local_node, self._started_at, self._arguments)
+        if not self._is_leaving:
+            self._check_agents_ready(cib, status)
+            return planner.plan_join()
+        if read_qdevice_node_count() or _is_qdevice_loaded():
+            raise SetupError(
+                "Cannot leave while the quorum device is enabled.\n"
+                "Run: eip-agent setup --quorum-device off"
+            )
+        return planner.plan_leave(self._plan_node_cleanup(is_agent_running=bool(status)))
 
-    def _status(self) -> Mapping[str, Any]:
-        """What the agent knows. One may leave without it, and without the stack."""
+    def _read_cib(self) -> Cib:
+        """Return a complete copy of the live CIB."""
+        root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
+        return Cib(self._settings, self._temp_dir, "cib", root)
+
+    def _query_agent_status(self) -> Mapping[str, Any]:
+        """Return the agent's status response, or {} if it is unavailable during `--leave`."""
         try:
-            with client.query_agent("status", self._settings.socket) as answer:
-                return answer
-        except client.AgentUnavailableError as error:
-            if self._leaves:
-                return {}
-            raise CommandError(f"{error}.\nType: systemctl enable --now eip-agent") from error
+            with query_agent("status", self._settings.socket) as response:
+                return response
+        except AgentUnavailableError as error:
+            if self._is_leaving:
+                return {}  # Leaving must work without the agent and without the arbiter.
+            raise CommandError(f"{error}.\nRun: systemctl enable --now eip-agent") from error
 
-    def _require_agents(self, cib: Cib, status: Mapping[str, Any]) -> None:
-        """Pacemaker bars a node that lacks the resource agent, and a start needs the arbiter."""
-        nodes, addresses = list_cluster_nodes(cib.crm_mon), status.get("addresses", {})
+    def _check_agents_ready(self, cib: Cib, status: Mapping[str, Any]) -> None:
+        """Raise `CommandError` unless the arbiter knows every floating IP and every node's agent.
+
+        Pacemaker bans a resource from a node that lacks its resource agent, and a resource needs
+        the arbiter in order to start.
+        """
+        nodes = list_cluster_nodes(cib.crm_mon)
         view = parse_crm_mon(cib.crm_mon, nodes[0], ())
+        addresses = status.get("addresses", {})
         if unknown := [name for name in self._settings.resources if name not in addresses]:
             raise CommandError(
-                f"The arbiter has no address for {', '.join(unknown)}.\nType: eip-agent doctor"
+                f"The arbiter has no floating IP for {', '.join(unknown)}.\nRun: eip-agent doctor"
             )
-        if unheard := sorted(set(nodes) - view.membership.reporting):
+        if not_reporting := ", ".join(sorted(set(nodes) - view.membership.reporting)):
             raise CommandError(
-                f"The arbiter does not hear an agent on {', '.join(unheard)}.\n"
-                "Type there, once it is installed and Pacemaker runs: eip-agent doctor"
+                f"The arbiter is not receiving reports from {not_reporting}.\n"
+                f"On {not_reporting}, make sure that eip-agent is installed and that Pacemaker is "
+                "running, then run: eip-agent doctor"
             )
 
-    def _at_rest(self, running: list[str]) -> None:
-        """Whether Pacemaker, out of maintenance mode, would leave everything where it is.
+    def _plan_node_cleanup(self, *, is_agent_running: bool) -> list[Command]:
+        """Return commands that disable the agent and remove the state that is left on this node."""
+        settings = self._settings
+        commands = []
+        if is_agent_running or _is_agent_enabled():
+            commands.append(["systemctl", "disable", "--now", "eip-agent"])
+        if settings.health_units or settings.health_tcp or settings.health_http:
+            commands.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
+        for name in settings.resources:
+            state_file = f"/run/resource-agents/eip-arbiter-{name}.state"
+            if os.path.lexists(state_file):
+                commands.append(["rm", state_file])
+        return commands
+
+    def _check_no_disruption(self, running_resources: list[str]) -> None:
+        """Check with the scheduler that Pacemaker would disrupt nothing outside maintenance mode.
+
+        Args:
+            running_resources: Resources that should already be running, and so need no start.
 
         Raises:
-            NoAnswerError: it would not, or has not looked yet.
+            CommandError: Pacemaker would stop, demote or migrate any resource, would start one of
+                `running_resources`, or has not probed a resource yet.
         """
-        root = copy.deepcopy(Cib.live(self._settings, self._folder).root)
-        for pair in root.iterfind(MAINTENANCE):
-            pair.set("value", "false")
-        graph = next(Cib(self._settings, self._folder, "managed", root).transitions()).graph()
+        root = copy.deepcopy(Cib.live(self._settings, self._temp_dir).root)
+        for nvpair in root.iterfind(MAINTENANCE_MODE_XPATH):
+            nvpair.set("value", "false")
+        managed_cib = Cib(self._settings, self._temp_dir, "managed", root)
+        graph = next(managed_cib.transitions()).graph()
         for action in graph.iterfind("synapse/action_set/rsc_op"):
-            task, name = action.get("operation", ""), action.get("operation_key", "")
-            name = name.rpartition(f"_{task}_")[0]
-            is_probe = action.get("operation_key", "").endswith("_monitor_0")
-            if is_probe or task in _HARMFUL or (task == "start" and name in running):
-                node = action.get("on_node")
-                raise CommandError(f"Pacemaker would {task} {name} on {node}.\nType: crm_mon -1")
+            operation = action.get("operation", "")
+            key = action.get("operation_key", "")  # RESOURCE_OPERATION_INTERVAL
+            resource = key.rpartition(f"_{operation}_")[0]
+            is_probe = key.endswith("_monitor_0")
+            is_unexpected_start = operation == "start" and resource in running_resources
+            if is_probe or is_unexpected_start or operation in _DISRUPTIVE_OPERATIONS:
+                raise CommandError(
+                    f"Pacemaker would {operation} {resource} on {action.get('on_node')}.\n"
+                    "Run: crm_mon -1"
+                )
 
+    def _confirm(self, plan: Plan) -> bool:
+        """Print the plan, and return True if the operator passed `--yes` or accepts the prompt."""
+        if plan.preamble:
+            _print(plan.preamble)
+        _print("The following commands do not stop or move any running resource:\n")
+        _print("".join(f"    {shlex.join(command)}\n" for command in plan.commands))
+        if self._arguments.yes:
+            return True
+        if not sys.stdin.isatty():
+            return False
+        _print("Run these commands? [y/N] ", end="")
+        return sys.stdin.readline().strip().lower() in ("y", "yes")
 
-def until(look: Callable[[], Any], seconds: float = _WAIT_SECONDS) -> Any:
-    """What `look` gives once it raises no `CommandError` any more, within so long."""
-    ends, told = time.monotonic() + seconds, time.monotonic() + 3
-    while True:
+    def _apply(self, plan: Plan, lock_fd: int) -> None:
+        """Run the plan's commands, and check with the scheduler before maintenance mode ends."""
         try:
-            return look()
-        except CommandError as error:
-            if time.monotonic() > ends:
+            for number, command in enumerate(plan.commands, 1):
+                _print(f"{number}/{len(plan.commands)} {shlex.join(command)[:100]}")
+                # The command inherits the lock, because it keeps running if setup is killed.
+                result = run_command(command, _STEP_TIMEOUT_SECONDS, pass_fds=[lock_fd])
+                self._handle_result(command, result)
+                if number == len(plan.maintenance_commands):
+                    _print("Waiting for Pacemaker to probe the resources")
+                    running = plan.running_resources
+                    _retry(partial(self._check_no_disruption, running), _STEP_TIMEOUT_SECONDS)
+        except (SetupError, CommandError) as error:
+            if self._arguments.quorum_device or not is_in_maintenance_mode(self._read_cib().root):
                 raise
-            if time.monotonic() > told:
-                say(f"Waiting up to {seconds:g} s: {sanitize(str(error).splitlines()[0])}")
-                told = ends
-        time.sleep(1.0)
+            rollback = "" if self._is_leaving else "\nTo roll back, run: eip-agent setup --leave"
+            raise SetupError(
+                f"{error}\nThe cluster is still in maintenance mode, so resources keep running but "
+                f"cannot fail over.\nFix the error above, then run this command again.{rollback}"
+            ) from error
+
+    def _handle_result(self, _command: Command, result: CommandResult) -> None:
+        """Raise `SetupError` if a planned command failed."""
+        if result.status != 0:
+            raise SetupError(result.describe_error(result.combined_output))
+
+    def _print_next_steps(self, plan: Plan) -> None:
+        """Print the commands that the operator must still run on other machines."""
+        if nodes := ", ".join(plan.remaining_nodes):
+            repeat = ", then again on this node" if self._is_leaving else ""
+            _print(f"Other floating IPs are active on {nodes}.\nRun this command there{repeat}.")
+        elif self._is_leaving:
+            _print("This node no longer needs the arbiter. Run this command on every other node.")
+            _print(f"Then, on your workstation, run: eip-arbiter leave {self._settings.cluster_id}")
 
 
-def counts_on_vote() -> bool:
-    """Whether the running Corosync does, whatever its file says by now."""
-    return (
-        QDEVICE_MODEL
-        in run_command(["corosync-cmapctl", "-g", "quorum.device.model"], _WAIT_SECONDS).output
-    )
+PLACEHOLDER_UNIT = (
+    "# eip-agent: pcs starts it for any model.\n[Service]\nType=oneshot\nExecStart=/bin/true\n"
+)
+"""A corosync-qdevice.service that does nothing.
 
+`pcs cluster start` and `pcs cluster stop` need that unit whenever corosync.conf has a quorum device
+of any model. Setup recognizes its own unit by this exact text, so the text must not change.
+"""
 
-def _take(lock: int) -> None:
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError as error:
-        raise CommandError("Another setup is running on this node.") from error
+_DAEMON_RELOAD = ["systemctl", "daemon-reload"]
+_RELOAD_COMMANDS = [_DAEMON_RELOAD, ["corosync-cfgtool", "-R"]]
+_SET_NO_QUORUM_POLICY = ["crm_attribute", "--name", "no-quorum-policy", "--update"]
+_EDIT_CONSTRAINTS = ["cibadmin", "--scope", "constraints"]
+_OUTVOTED_RULE_XPATH = f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']/rule"
 
-
-def _prove(kind: str, given: Mapping[str, str]) -> None:
-    """An agent that cannot ask EC2 any more would find the address stopped."""
-    variables = {f"OCF_RESKEY_{name}": value for name, value in given.items()}
-    variables.update(OCF_ROOT=_OCF, OCF_RESOURCE_INSTANCE=kind, OCF_RESKEY_CRM_meta_interval="0")
-    say(f"Asking {kind} whether it finds the address on this node")
-    done = run_command([f"{_OCF}/resource.d/heartbeat/{kind}", "monitor"], _STEP_SECONDS, variables)
-    if done.status != 0:
-        raise RefusedError(
-            f"{kind} does not find the address here, so nothing was changed: {done.describe_error()}\n"
-            "Give every node the AWS CLI and its EC2 permissions, or add --option NAME=VALUE."
-        )
-
-
-def _default_nic() -> str:
-    found = re.search(r" dev (\S+)", run_command(["ip", "route", "show", "default"], 5).output)
-    return found[1] if found else ""
-
-
-def _agrees() -> bool:
-    say("Run them? [y/N] ", end="")
-    return sys.stdin.readline().strip().lower() in ("y", "yes")
-
-
-def say(text: str, end: str = "\n") -> None:
-    """Prints at once."""
-    sys.stdout.write("\n".join(map(sanitize, text.split("\n"))) + end)
-    sys.stdout.flush()
-
-
-_DEVICE = (
+_DEVICE_SECTION = [
     "device {",
     f"  model: {QDEVICE_MODEL}",
     "  votes: 1",
     f"  sync_timeout: {SYNC_TIMEOUT}",
     "}",
+]
+_REPLACED_QUORUM_OPTIONS = re.compile(
+    r"^[ \t]*(device\s*\{[^}]*\}|two_node:|expected_votes:|auto_tie_breaker|last_man_).*\n",
+    re.MULTILINE,
 )
-_OLD = r"(?m)^[ \t]*(device\s*\{[^}]*\}|two_node:|expected_votes:|auto_tie_breaker|last_man_).*\n"
-_REFUSED = {
-    rf"^\s*model:(?!\s*{QDEVICE_MODEL}\s*$)": "another quorum device.\nType: pcs quorum device remove",
-    r"^\s*quorum_votes:(?!\s*1\s*$)": "a node whose quorum_votes is not 1.\nSet it to 1.",
-    r"^\s*key:": "a secret key in the file that the agent must read.\nMove it to a keyfile.",
-    r"^Flags:.*(AutoTieBreaker|LastManStanding)": "auto_tie_breaker or last_man_standing, which "
-    "no reload ends.\nRemove it from corosync.conf on both nodes, and restart the cluster.",
+"""Matches an existing device section, and the options that conflict with a quorum device."""
+
+_UNSUPPORTED_CONFIGURATIONS = {
+    rf"^\s*model:(?!\s*{QDEVICE_MODEL}\s*$)": (
+        "Corosync already uses another quorum device.\nRun: pcs quorum device remove"
+    ),
+    r"^\s*quorum_votes:(?!\s*1\s*$)": (
+        "corosync.conf has a node whose quorum_votes is not 1.\nSet it to 1 for both nodes."
+    ),
+    r"^\s*key:": (
+        "corosync.conf contains a secret key, but setup makes the file world-readable so that the "
+        "agent can read it.\nMove the key to a separate file, and set totem.keyfile to its path."
+    ),
+    r"^Flags:.*(AutoTieBreaker|LastManStanding)": (
+        "Corosync uses auto_tie_breaker or last_man_standing, which a reload cannot disable.\n"
+        "Remove the option from corosync.conf on both nodes, then restart the cluster."
+    ),
 }
-_PREPARE = "install -m 644 {1} {0}.new", "corosync -t -c {0}.new", "sync {0}.new"
-_REPLACE = *_PREPARE, "cp -p {0} {0}.old", "mv {0}.new {0}"
-_RELOAD = ["systemctl", "daemon-reload"]
-IDLE = "# eip-agent: pcs starts it for any model.\n[Service]\nType=oneshot\nExecStart=/bin/true\n"
-_POLICY = "crm_attribute", "--name", "no-quorum-policy", "--update"
-_CIB, _NAMED = ("cibadmin", "--scope", "constraints"), f'<rsc_location id="{OUTVOTED_CONSTRAINT}"/>'
-_CONSTRAINT = (  # The id of its rule remembers the former policy.
-    f'<rsc_location id="{OUTVOTED_CONSTRAINT}" rsc-pattern=".*"><rule id="{OUTVOTED_CONSTRAINT}-was-{{}}" '
-    f'score="-INFINITY"><expression id="{OUTVOTED_CONSTRAINT}-is" attribute="{INSTANCE_ATTRIBUTE}" '
-    f'operation="eq" value="{OUTVOTED_VALUE}"/></rule></rsc_location>'
-)
-EXPERIMENTAL_WARNING = """
+"""Error messages, by a pattern to find in corosync.conf or in `corosync-quorumtool -s`."""
+
+_FENCING_ADVICE = """\
+Clusters with fencing usually use --quorum-device stop. Only the partition that has the quorum
+device's vote can fence, so you can remove pcmk_delay_base, pcmk_delay_max and
+priority-fencing-delay.
+"""
+_EXPERIMENTAL_WARNING = """
 WARNING: The quorum device is experimental. Both partitions can have quorum indefinitely,
 for example after a forced failover away from a node that is unreachable but still running.
 Do not run `eip-arbiter failover --force` until EC2 shows that instance as stopped, and do not
-rely on this quorum device to protect data. For the other causes, run: man eip-agent
+rely on this quorum device to protect data. For other causes, see QUORUM DEVICE in: man eip-agent
 """
-_FENCING = """With fencing, --quorum-device stop is usual. Only the half with the vote fences,
-so you can remove pcmk_delay_base, pcmk_delay_max and priority-fencing-delay.\n"""
-
-
-def rewritten(conf: str, *lines: str) -> str:
-    """With these quorum options. `config_version` stays: a higher one would lock the peer out."""
-    more = "".join(rf"\1{line}\n" for line in lines)
-    return re.sub(r"(?m)^([ \t]*)provider:.*\n", rf"\g<0>{more}", re.sub(_OLD, "", conf))
 
 
 class QuorumDeviceSetup(Setup):
-    """One run of `setup --quorum-device`."""
+    """One run of `eip-agent setup --quorum-device`, which the operator runs on both nodes.
 
-    def _steps(self) -> Steps:
-        cib, policy, quorum = self._cib(), self._arguments.quorum_device, self._quorum()
-        old, draft = Path(COROSYNC_CONF).read_text("latin-1"), Path(self._folder, "corosync.conf")
-        new, options = rewritten(old, *_DEVICE), get_cluster_options(cib.shown)
-        nodes, now = count_qdevice_nodes(new), options["no-quorum-policy"]
-        rule = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']/rule")
-        if is_on := policy != "off":
-            if nodes != TWO_NODES:
-                raise RefusedError(f"The third vote helps only two nodes, and there are {nodes}.")
-            for pattern, what in _REFUSED.items():
-                if re.search(pattern, old + quorum, re.MULTILINE):
-                    raise RefusedError(f"Corosync has {what}")
-            self._require_agents(cib, self._status())
-            changes = [[*_CIB, "--create", "-X", _CONSTRAINT.format(now)]] if rule is None else []
-            changes += [[*_POLICY, policy]] if policy != now else []
-        else:
-            plain = ["two_node: 1"] if nodes == TWO_NODES else []
-            new = rewritten(old, *plain) if count_qdevice_nodes(old) else old
-            was = "" if rule is None else rule.get("id", "").partition("-was-")[2]
-            changes = [[*_POLICY, was]] if was not in ("", now) else []
-            changes += [] if rule is None else [[*_CIB, "--delete", "-X", _NAMED]]
-        has_unit = Path(UNIT).is_file() and Path(UNIT).read_text("latin-1") == IDLE
-        if new == old and not changes and counts_on_vote() == is_on == has_unit:
-            return Steps([], [])
-        draft.write_text(new, "latin-1")
-        (idle := draft.with_name("unit")).write_text(IDLE)
-        diff = difflib.unified_diff(old.split("\n"), new.split("\n"), COROSYNC_CONF, "new")
-        note = "".join(f"{line.rstrip().expandtabs(4)}\n" for line in diff)
-        # On the way in nothing is copied: each node needs the unit before it has the new file.
-        corosync = [["install", "-m", "644", str(idle), UNIT]] * is_on
-        corosync += [each.format(COROSYNC_CONF, draft).split() for each in _REPLACE if note]
-        corosync += [] if is_on else [spelled(self._shell, "sync")] + [["rm", UNIT]] * has_unit
-        corosync += [_RELOAD, ["corosync-cfgtool", "-R"]]
-        note += (
-            _FENCING if is_on and options.get(get_fencing_option_name(cib.shown)) == "true" else ""
-        )
-        note += EXPERIMENTAL_WARNING if is_on else ""
-        return Steps([], corosync + changes if is_on else changes + corosync, note=note)
+    An agent starts to cast the quorum device's vote when its node's corosync.conf has the device.
+    Setup reloads Corosync only after both agents cast the vote. Until then, Corosync keeps its
+    previous configuration, so a delay between the two runs that enable the device is harmless.
+    """
 
-    def _after(self, command: Command, done: CommandResult) -> None:
-        if command == spelled(self._shell, "sync"):
-            why = "" if done.status == 0 else f"{done.describe_error()}\nNot copied. "
-            say(f"{why}Type the same on the other node, unless you have.")
-        elif command != _RELOAD:
-            super()._after(command, done)
-        elif self._arguments.quorum_device != "off":
-            until(self._require_votes)
+    def _create_plan(self) -> Plan:
+        """Return the plan that enables or disables the device. It needs no maintenance mode."""
+        cib = self._read_cib()
+        quorum_status = _read_quorum_status()
+        old_conf = Path(COROSYNC_CONF).read_text("latin-1")  # Latin-1 can decode any byte.
+        if self._arguments.quorum_device == "off":
+            return self._plan_disable(cib, old_conf)
+        return self._plan_enable(cib, old_conf, quorum_status)
 
-    def _require_votes(self) -> None:
-        nodes = without_vote(self._quorum())
-        late = " and ".join(nodes)
-        # corosync-quorumtool appends "(local)" to the name of this node.
-        if nodes and not any(node.endswith("(local)") for node in nodes):
-            raise ElsewhereError(f"This node is ready.\nType the same command on {late}.")
-        if nodes:
-            raise CommandError(
-                f"The third vote is not cast on {late}.\nThat agent or the stack is too old, or "
-                "they cannot reach each other. Correct that and type the command again.\n"
-                "To go back: eip-agent setup --quorum-device off"
+    def _plan_enable(self, cib: Cib, old_conf: str, quorum_status: str) -> Plan:
+        """Return the plan that adds the device to Corosync and then configures Pacemaker."""
+        new_conf = _replace_quorum_options(old_conf, _DEVICE_SECTION)
+        node_count = count_qdevice_nodes(new_conf)
+        if node_count != TWO_NODES:
+            raise SetupError(
+                f"The quorum device requires exactly two nodes, but the cluster has {node_count}."
             )
+        for pattern, message in _UNSUPPORTED_CONFIGURATIONS.items():
+            if re.search(pattern, old_conf + quorum_status, re.MULTILINE):
+                raise SetupError(message)
+        self._check_agents_ready(cib, self._query_agent_status())
 
-    def _quorum(self) -> str:
-        quorum = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
-        if len(parse_member_ids(quorum)) < TWO_NODES:
-            raise CommandError("The cluster is not whole.\nStart or reconnect the other node.")
-        return quorum
+        options = get_cluster_options(cib.shown)
+        cib_commands = []
+        if cib.root.find(_OUTVOTED_RULE_XPATH) is None:
+            constraint = _build_outvoted_constraint(options["no-quorum-policy"])
+            cib_commands.append([*_EDIT_CONSTRAINTS, "--create", "-X", constraint])
+        if options["no-quorum-policy"] != self._arguments.quorum_device:
+            cib_commands.append([*_SET_NO_QUORUM_POLICY, self._arguments.quorum_device])
+        is_configured = new_conf == old_conf and not cib_commands
+        if is_configured and _is_qdevice_loaded() and _has_placeholder_unit():
+            return Plan()
+
+        unit_draft = Path(self._temp_dir, "unit")
+        unit_draft.write_text(PLACEHOLDER_UNIT)
+        # corosync.conf is not copied to the other node, because each node needs the unit first.
+        commands = [["install", "-m", "644", str(unit_draft), UNIT]]
+        commands += self._plan_conf_update(old_conf, new_conf) + _RELOAD_COMMANDS + cib_commands
+        preamble = _format_diff(old_conf, new_conf)
+        if options.get(get_fencing_option_name(cib.shown)) == "true":
+            preamble += _FENCING_ADVICE
+        return Plan(final_commands=commands, preamble=preamble + _EXPERIMENTAL_WARNING)
+
+    def _plan_disable(self, cib: Cib, old_conf: str) -> Plan:
+        """Return the plan that restores Pacemaker's settings and then removes the device."""
+        new_conf = old_conf
+        if node_count := count_qdevice_nodes(old_conf):  # 0 if the device is not configured
+            quorum_options = ["two_node: 1"] if node_count == TWO_NODES else []
+            new_conf = _replace_quorum_options(old_conf, quorum_options)
+
+        commands = []
+        rule = cib.root.find(_OUTVOTED_RULE_XPATH)
+        if rule is not None:
+            current_policy = get_cluster_options(cib.shown)["no-quorum-policy"]
+            original_policy = rule.get("id", "").partition("-was-")[2]
+            if original_policy and original_policy != current_policy:
+                commands.append([*_SET_NO_QUORUM_POLICY, original_policy])
+            constraint = f'<rsc_location id="{OUTVOTED_CONSTRAINT}"/>'
+            commands.append([*_EDIT_CONSTRAINTS, "--delete", "-X", constraint])
+        commands += self._plan_conf_update(old_conf, new_conf)
+        if not commands and not _is_qdevice_loaded() and not _has_placeholder_unit():
+            return Plan()
+
+        commands.append(build_shell_command(self._shell, "sync_corosync_conf"))
+        if _has_placeholder_unit():
+            commands.append(["rm", UNIT])
+        commands += _RELOAD_COMMANDS
+        return Plan(final_commands=commands, preamble=_format_diff(old_conf, new_conf))
+
+    def _plan_conf_update(self, old_conf: str, new_conf: str) -> list[Command]:
+        """Write a draft of corosync.conf, and return commands that validate and install it."""
+        if new_conf == old_conf:
+            return []
+        draft = Path(self._temp_dir, "corosync.conf")
+        draft.write_text(new_conf, "latin-1")
+        staged_path = f"{COROSYNC_CONF}.new"
+        return [
+            ["install", "-m", "644", str(draft), staged_path],
+            ["corosync", "-t", "-c", staged_path],
+            ["sync", staged_path],
+            ["cp", "-p", COROSYNC_CONF, f"{COROSYNC_CONF}.old"],
+            ["mv", staged_path, COROSYNC_CONF],
+        ]
+
+    def _handle_result(self, command: Command, result: CommandResult) -> None:
+        """Raise `SetupError` if a command failed, except for the file copy and `daemon-reload`."""
+        if command == build_shell_command(self._shell, "sync_corosync_conf"):
+            if result.status != 0:
+                _print(f"Could not copy corosync.conf to the other node: {result.describe_error()}")
+            _print("Run this command on the other node now, unless you have already done so.")
+        elif command == _DAEMON_RELOAD:
+            # The next command reloads Corosync, after which quorum depends on the device.
+            if self._arguments.quorum_device != "off":
+                _retry(_check_both_nodes_vote)
+        else:
+            super()._handle_result(command, result)
+
+
+# Helpers for the quorum device
+
+
+def _replace_quorum_options(conf: str, lines: list[str]) -> str:
+    """Return the text of corosync.conf with `lines` instead of `_REPLACED_QUORUM_OPTIONS`.
+
+    The lines are inserted after the `provider:` line, with its indentation. `config_version` is not
+    incremented, because the other node could not rejoin while it has a lower version.
+    """
+
+    def append_lines(provider: re.Match[str]) -> str:
+        return provider[0] + "".join(f"{provider['indent']}{line}\n" for line in lines)
+
+    conf = _REPLACED_QUORUM_OPTIONS.sub("", conf)
+    return re.sub(r"^(?P<indent>[ \t]*)provider:.*\n", append_lines, conf, flags=re.MULTILINE)
+
+
+def _build_outvoted_constraint(original_policy: str) -> str:
+    """Return the XML constraint that bans all resources from a node that was refused the vote.
+
+    The ID of the rule stores the original `no-quorum-policy`, which `--quorum-device off` restores.
+    """
+    return (
+        f'<rsc_location id="{OUTVOTED_CONSTRAINT}" rsc-pattern=".*">'
+        f'<rule id="{OUTVOTED_CONSTRAINT}-was-{original_policy}" score="-INFINITY">'
+        f'<expression id="{OUTVOTED_CONSTRAINT}-is" attribute="{INSTANCE_ATTRIBUTE}" '
+        f'operation="eq" value="{OUTVOTED_VALUE}"/></rule></rsc_location>'
+    )
+
+
+def _format_diff(old_conf: str, new_conf: str) -> str:
+    """Return the change to corosync.conf as a unified diff, or "" if there is none."""
+    diff = difflib.unified_diff(old_conf.split("\n"), new_conf.split("\n"), COROSYNC_CONF, "new")
+    return "".join(f"{line.rstrip().expandtabs(4)}\n" for line in diff)
+
+
+def _check_both_nodes_vote() -> None:
+    """Check that the agents on both nodes cast the quorum device's vote.
+
+    Raises:
+        OtherNodeError: Only the other node's agent does not cast the vote.
+        CommandError: This node's agent does not cast the vote, or the other node is unreachable.
+    """
+    nodes = without_vote(_read_quorum_status())
+    if not nodes:
+        return
+    names = " and ".join(nodes)
+    # corosync-quorumtool appends "(local)" to the name of this node.
+    if not any(node.endswith("(local)") for node in nodes):
+        raise OtherNodeError(f"This node is ready.\nRun this command on {names}.")
+    raise CommandError(
+        f"The quorum device is not voting on {names}.\n"
+        "Make sure that the agent and the arbiter are up to date and that the agent can reach the "
+        "arbiter, then run this command again.\n"
+        "To roll back, run: eip-agent setup --quorum-device off"
+    )
+
+
+def _read_quorum_status() -> str:
+    """Return the output of `corosync-quorumtool -s`; raise `CommandError` if a node is missing."""
+    output = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
+    if len(parse_member_ids(output)) < TWO_NODES:
+        raise CommandError(
+            "Corosync has fewer than two members.\n"
+            "Start or reconnect the other node, then run this command again."
+        )
+    return output
+
+
+def _is_qdevice_loaded() -> bool:
+    """Return True if the running Corosync uses the quorum device, regardless of corosync.conf."""
+    result = run_command(["corosync-cmapctl", "-g", "quorum.device.model"], _CHECK_TIMEOUT_SECONDS)
+    return QDEVICE_MODEL in result.output
+
+
+def _has_placeholder_unit() -> bool:
+    """Return True if corosync-qdevice.service is the unit that setup installed."""
+    path = Path(UNIT)
+    return path.is_file() and path.read_text("latin-1") == PLACEHOLDER_UNIT
+
+
+# General helpers
+
+
+def _retry(function: Callable[[], _T], timeout_seconds: float = _CHECK_TIMEOUT_SECONDS) -> _T:
+    """Call `function` every second until it raises no `CommandError`, and return its result.
+
+    After a few seconds, the reason for the wait is printed once. After the timeout, the last error
+    is raised.
+    """
+    started_at = time.monotonic()
+    has_printed = False
+    while True:
+        try:
+            return function()
+        except CommandError as error:
+            elapsed_seconds = time.monotonic() - started_at
+            if elapsed_seconds > timeout_seconds:
+                raise
+            if elapsed_seconds > _WAIT_MESSAGE_DELAY_SECONDS and not has_printed:
+                _print(f"Waiting up to {timeout_seconds:g} s: {str(error).splitlines()[0]}")
+                has_printed = True
+        time.sleep(1.0)
+
+
+def _acquire_lock(lock_fd: int) -> None:
+    """Lock the file until this process exits; raise `CommandError` if it is already locked."""
+    try:
+        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError as error:
+        raise CommandError("Another eip-agent setup is running on this node.") from error
+
+
+def _check_replacement_agent(agent: str, parameters: Mapping[str, str]) -> None:
+    """Probe with `awseip` or `aws-vpc-move-ip`, and raise `SetupError` unless it finds the IP.
+
+    The node may have lost its EC2 permissions since it last used that resource agent. The resource
+    agent would then report to Pacemaker that the resource is stopped.
+    """
+    environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
+    environment.update(
+        OCF_ROOT=_OCF_ROOT, OCF_RESOURCE_INSTANCE=agent, OCF_RESKEY_CRM_meta_interval="0"
+    )
+    _print(f"Checking that {agent} finds the floating IP on this node")
+    command = [f"{_OCF_ROOT}/resource.d/heartbeat/{agent}", "monitor"]
+    result = run_command(command, _STEP_TIMEOUT_SECONDS, environment)
+    if result.status != 0:
+        raise SetupError(
+            f"{agent} did not find the floating IP on this node: {result.describe_error()}\n"
+            "Nothing was changed. Make sure that every node has the AWS CLI and the EC2 "
+            f"permissions that {agent} needs. To set a parameter, pass --option NAME=VALUE."
+        )
+
+
+def _is_agent_enabled() -> bool:
+    """Return True if systemd starts the agent at boot."""
+    return run_command(["systemctl", "is-enabled", "eip-agent"], _CHECK_TIMEOUT_SECONDS).status == 0
+
+
+def _find_default_nic() -> str:
+    """Return the network interface of the default route, or "" if there is none."""
+    match = re.search(r" dev (\S+)", run_command(["ip", "route", "show", "default"], 5).output)
+    return match[1] if match else ""
+
+
+def _print(text: str, end: str = "\n") -> None:
+    """Write text to standard output immediately, with unprintable characters made harmless."""
+    sys.stdout.write("\n".join(map(sanitize, text.split("\n"))) + end)
+    sys.stdout.flush()

@@ -1,15 +1,21 @@
-"""The changes that a CIB still needs, as `pcs` and `crm` commands.
+"""Compute the commands that add the arbiter's resources to Pacemaker, or that remove them.
 
-Each change of Pacemaker's configuration, as `pcs` and as `crm` spell it.
+This module runs no commands. A plan lists only the changes that the current CIB still needs, so an
+interrupted setup continues when the operator runs it again.
 
-Resources as XML: ours in the place of an old agent, and the old agent again.
+Resources are changed in maintenance mode, so that Pacemaker neither stops nor moves them. A node
+attribute, the `SetupMarker`, distinguishes this maintenance mode from one that an operator enabled.
+Each node sets up only the floating IPs that it has, because starting their resources on another
+node would move them.
 
-What is left to change in a CIB. A plan comes from the CIB alone, so it resumes by itself.
+`Planner` decides which resources this node changes, and in which order. `CommandBuilder` builds
+the commands for those resources. Both use these terms:
 
-Which commands are left for this node, in their order.
-
-Everything changes in maintenance mode. A node attribute says that this maintenance is ours. Each
-node adopts the addresses that it has, since only there they need not move for it.
+- IP resource: a resource that is listed in the `resources` setting and moves a floating IP.
+- Arbiter resource: an IP resource that uses the resource agent `ocf:eip-arbiter:eip`.
+- Stock agent: `awseip` or `aws-vpc-move-ip` from the resource-agents package.
+- Local resource: the `IPaddr2` resource that adds an overlay IP to the node's network interface.
+- Service: the resource, group or clone that needs the floating IP.
 """
 
 from __future__ import annotations
@@ -17,11 +23,10 @@ from __future__ import annotations
 import argparse
 import base64
 import copy
-import itertools
 import re
 import shlex
 import xml.etree.ElementTree as ET
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -29,569 +34,918 @@ from eip_agent.pacemaker.crm_mon import find_assigned_nodes, get_base_name
 from eip_agent.tools.doctor.resources import ALERT_AGENT, TRUE_VALUES
 
 Command = list[str]
-SHELLS = ("pcs", "crm")
 
-_OURS, _BLOCK = "ocf:eip-arbiter:eip op start timeout=60s", "meta multiple-active=block"
-_SPELLED = {
-    "maintenance": (
-        "pcs property set maintenance-mode={0}",
-        "crm configure property maintenance-mode={0}",
-    ),
-    "alert": ("pcs alert create id=eip-agent path={0}", "crm configure alert eip-agent {0}"),
-    "no alert": ("pcs alert remove {0}", "crm configure delete {0}"),
-    "address": (
-        f"pcs resource create {{0}} {_OURS} monitor interval=10s {_BLOCK}",
-        f"crm configure primitive {{0}} {_OURS} interval=0 op monitor interval=10s {_BLOCK}",
-    ),
-    "local": (
-        "pcs resource create {0} ocf:heartbeat:IPaddr2 {1} op monitor interval=10s",
-        "crm configure primitive {0} ocf:heartbeat:IPaddr2 params {1} op monitor interval=10s",
-    ),
-    "keep the good copy": (
-        "pcs resource meta {0} multiple-active=stop_unexpected",
-        "crm resource meta {0} set multiple-active stop_unexpected",
-    ),
-    "group": ("pcs resource group add {0} {1}", "crm configure group {0} {1}"),
-    "into": (
-        "pcs resource group add {0} {1} --{2} {3}",
-        "crm configure modgroup {0} add {1} {2} {3}",
-    ),
-    "with": (
-        "pcs constraint colocation add {1} with {2} id={0}",
-        "crm configure colocation {0} inf: {1} {2}",
-    ),
-    "with promoted": (
-        "pcs constraint colocation add {1} with Promoted {2} id={0}",
-        "crm configure colocation {0} inf: {1} {2}:Promoted",
-    ),
-    "then": (
-        "pcs constraint order {1} then {2} id={0}",
-        "crm configure order {0} Mandatory: {1} {2}",
-    ),
-    "sync": ("pcs cluster sync corosync", "crm corosync push"),
-    # Without `--force`, both would stop it first.
-    "delete": ("pcs resource delete --force {0}", "crm --force configure delete {0}"),
-}
+MAINTENANCE_MODE_XPATH = "configuration/crm_config//nvpair[@name='maintenance-mode']"
+
+_AWSEIP = "awseip"
+_AWS_VPC_MOVE_IP = "aws-vpc-move-ip"
+_STOCK_AGENTS = (_AWSEIP, _AWS_VPC_MOVE_IP)
+_ARBITER_AGENT = "ocf:eip-arbiter:eip"
+
+_NO_SERVICE = "none"
+"""The value of `--with` that colocates the floating IPs with no service."""
+_NO_AGENT = "nothing"
+"""The value of `--leave` that deletes the arbiter resources without replacing them."""
+_DEFAULT_GROUP = "service"
+"""The group that keeps several new resources together if there is no service."""
+
+_MARKER_ATTRIBUTE = "eip-agent-setup"
+_MARKER_LEAVE = "-"
+"""The `SetupMarker.service` of a run with `--leave`."""
+_MARKER_MAX_AGE_SECONDS = 3600
+"""The age after which an interrupted setup continues only if the operator confirms at a prompt."""
+
+_ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
+"""The meta attribute in which an arbiter resource stores the definition that it replaced.
+
+The value is Base64-encoded XML. It is stored in the CIB so that any node can restore it.
+"""
+
+# The interval and the timeout of each operation.
+_ARBITER_OPERATIONS = {"start": ("0s", "60s"), "stop": ("0s", "20s"), "monitor": ("10s", "20s")}
+_STOCK_OPERATIONS = {"start": ("0s", "180s"), "stop": ("0s", "180s"), "monitor": ("60s", "120s")}
 
 
-def spelled(shell: str, change: str, *words: str | list[str]) -> Command:
-    """The command for a change; a list among the `last_actions` stands for several."""
-    quoted = (shlex.join([word] if isinstance(word, str) else word) for word in words)
-    return shlex.split(_SPELLED[change][SHELLS.index(shell)].format(*quoted))
+class SetupError(Exception):
+    """Setup cannot continue. The message gives the reason, then the remediation on a new line."""
 
 
-AWSEIP, MOVE_IP = "awseip", "aws-vpc-move-ip"
-_REPLACED = "eip-agent-replaced"
-"""A meta attribute with the former definition. It is in the CIB, where every node finds it."""
-_OWN_OPERATIONS = {"start": ("0s", "60s"), "stop": ("0s", "20s"), "monitor": ("10s", "20s")}
-_OLD_OPERATIONS = {"start": ("0s", "180s"), "stop": ("0s", "180s"), "monitor": ("60s", "120s")}
-
-
-def parameters(primitive: ET.Element | None) -> dict[str, str]:
-    """A resource's own parameters."""
-    pairs = () if primitive is None else primitive.iterfind("instance_attributes/nvpair")
-    return {pair.get("name", ""): pair.get("value", "") for pair in pairs}
-
-
-def tables_of(address: Mapping[str, Any]) -> list[str]:
-    """The route tables of an overlay address in the agent's status; none of an Elastic IP."""
-    tables = str(address["allocation_id"]).partition(":")[0]
-    return tables.split(",") if tables.startswith("rtb-") else []
-
-
-def ours_instead_of(primitive: Any) -> ET.Element:
-    """With the same id and meta attributes, so that all which refers to it stays true."""
-    old = copy.deepcopy(primitive)
-    for each in old.iter():
-        each.text = each.tail = None
-    ours = _primitive(old.get("id"), "eip-arbiter", "eip", _OWN_OPERATIONS)
-    ours.extend(copy.deepcopy(e) for e in old if e.tag in ("meta_attributes", "utilization"))
-    kept = base64.b64encode(ET.tostring(old)).decode()
-    return _set(ours, "meta_attributes", {"multiple-active": "block", _REPLACED: kept})
-
-
-def former(ours: ET.Element | None) -> ET.Element | None:
-    """What a resource replaced. Whoever may write a meta attribute must not choose any agent."""
-    kept = None if ours is None else ours.find(f"meta_attributes/nvpair[@name='{_REPLACED}']")
-    if ours is None or kept is None:
-        return None
-    try:
-        old = ET.fromstring(base64.b64decode(kept.get("value", "")))  # noqa: S314 - from the CIB
-    except (ValueError, ET.ParseError):
-        return None
-    said = old.tag, old.get("id"), old.get("class"), old.get("provider")
-    is_old = said == ("primitive", ours.get("id"), "ocf", "heartbeat")
-    return old if is_old and old.get("type") in (AWSEIP, MOVE_IP) else None
-
-
-def old_agent(name: str, address: Mapping[str, Any], nic: str) -> ET.Element:
-    """The one of the two that moves such an address."""
-    ip, is_overlay = address["address"], bool(tables_of(address))
-    made = _primitive(name, "heartbeat", MOVE_IP if is_overlay else AWSEIP, _OLD_OPERATIONS)
-    elastic = {"elastic_ip": ip, "allocation_id": address["allocation_id"]}
-    return with_parameters(made, {"ip": ip, "interface": nic} if is_overlay else elastic)
-
-
-def with_parameters(primitive: ET.Element, values: Mapping[str, str]) -> ET.Element:
-    """Sets them, and gives the same resource."""
-    return _set(primitive, "instance_attributes", values)
-
-
-def replacing(primitive: ET.Element) -> list[str]:
-    """Neither shell changes a resource's agent: they delete it, and its constraints with it."""
-    text = ET.tostring(primitive, "unicode")
-    return ["cibadmin", "--replace", "--scope", "resources", "--xml-text", text]
-
-
-def _primitive(
-    name: str, provider: str, kind: str, operations: Mapping[str, tuple[str, str]]
-) -> ET.Element:
-    made = ET.Element("primitive", {"id": name, "class": "ocf", "provider": provider, "type": kind})
-    those = ET.SubElement(made, "operations")
-    for task, (interval, timeout) in operations.items():
-        its = f"{name}-{task}-interval-{interval}"
-        ET.SubElement(those, "op", id=its, name=task, interval=interval, timeout=timeout)
-    return made
-
-
-def _set(primitive: ET.Element, section: str, values: Mapping[str, str]) -> ET.Element:
-    those = primitive.find(section)
-    if those is None:
-        those = ET.SubElement(primitive, section, id=f"{primitive.get('id')}-{section}")
-    those[:] = [pair for pair in those if pair.get("name") not in values]
-    for name, value in values.items():
-        ET.SubElement(those, "nvpair", id=f"{those.get('id')}-{name}", name=name, value=value)
-    return primitive
-
-
-NOTHING, NONE = "nothing", "none"
-
-
-class RefusedError(Exception):
-    """Why it cannot go on, and what to do."""
+class OtherNodeError(SetupError):
+    """The operator must run setup on another node next."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """`addresses`: by resource, as the agent's status has them. `options`: of `--option`."""
+    """The commands that remain to be run on this node.
+
+    Attributes:
+        maintenance_commands: Commands that enable maintenance mode and change the resources.
+        final_commands: Commands that run afterward. If there are maintenance commands, the
+            scheduler must first confirm that ending maintenance mode disrupts no resource.
+        running_resources: IP resources that Pacemaker must find running, and so must not start.
+        replacements: Stock agent definitions that replace running arbiter resources. Each agent
+            must find its floating IP on this node before any command runs.
+        preamble: Text to print before the commands.
+        remaining_nodes: Other nodes that have floating IPs for which setup must still run.
+    """
+
+    maintenance_commands: list[Command] = field(default_factory=list)
+    final_commands: list[Command] = field(default_factory=list)
+    running_resources: list[str] = field(default_factory=list)
+    replacements: list[ET.Element] = field(default_factory=list, compare=False)
+    preamble: str = ""
+    remaining_nodes: list[str] = field(default_factory=list)
+
+    @property
+    def commands(self) -> list[Command]:
+        """All commands, in the order in which they run."""
+        return self.maintenance_commands + self.final_commands
+
+
+class SetupMarker(NamedTuple):
+    """A node attribute that records an unfinished setup, as `STARTED_AT SERVICE [RESOURCE...]`.
+
+    Attributes:
+        node: The node on which the setup started, and which has the attribute.
+        started_at: The start time in seconds since the epoch, or 0 if the value is invalid.
+        service: The ID of the service, `_NO_SERVICE` or `_MARKER_LEAVE`.
+        running_resources: The `Plan.running_resources` of the first run.
+    """
+
+    node: str
+    started_at: int
+    service: str
+    running_resources: list[str]
+
+
+@dataclass(frozen=True)
+class Planner:
+    """Creates the plan for one node from a snapshot of the cluster.
+
+    Attributes:
+        builder: The command builder for all IP resources.
+        crm_mon: The parsed XML output of `crm_mon`.
+        agent_status: The agent's status response. It can be empty with `--leave`.
+        local_node: The Pacemaker name of this node.
+        now: The time in seconds since the epoch.
+        arguments: The parsed command line. The planner reads `service`, `leave` and `yes`.
+    """
+
+    builder: CommandBuilder
+    crm_mon: ET.Element
+    agent_status: Mapping[str, Any]
+    local_node: str
+    now: int
+    arguments: argparse.Namespace
+
+    def plan_join(self) -> Plan:
+        """Return the plan that makes arbiter resources manage this node's floating IPs.
+
+        Raises:
+            OtherNodeError: Setup must run on another node first.
+            SetupError: The configuration or the state of the cluster prevents the setup.
+        """
+        builder = self.builder
+        marker = self._find_marker_to_resume()
+        service = self._choose_service(marker)
+        builder.check_stock_agents()
+        pending = [name for name in builder.resources if self._needs_setup(name, service)]
+        if not pending and not marker:
+            return Plan(final_commands=[*builder.create_alert(), *self._delete_markers()])
+
+        # A resumed setup takes its node and its resources from the marker instead.
+        nodes = {} if marker else {name: self._find_active_node(name, service) for name in pending}
+        # The marker lists no resources if none was running when the setup started.
+        selected = self._select_resources(marker, nodes) or list(builder.resources)
+        if marker:
+            running = marker.running_resources
+        elif service != _NO_SERVICE or any(map(self._is_ip_in_use, selected)):
+            running = selected
+        else:
+            running = []  # Pacemaker starts the resources itself after maintenance mode ends.
+
+        # Start the resources outside of Pacemaker, so that its probes find them running.
+        to_start = running + [_get_local_id(n) for n in running if builder.needs_local_resource(n)]
+        changes = list(replace(builder, resources=selected).add_resources(service))
+        changes += [["crm_resource", "--force-start", "--resource", name] for name in to_start]
+        plan = self._wrap_in_maintenance_mode(marker, service, running, changes, to_probe=to_start)
+        if not running:
+            plan.final_commands.append(["crm_resource", "--wait"])
+        return replace(
+            plan,
+            preamble=self._describe_placement(selected, service),
+            remaining_nodes=sorted(set(nodes.values()) - {self.local_node}),
+        )
+
+    def plan_leave(self, node_cleanup: list[Command]) -> Plan:
+        """Return the plan that replaces or deletes the arbiter resources on this node.
+
+        Args:
+            node_cleanup: Commands that disable the agent. The plan includes them only if no
+                arbiter resource remains on another node.
+
+        Raises:
+            OtherNodeError: Setup must run on another node first.
+            SetupError: A resource has no usable replacement, or maintenance mode may have been
+                enabled by an operator.
+        """
+        builder = self.builder
+        marker = self._find_marker_to_resume()
+        pending = [name for name in builder.resources if builder.get_type(name) == _ARBITER_AGENT]
+        if not pending and not marker:
+            return Plan(
+                final_commands=[*builder.delete_alerts(), *self._delete_markers(), *node_cleanup]
+            )
+
+        # Any node can change a stopped resource.
+        nodes = {name: min(self._find_nodes(name), default=self.local_node) for name in pending}
+        selected = self._select_resources(marker, nodes)
+        running = marker.running_resources if marker else list(filter(self._find_nodes, selected))
+
+        target_agent = self.arguments.leave or ""
+        is_rollback = marker is not None and marker.service != _MARKER_LEAVE
+        if not target_agent and is_rollback and all(map(builder.is_new, selected)):
+            # These resources did not exist before the unfinished setup that is being rolled back.
+            target_agent = _NO_AGENT
+
+        # Also refresh deleted resources that still have an operation history. Otherwise,
+        # Pacemaker would stop them as orphans.
+        with_history = {get_base_name(entry) for entry in builder.cib.iter("lrm_resource")}
+        affected = [*selected, *map(_get_local_id, selected)]
+        to_probe = [name for name in affected if name in with_history or builder.exists(name)]
+        changes = list(replace(builder, resources=selected).remove_resources(target_agent))
+        plan = self._wrap_in_maintenance_mode(marker, _MARKER_LEAVE, running, changes, to_probe)
+
+        remaining_nodes = sorted({node for name, node in nodes.items() if name not in selected})
+        if not remaining_nodes:
+            plan.final_commands.extend([*builder.delete_alerts(), *node_cleanup])
+        replacements = (builder.build_replacement(name, target_agent) for name in running)
+        return replace(
+            plan,
+            replacements=[primitive for primitive in replacements if primitive is not None],
+            remaining_nodes=remaining_nodes,
+        )
+
+    def _find_marker_to_resume(self) -> SetupMarker | None:
+        """Return the marker of an unfinished setup if the cluster is still in maintenance mode."""
+        markers = self._read_markers()
+        if not markers or not is_in_maintenance_mode(self.builder.cib):
+            return None
+        marker = markers[0]
+        if self.arguments.yes and self.now - marker.started_at > _MARKER_MAX_AGE_SECONDS:
+            raise SetupError(
+                "An unfinished setup started more than an hour ago, so the cluster may now be in "
+                "maintenance mode for another reason.\n"
+                f"If maintenance mode can end, run this command on {marker.node} without --yes."
+            )
+        return marker
+
+    def _choose_service(self, marker: SetupMarker | None) -> str:
+        """Return the service from `--with`, from the unfinished setup, or else from the CIB."""
+        if self.arguments.service:
+            return str(self.arguments.service)
+        if marker and marker.service not in ("", _MARKER_LEAVE):
+            return marker.service
+        if all(map(self.builder.exists, self.builder.resources)):
+            return _NO_SERVICE  # Existing resources keep their groups and constraints.
+        return self.builder.detect_service()
+
+    def _needs_setup(self, name: str, service: str) -> bool:
+        """Return True if an IP resource must be created, converted or placed with the service."""
+        resource_type = self.builder.get_type(name)
+        if resource_type == _ARBITER_AGENT:
+            builder = replace(self.builder, resources=[name])
+            return service != _NO_SERVICE and builder.needs_placement(service)
+        return not resource_type or resource_type in _STOCK_AGENTS
+
+    def _find_active_node(self, name: str, service: str) -> str:
+        """Return the node on which an IP resource can be set up without moving anything.
+
+        This is the node that runs the resource and, for a new resource, the service. If neither
+        determines a node, it is the node that has the floating IP, or else this node.
+
+        Raises:
+            SetupError: The resource or the service is stopped, or they run on several nodes.
+        """
+        resources = [name] if self.builder.exists(name) else []
+        element = self.builder.find(service) if self.builder.is_new(name) else None
+        # A clone without a promoted role runs on several nodes, so it does not determine a node.
+        if element is not None and (element.tag != "clone" or _is_promotable(element)):
+            resources.append(service)
+        for resource in resources:
+            if not self._find_nodes(resource):
+                raise SetupError(
+                    f"Resource {resource} is not running.\nStart it, then run this command again."
+                )
+        nodes = sorted({node for resource in resources for node in self._find_nodes(resource)})
+        if len(nodes) > 1:
+            raise SetupError(
+                f"Found {' and '.join(resources)} on several nodes: {', '.join(nodes)}.\n"
+                "Move the resources to one node, then run this command again."
+            )
+        if nodes:
+            return nodes[0]
+        instance_id = self.builder.addresses[name]["active_node"]
+        return str(self.agent_status["node_names"].get(instance_id) or self.local_node)
+
+    def _find_nodes(self, name: str) -> frozenset[str]:
+        """Return the nodes that run a resource, not counting unpromoted clone instances."""
+        return find_assigned_nodes(self.crm_mon, name)
+
+    def _select_resources(self, marker: SetupMarker | None, nodes: Mapping[str, str]) -> list[str]:
+        """Return the IP resources to change on this node, in the configured order.
+
+        Args:
+            marker: The marker of the setup that is being resumed, if any.
+            nodes: The active node of each resource that needs a change.
+
+        Raises:
+            OtherNodeError: The unfinished setup, or else every resource, is on another node.
+        """
+        selected = {name for name, node in nodes.items() if node == self.local_node}
+        if marker:
+            selected.update(marker.running_resources)
+            next_node = marker.node
+        else:
+            next_node = self.local_node if selected else min(nodes.values())
+        if next_node != self.local_node:
+            raise OtherNodeError(
+                f"{next_node} is the active node.\nRun this command on {next_node} first."
+            )
+        return [name for name in self.builder.resources if name in selected]
+
+    def _is_ip_in_use(self, name: str) -> bool:
+        """Return True if a node has the resource's floating IP, or another agent managed it."""
+        return bool(self.builder.addresses[name]["active_node"]) or not self.builder.is_new(name)
+
+    def _wrap_in_maintenance_mode(
+        self,
+        marker: SetupMarker | None,
+        service: str,
+        running: list[str],
+        changes: list[Command],
+        to_probe: list[str],
+    ) -> Plan:
+        """Return a plan that makes the changes in maintenance mode.
+
+        Args:
+            marker: The marker of the setup that is being resumed, if any.
+            service: The service to record in a new marker.
+            running: The IP resources that Pacemaker must find running.
+            changes: The commands that change the resources.
+            to_probe: The resources whose state Pacemaker must detect again after the changes.
+
+        Raises:
+            SetupError: The cluster is in a maintenance mode that setup did not enable.
+        """
+        enable = build_shell_command(self.builder.shell, "set_maintenance_mode", value="true")
+        disable = build_shell_command(self.builder.shell, "set_maintenance_mode", value="false")
+        commands = []
+        if not marker:
+            if is_in_maintenance_mode(self.builder.cib):
+                raise SetupError(
+                    "The cluster is in maintenance mode, which setup did not enable.\n"
+                    f"When the maintenance is complete, run: {shlex.join(disable)}"
+                )
+            marker_value = " ".join([str(self.now), service, *running])
+            create_marker = _build_marker_command(self.local_node, "--update", marker_value)
+            commands = [*self._delete_markers(), create_marker, enable]
+        probes = [["crm_resource", "--refresh", "--force", "--resource", name] for name in to_probe]
+        return Plan(
+            maintenance_commands=commands + changes + probes,
+            final_commands=[disable, _build_marker_command(self.local_node, "--delete")],
+            running_resources=running,
+        )
+
+    def _describe_placement(self, resources: list[str], service: str) -> str:
+        """Return a message about where the new resources will run, or "" if none is new."""
+        names = ", ".join(filter(self.builder.is_new, resources))
+        if not names:
+            return ""
+        if service == _NO_SERVICE:
+            return (
+                f"{names} will not be colocated with a service. "
+                "To add a service later, run: eip-agent setup --with RESOURCE"
+            )
+        return f"{names} will run on the same node as {service}."
+
+    def _delete_markers(self) -> list[Command]:
+        """Return the commands that delete the markers that earlier runs left behind."""
+        return [_build_marker_command(marker.node, "--delete") for marker in self._read_markers()]
+
+    def _read_markers(self) -> list[SetupMarker]:
+        """Return the markers of all nodes, including markers with missing or invalid fields."""
+        markers = []
+        for node in self.builder.cib.iterfind("configuration/nodes/node"):
+            for nvpair in node.iterfind(f"instance_attributes/nvpair[@name='{_MARKER_ATTRIBUTE}']"):
+                fields = nvpair.get("value", "").split()
+                started_at = int(fields[0]) if fields and fields[0].isdecimal() else 0
+                service = fields[1] if len(fields) > 1 else ""
+                markers.append(SetupMarker(node.get("uname", ""), started_at, service, fields[2:]))
+        return markers
+
+
+@dataclass(frozen=True)
+class CommandBuilder:
+    """Builds the commands that a CIB still needs for some IP resources. It never changes the CIB.
+
+    Attributes:
+        cib: The root element of the CIB.
+        resources: The IDs of the IP resources.
+        addresses: The floating IP of each resource, from the agent's status response. The builder
+            and the planner read `address`, `allocation_id`, `private_ip_index` and `active_node`.
+        shell: The cluster shell, `pcs` or `crm`.
+        default_nic: The network interface of this node's default route, or "" if there is none.
+        options: The parameters from `--option`, for local resources or for stock agents.
+        cluster_id: The arbiter's name for the cluster, for use in messages.
+    """
 
     cib: ET.Element
     resources: Sequence[str]
     addresses: Mapping[str, Mapping[str, Any]]
     shell: str
-    nic: str = ""
+    default_nic: str = ""
     options: Mapping[str, str] = field(default_factory=dict)
     cluster_id: str = ""
 
-    def find(self, name: str) -> ET.Element | None:
-        """The resource or constraint with this id."""
-        return self.cib.find(f"configuration//*[@id='{name}']")
+    # Adding arbiter resources
 
-    def kind(self, name: str) -> str:
-        """`ours`, else the type of its resource agent, else its tag; "" if there is none."""
-        found = self.find(name)
-        if found is None:
-            return ""
-        return "ours" if found.get("provider") == "eip-arbiter" else found.get("type", found.tag)
-
-    def is_new(self, name: str) -> bool:
-        """Whether it takes no other resource's place, and so has to be tied to the service."""
-        return not self.kind(name) or (
-            self.kind(name) == "ours" and former(self.find(name)) is None
-        )
-
-    def service(self) -> str:
-        """The one resource that needs a new address.
+    def detect_service(self) -> str:
+        """Return the ID of the only resource that could be the service, or `_NO_SERVICE`.
 
         Raises:
-            RefusedError: there are several.
+            SetupError: Several resources could be the service.
         """
-        own = {*self.resources, *map(local_of, self.resources)}
-        names = [
-            top.get("id", "")
-            for top in self.cib.iterfind("configuration/resources/*")
-            if top.get("class") != "stonith" and top.get("id") not in own
-            if top.tag in ("primitive", "group") or is_promotable(top)
+        excluded = {*self.resources, *map(_get_local_id, self.resources)}
+        candidates = [
+            resource.get("id", "")
+            for resource in self.cib.iterfind("configuration/resources/*")
+            if resource.get("class") != "stonith" and resource.get("id") not in excluded
+            if resource.tag in ("primitive", "group") or _is_promotable(resource)
         ]
-        if len(names) > 1:
-            raise RefusedError(
-                f"Several resources could need the address: {', '.join(names)}.\n"
-                f"Type: eip-agent setup --with {names[0]}    (or another one, or none)"
+        if len(candidates) > 1:
+            raise SetupError(
+                f"Several resources could need the floating IP: {', '.join(candidates)}.\n"
+                "Choose one, or pass --with none. "
+                f"For example, run: eip-agent setup --with {candidates[0]}"
             )
-        return names[0] if names else NONE
+        return candidates[0] if candidates else _NO_SERVICE
 
-    def coming(self, service: str) -> Iterator[Command]:
-        """The way in. New addresses are tied to `service`; with "" nothing is being set up."""
-        if not self._alerts():
-            yield self._do("alert", ALERT_AGENT)
-        for name in self.resources:
-            if not self.kind(name):
-                yield self._do("address", name)
-            if service and self.needs_local(name) and not self.kind(local_of(name)):
-                yield self._do("local", local_of(name), self._local_parameters(name))
-            if self.kind(name) in (AWSEIP, MOVE_IP):
-                yield replacing(ours_instead_of(self.find(name)))
-        if service:
-            yield from self.ties(service)
+    def check_stock_agents(self) -> None:
+        """Check that the resources that use stock agents match the arbiter's configuration.
 
-    def needs_local(self, name: str) -> bool:
-        """Whether it is an overlay address that no IPaddr2 of the user's own puts on the node."""
-        address = self.addresses[name]
-        theirs = (
-            parameters(each).get("ip")
-            for each in self.cib.iterfind("configuration/resources//primitive[@type='IPaddr2']")
-            if each.get("id") != local_of(name)
-        )
-        is_ours = self.kind(name) in ("", "ours", MOVE_IP)
-        return is_ours and bool(tables_of(address)) and address["address"] not in theirs
-
-    def leaving(self, to: str) -> Iterator[Command]:
-        """The way out; "" is back to what each resource replaced."""
-        for name in self.resources:
-            successor = self.successor(name, to)
-            if self.kind(name) == "ours":
-                yield self._do("delete", name) if successor is None else replacing(successor)
-            kind = self.kind(name) if successor is None else successor.get("type")
-            if kind == MOVE_IP and self.kind(local_of(name)):
-                yield self._do("delete", local_of(name))
-
-    def without_alerts(self) -> list[Command]:
-        """The last of the way out."""
-        return [self._do("no alert", alert.get("id", "")) for alert in self._alerts()]
-
-    def successor(self, name: str, to: str) -> ET.Element | None:
-        """The definition that takes the place of our resource, if any does.
+        Setup converts such a resource only if it has the ID of an IP resource. Under another ID,
+        it would remain and compete with the arbiter for the floating IP. A resource that is
+        converted must keep its floating IP and all of its route tables.
 
         Raises:
-            RefusedError: it is not said which, or that agent cannot move this address.
+            SetupError: A resource does not match, or several resources manage one floating IP.
         """
-        if self.kind(name) != "ours" or to == NOTHING:
-            return None
-        made, address = former(self.find(name)), self.addresses.get(name)
-        if made is None and not to:
-            raise RefusedError(
-                f"{name} replaced no other agent. Without one, its address stays on this node.\n"
-                f"Type: eip-agent setup --leave {NOTHING}    (or {AWSEIP}, or {MOVE_IP})"
-            )
-        if made is None:
-            kinds = {MOVE_IP if tables_of(each) else AWSEIP for each in self.addresses.values()}
-            if address is None or to not in kinds:
-                raise RefusedError(
-                    f"The agent does not know {name} as an address that {to} can move.\n"
-                    "Type: eip-agent status"
-                )
-            is_second = not tables_of(address) and address["private_ip_index"]
-            if is_second and "private_ip_address" not in self.options:
-                raise RefusedError(
-                    f"{name} is on a secondary private address, which awseip has to be told.\n"
-                    "Add: --option private_ip_address=ADDRESS"
-                )
-            nic = parameters(self.find(local_of(name))).get("nic", self.nic)
-            made = old_agent(name, address, nic)
-        # Tables may have been added since.
-        tables = ",".join(tables_of(address)) if address else ""
-        return with_parameters(
-            made, {**({"routing_table": tables} if tables else {}), **self.options}
-        )
-
-    def _do(self, change: str, *words: str | list[str]) -> Command:
-        return spelled(self.shell, change, *words)
-
-    def _alerts(self) -> list[ET.Element]:
-        return self.cib.findall(f"configuration/alerts/alert[@path='{ALERT_AGENT}']")
-
-    def refuse_other_movers(self) -> None:
-        """Two that move one address would fight, and one that is replaced must not lose any."""
-        every = self.cib.iterfind("configuration/resources//primitive")
-        olds = {p.get("id", ""): parameters(p) for p in every if p.get("type") in (AWSEIP, MOVE_IP)}
-        ips = {
-            its: g.get("elastic_ip") or g.get("ip") or g.get("address") for its, g in olds.items()
+        stock_resources = {
+            primitive.get("id", ""): get_parameters(primitive)
+            for primitive in self.cib.iterfind("configuration/resources//primitive")
+            if primitive.get("type") in _STOCK_AGENTS
         }
-        for (its, ip), name in itertools.product(ips.items(), self.resources):
-            address, twins = self.addresses[name], [one for one in ips if ips[one] == ip]
-            tables = list(filter(None, olds[its].get("routing_table", "").split(",")))
-            if twins[1:] and ip == address["address"]:
-                raise RefusedError(f"{' and '.join(twins)} all move {ip}.\nMake them one first.")
-            is_lost = its == name and not set(tables) <= set(tables_of(address))
-            if is_lost or (its == name) != (ip == address["address"]):
-                more = "".join(f" --route-table {table}" for table in tables)
-                raise RefusedError(
-                    f"Pacemaker has {its} for {ip}, but the arbiter has {name} for "
-                    f"{' '.join([address['address'], *tables_of(address)])}.\n"
-                    f"Type on your machine: eip-arbiter join {self.cluster_id} --address {ip} "
-                    f"--resource {its}{more}"
-                )
+        stock_ips = {
+            name: parameters.get("elastic_ip") or parameters.get("ip") or parameters.get("address")
+            for name, parameters in stock_resources.items()
+        }
+        for stock_id, stock_ip in stock_ips.items():
+            duplicates = [name for name, ip in stock_ips.items() if ip == stock_ip]
+            routing_table = stock_resources[stock_id].get("routing_table", "")
+            stock_tables = [table for table in routing_table.split(",") if table]
+            for name in self.resources:
+                ip = self.addresses[name]["address"]
+                tables = _get_route_tables(self.addresses[name])
+                if stock_ip == ip and len(duplicates) > 1:
+                    raise SetupError(
+                        f"Resources {' and '.join(duplicates)} manage the same IP, {ip}.\n"
+                        "Merge them into one resource, then run this command again."
+                    )
+                if stock_id == name:
+                    is_conflict = stock_ip != ip or not set(stock_tables) <= set(tables)
+                else:
+                    is_conflict = stock_ip == ip
+                if is_conflict:
+                    table_options = "".join(f" --route-table {table}" for table in stock_tables)
+                    raise SetupError(
+                        f"Pacemaker resource {stock_id} ({stock_ip}) does not match the arbiter's "
+                        f"configuration for {name} ({', '.join([ip, *tables])}).\n"
+                        f"On your workstation, run: eip-arbiter join {self.cluster_id} "
+                        f"--address {stock_ip} --resource {stock_id}{table_options}"
+                    )
 
-    def ties(self, service: str) -> Iterator[Command]:
-        """Yield the commands that place the addresses, then those that set `multiple-active`."""
-        neighbors = yield from self._place_with(service)
-        yield from self._kept_good(neighbors)
+    def add_resources(self, service: str) -> Iterator[Command]:
+        """Yield the commands that create or convert the resources and place them with the service.
 
-    def needs_ties(self, service: str) -> bool:
-        """Return True if a group or a constraint is missing between an address and the service."""
-        return any(self._place_with(service))
+        Raises:
+            SetupError: The service does not exist, or a local resource lacks a parameter.
+        """
+        yield from self.create_alert()
+        for name in self.resources:
+            primitive, local_id = self.find(name), _get_local_id(name)
+            if primitive is None:
+                yield self._build("create_arbiter_resource", id=name)
+            if self.needs_local_resource(name) and not self.exists(local_id):
+                parameters = self._build_local_parameters(name)
+                yield self._build("create_local_resource", id=local_id, parameters=parameters)
+            if primitive is not None and self.get_type(name) in _STOCK_AGENTS:
+                yield _build_replace_command(_convert_to_arbiter_resource(primitive))
+        placement, groups = self._place_resources(service)
+        yield from placement
+        yield from self._set_stop_unexpected(groups)
 
-    def _place_with(self, service: str) -> Generator[Command, None, list[str]]:
-        """Put each new address where the service is: into its group, or else by constraints.
+    def create_alert(self) -> Iterator[Command]:
+        """Yield the command that registers the alert agent, unless it is already registered."""
+        if not self._find_alerts():
+            yield self._build("create_alert", path=ALERT_AGENT)
+
+    def needs_local_resource(self, name: str) -> bool:
+        """Return True for an overlay IP, unless the operator has an `IPaddr2` resource for it."""
+        address = self.addresses[name]
+        primitives = self.cib.iterfind("configuration/resources//primitive[@type='IPaddr2']")
+        configured_ips = {
+            get_parameters(primitive).get("ip")
+            for primitive in primitives
+            if primitive.get("id") != _get_local_id(name)
+        }
+        will_use_arbiter = self.get_type(name) in ("", _ARBITER_AGENT, _AWS_VPC_MOVE_IP)
+        is_overlay = bool(_get_route_tables(address))
+        return will_use_arbiter and is_overlay and address["address"] not in configured_ips
+
+    def needs_placement(self, service: str) -> bool:
+        """Return True if a resource lacks the group or constraint that keeps it with `service`."""
+        commands, _ = self._place_resources(service)
+        return bool(commands)
+
+    def _build_local_parameters(self, name: str) -> list[str]:
+        """Return the `NAME=VALUE` parameters for the local resource of an IP resource."""
+        stock = get_parameters(self.find(name)) if self.get_type(name) == _AWS_VPC_MOVE_IP else {}
+        ip = self.addresses[name]["address"]
+        parameters = {
+            "ip": ip,
+            "cidr_netmask": "128" if ":" in ip else "32",
+            # The default interface of aws-vpc-move-ip is eth0.
+            "nic": stock.get("interface", "eth0") if stock else self.default_nic,
+            "iflabel": stock.get("iflabel", ""),
+            **self.options,
+        }
+        is_prefix_list = parameters["ip"].startswith("pl-")
+        if is_prefix_list or not parameters["nic"]:
+            raise SetupError(
+                f"Cannot determine the IP address or the network interface for {name}.\n"
+                "Pass them as options, for example: --option nic=ens5 --option ip=10.99.0.10"
+            )
+        return [f"{key}={value}" for key, value in parameters.items() if value]
+
+    def _place_resources(self, service: str) -> tuple[list[Command], dict[str, str]]:
+        """Place new IP resources with the service, and local resources with their IP resources.
 
         Returns:
-            The other resources that start and stop with the addresses.
+            The commands, and the group of each IP resource after they have run ("" for no group).
 
         Raises:
-            RefusedError: there is no such service.
+            SetupError: The service does not exist.
         """
-        target, new = self.find(service), [name for name in self.resources if self.is_new(name)]
-        groups = {name: self._group_of(name) for name in self.resources}
-        loose = [name for name in new if not groups[name]]
-        locals_ = [name for name in self.resources if self.needs_local(name)]
-        if target is None and service != NONE:
-            raise RefusedError(f"Pacemaker has no resource {service}.\nType: crm_mon -1")
-        if target is None and len(loose) + len(set(loose) & set(locals_)) > 1:
-            yield self._do("group", "service", loose)
-            groups.update(dict.fromkeys(loose, "service"))
-        for name in dict.fromkeys(groups[each] or each for each in new):
-            if target is None or service in (name, *self._members(name)):
-                continue
-            if target.tag == "group" and name in loose:
-                yield self._do("into", service, name, "before", self._members(service)[0])
-                groups[name] = service
-            elif target.tag in ("group", "primitive"):
-                yield from self._constraint("with", service, name)
-                yield from self._constraint("then", name, service)
-            else:
-                how = "with promoted" if is_promotable(target) else "with"
-                yield from self._constraint(how, name, service)
-        for name in locals_:
-            if not groups[name]:
-                # Before it, so that whatever is ordered after it finds both.
-                yield from self._constraint("with", local_of(name), name)
-                yield from self._constraint("then", local_of(name), name)
-            elif not self._group_of(local_of(name)):
-                yield self._do("into", groups[name], local_of(name), "after", name)
-        members = [m for g in groups.values() for m in self._members(g) if m not in groups]
-        return [*members, *map(local_of, locals_)]
+        service_element = self.find(service)
+        if service_element is None and service != _NO_SERVICE:
+            raise SetupError(f"Pacemaker has no resource named {service}.\nRun: crm_mon -1")
+        groups = {name: self._get_group(name) for name in self.resources}
+        new_resources = [name for name in self.resources if self.is_new(name)]
+        ungrouped = [name for name in new_resources if not groups[name]]
+        commands = []
+        if service_element is not None:
+            # A resource that is already in a group is placed by placing the whole group.
+            for name in dict.fromkeys(groups[resource] or resource for resource in new_resources):
+                if name == service or service in self._get_members(name):
+                    continue
+                if service_element.tag == "group" and name in ungrouped:
+                    position = ["before", self._get_members(service)[0]]
+                    commands.append(self._add_to_group(service, name, position))
+                    groups[name] = service
+                else:
+                    commands.extend(self._constrain_to_service(name, service_element))
+        elif len(ungrouped) > 1 or any(map(self.needs_local_resource, ungrouped)):
+            commands.append(self._build("create_group", id=_DEFAULT_GROUP, members=ungrouped))
+            groups.update(dict.fromkeys(ungrouped, _DEFAULT_GROUP))
+        for name in filter(self.needs_local_resource, self.resources):
+            commands.extend(self._place_local_resource(name, groups[name]))
+        return commands, groups
 
-    def _kept_good(self, names: list[str]) -> Iterator[Command]:
-        """After a split-brain, only the second copy is to stop. That needs Pacemaker 2.1.3."""
-        version = self.cib.find("configuration/crm_config//nvpair[@name='dc-version']")
-        numbers = ("" if version is None else version.get("value", "")).partition("-")[0]
-        release = [int(n) for n in re.findall("[0-9]+", numbers)[:3]]
-        said = ".//nvpair[@name='multiple-active']"
-        if release < [2, 1, 3] or self.cib.find(f"configuration/rsc_defaults/{said}") is not None:
+    def _constrain_to_service(self, name: str, service: ET.Element) -> Iterator[Command]:
+        """Yield the missing constraints between an IP resource, or its group, and the service."""
+        service_id = service.get("id", "")
+        if service.tag in ("group", "primitive"):
+            yield from self._create_constraint("colocate", service_id, name)
+            yield from self._create_constraint("start_before", name, service_id)
+        elif _is_promotable(service):
+            yield from self._create_constraint("colocate_with_promoted", name, service_id)
+        else:
+            yield from self._create_constraint("colocate", name, service_id)
+
+    def _place_local_resource(self, name: str, group: str) -> Iterator[Command]:
+        """Yield the commands that keep a local resource with the IP resource `name` in `group`."""
+        local_id = _get_local_id(name)
+        if not group:
+            # The local resource starts first, so that any resource that is ordered after the IP
+            # resource starts after both.
+            yield from self._create_constraint("colocate", local_id, name)
+            yield from self._create_constraint("start_before", local_id, name)
+        elif not self._get_group(local_id):
+            yield self._add_to_group(group, local_id, ["after", name])
+
+    def _add_to_group(self, group: str, name: str, position: list[str]) -> Command:
+        """Return the command that inserts a resource at `["before" or "after", member]`."""
+        return self._build("add_to_group", group=group, id=name, position=position)
+
+    def _create_constraint(self, action: str, first: str, second: str) -> Iterator[Command]:
+        """Yield the command that creates a constraint between two resources, unless it exists."""
+        relation = "then" if action == "start_before" else "with"
+        constraint_id = f"{first}-{relation}-{second}"
+        if not self.exists(constraint_id):
+            yield self._build(action, id=constraint_id, first=first, second=second)
+
+    def _set_stop_unexpected(self, groups: Mapping[str, str]) -> Iterator[Command]:
+        """Yield commands that set `multiple-active` on the resources that accompany the IPs.
+
+        With `stop_unexpected`, Pacemaker stops only the extra instance after a split-brain. That
+        value requires Pacemaker 2.1.3. An existing setting or resource default is not overridden.
+
+        Args:
+            groups: The group of each IP resource ("" for no group).
+        """
+        setting_xpath = ".//nvpair[@name='multiple-active']"
+        has_default = self.cib.find(f"configuration/rsc_defaults/{setting_xpath}") is not None
+        if has_default or _get_pacemaker_version(self.cib) < (2, 1, 3):
             return
+        members = [member for group in groups.values() for member in self._get_members(group)]
+        names = [member for member in members if member not in self.resources]
+        names += [_get_local_id(name) for name in self.resources if self.needs_local_resource(name)]
         for name in dict.fromkeys(names):
-            if (found := self.find(name)) is None or found.find(said) is None:
-                yield self._do("keep the good copy", name)
+            primitive = self.find(name)
+            if primitive is None or primitive.find(setting_xpath) is None:
+                yield self._build("set_stop_unexpected", id=name)
 
-    def _constraint(self, how: str, first: str, second: str) -> Iterator[Command]:
-        name = f"{first}-{how.partition(' ')[0]}-{second}"
-        if self.find(name) is None:
-            yield self._do(how, name, first, second)
+    # Removing arbiter resources
 
-    def _group_of(self, name: str) -> str:
+    def remove_resources(self, target_agent: str) -> Iterator[Command]:
+        """Yield the commands that replace or delete the resources; see `build_replacement`."""
+        for name in self.resources:
+            resource_type = self.get_type(name)
+            replacement = self.build_replacement(name, target_agent)
+            if replacement is not None:
+                yield _build_replace_command(replacement)
+                resource_type = replacement.get("type", "")
+            elif resource_type == _ARBITER_AGENT:
+                yield self._build("delete_resource", id=name)
+            # aws-vpc-move-ip adds the overlay IP to the network interface itself.
+            if resource_type == _AWS_VPC_MOVE_IP and self.exists(_get_local_id(name)):
+                yield self._build("delete_resource", id=_get_local_id(name))
+
+    def delete_alerts(self) -> Iterator[Command]:
+        """Yield the commands that unregister the alert agent."""
+        for alert in self._find_alerts():
+            yield self._build("delete_alert", id=alert.get("id", ""))
+
+    def build_replacement(self, name: str, target_agent: str) -> ET.Element | None:
+        """Return the stock agent definition that replaces an arbiter resource.
+
+        A resource that setup converted gets its original definition back.
+
+        Args:
+            name: The ID of the IP resource.
+            target_agent: The value of `--leave`: a stock agent, `_NO_AGENT`, or "" if omitted.
+
+        Returns:
+            A `primitive` element, or None for `_NO_AGENT` or if `name` is not an arbiter resource.
+
+        Raises:
+            SetupError: There is no original definition, and `target_agent` is missing or cannot
+                manage the floating IP.
+        """
+        if self.get_type(name) != _ARBITER_AGENT or target_agent == _NO_AGENT:
+            return None
+        primitive = read_original_definition(self.find(name))
+        if primitive is None:
+            self._check_target_agent(name, target_agent)
+            nic = get_parameters(self.find(_get_local_id(name))).get("nic", self.default_nic)
+            primitive = _create_stock_resource(name, self.addresses[name], nic)
+        # Route tables may have been added since the original definition was stored.
+        tables = _get_route_tables(self.addresses[name]) if name in self.addresses else []
+        parameters = {"routing_table": ",".join(tables)} if tables else {}
+        _set_attributes(primitive, "instance_attributes", {**parameters, **self.options})
+        return primitive
+
+    def _check_target_agent(self, name: str, target_agent: str) -> None:
+        """Raise `SetupError` unless a new stock agent definition can be built for a resource."""
+        if not target_agent:
+            raise SetupError(
+                f"Resource {name} has no previous resource agent to restore.\n"
+                f"To keep failover, pass --leave {_AWSEIP} or --leave {_AWS_VPC_MOVE_IP}.\n"
+                "To leave the floating IP on this node permanently, run: "
+                f"eip-agent setup --leave {_NO_AGENT}"
+            )
+        # If a cluster has both kinds of floating IP, either agent is accepted, and each resource
+        # gets the agent for its own kind.
+        usable_agents = set(map(_choose_stock_agent, self.addresses.values()))
+        address = self.addresses.get(name)
+        if address is None or target_agent not in usable_agents:
+            raise SetupError(
+                f"eip-agent reports no floating IP for {name} that {target_agent} can move.\n"
+                "Run: eip-agent status"
+            )
+        is_secondary = not _get_route_tables(address) and address["private_ip_index"]
+        if is_secondary and "private_ip_address" not in self.options:
+            raise SetupError(
+                f"Resource {name} uses a secondary private IP, which awseip needs as a parameter.\n"
+                "Run this command again with: --option private_ip_address=ADDRESS"
+            )
+
+    # Reading the CIB
+
+    def find(self, name: str) -> ET.Element | None:
+        """Return the resource or constraint with this ID, or None."""
+        return self.cib.find(f"configuration//*[@id='{name}']")
+
+    def exists(self, name: str) -> bool:
+        """Return True if the CIB has a resource or constraint with this ID."""
+        return self.find(name) is not None
+
+    def get_type(self, name: str) -> str:
+        """Return the type of a resource, or "" if the resource does not exist.
+
+        The type is `_ARBITER_AGENT`, the name of another agent such as "awseip", or else an XML tag
+        such as "group".
+        """
+        element = self.find(name)
+        if element is None:
+            return ""
+        if element.get("provider") == "eip-arbiter":
+            return _ARBITER_AGENT
+        return element.get("type", element.tag)
+
+    def is_new(self, name: str) -> bool:
+        """Return True if an IP resource is missing, or is an arbiter resource with no predecessor.
+
+        Such a resource inherits no group or constraints, so setup must place it with the service.
+        """
+        if self.get_type(name) == _ARBITER_AGENT:
+            return read_original_definition(self.find(name)) is None
+        return not self.exists(name)
+
+    def _get_group(self, name: str) -> str:
+        """Return the ID of the group that contains a resource, or "" if there is none."""
         group = self.cib.find(f"configuration/resources//group/primitive[@id='{name}']/..")
         return "" if group is None else group.get("id", "")
 
-    def _members(self, group: str) -> list[str]:
-        found = self.cib.iterfind(f"configuration/resources//group[@id='{group}']/primitive")
-        return [each.get("id", "") for each in found]
+    def _get_members(self, group: str) -> list[str]:
+        """Return the IDs of a group's members, or an empty list if there is no such group."""
+        members = self.cib.iterfind(f"configuration/resources//group[@id='{group}']/primitive")
+        return [member.get("id", "") for member in members]
 
-    def _local_parameters(self, name: str) -> list[str]:
-        old = parameters(self.find(name)) if self.kind(name) == MOVE_IP else {}
-        ip = self.addresses[name]["address"]
-        nic = old.get("interface", "eth0" if old else self.nic)
-        given = {"ip": ip, "cidr_netmask": "128" if ":" in ip else "32", "nic": nic}
-        given |= {"iflabel": old.get("iflabel", ""), **self.options}
-        if not given["nic"] or given["ip"].startswith("pl-"):
-            raise RefusedError(
-                f"It is not clear which address {name} needs on which network interface.\n"
-                "Add, for example: --option nic=ens5 --option ip=10.99.0.10"
-            )
-        return [f"{key}={value}" for key, value in given.items() if value]
+    def _find_alerts(self) -> list[ET.Element]:
+        return self.cib.findall(f"configuration/alerts/alert[@path='{ALERT_AGENT}']")
+
+    def _build(self, action: str, **fields: str | list[str]) -> Command:
+        return build_shell_command(self.shell, action, **fields)
 
 
-def local_of(name: str) -> str:
-    """The resource that puts an overlay address on the node's interface."""
+# Properties of the cluster, of resources and of floating IPs
+
+
+def is_in_maintenance_mode(cib: ET.Element) -> bool:
+    """Return True if the whole cluster is in maintenance mode."""
+    nvpairs = cib.iterfind(MAINTENANCE_MODE_XPATH)
+    return any(nvpair.get("value", "").lower() in TRUE_VALUES for nvpair in nvpairs)
+
+
+def get_parameters(primitive: ET.Element | None) -> dict[str, str]:
+    """Return the parameters that are set directly on a resource, by name."""
+    nvpairs = () if primitive is None else primitive.iterfind("instance_attributes/nvpair")
+    return {nvpair.get("name", ""): nvpair.get("value", "") for nvpair in nvpairs}
+
+
+def _get_pacemaker_version(cib: ET.Element) -> tuple[int, ...]:
+    """Return the DC's version, such as (2, 1, 5) for "2.1.5-a3f44794f94", or () if unknown."""
+    nvpair = cib.find("configuration/crm_config//nvpair[@name='dc-version']")
+    release = "" if nvpair is None else nvpair.get("value", "").partition("-")[0]
+    return tuple(int(number) for number in re.findall("[0-9]+", release)[:3])
+
+
+def _is_promotable(resource: ET.Element) -> bool:
+    """Return True for a promotable clone, including the legacy `master` element."""
+    nvpair = resource.find("meta_attributes/nvpair[@name='promotable'][@value='true']")
+    return resource.tag == "master" or nvpair is not None
+
+
+def _get_local_id(name: str) -> str:
+    """Return the ID of the local resource that belongs to an IP resource."""
     return f"{name}-local"
 
 
-def is_promotable(top: ET.Element) -> bool:
-    """Whether it is a clone with a promoted role."""
-    says = top.find("meta_attributes/nvpair[@name='promotable'][@value='true']")
-    return top.tag == "master" or says is not None
+def _get_route_tables(address: Mapping[str, Any]) -> list[str]:
+    """Return the route table IDs of an overlay IP, or an empty list for an Elastic IP.
 
-
-MAINTENANCE = "configuration/crm_config//nvpair[@name='maintenance-mode']"
-_MARK, _LEAVING = "eip-agent-setup", "-"
-_FRESH_SECONDS = 3600
-
-
-class ElsewhereError(RefusedError):
-    """It has to be run on another node."""
-
-
-class Mark(NamedTuple):
-    """A setup that has begun: when, for which service (or to leave), and what runs on its node."""
-
-    node: str
-    began: int
-    service: str
-    running: list[str]
-
-
-@dataclass(frozen=True)
-class Steps:
-    """`before` and `after` the scheduler's word that it would leave all `running` as it is.
-
-    `successors` must find their address here first. `elsewhere`: nodes that have more to do.
+    The `allocation_id` of an overlay IP has the form `rtb-1,rtb-2:10.99.0.10/32`.
     """
-
-    before: list[Command]
-    after: list[Command]
-    running: list[str] = field(default_factory=list)
-    successors: list[ET.Element] = field(default_factory=list, compare=False)
-    note: str = ""
-    elsewhere: list[str] = field(default_factory=list)
+    tables = str(address["allocation_id"]).partition(":")[0]
+    return tables.split(",") if tables.startswith("rtb-") else []
 
 
-@dataclass(frozen=True)
-class Situation:
-    """`shown` is what `crm_mon` prints, `status` the agent's, `now` seconds since the epoch."""
-
-    plan: Plan
-    shown: ET.Element
-    status: Mapping[str, Any]
-    here: str
-    now: int
-    asked: argparse.Namespace
-
-    def coming(self) -> Steps:
-        """The way in."""
-        plan, mark = self.plan, self._resumed()
-        service = self.asked.service or (mark.service if mark and mark.service != _LEAVING else "")
-        if not service:
-            service = NONE if all(map(plan.kind, plan.resources)) else plan.service()
-        plan.refuse_other_movers()
-        left = [name for name in plan.resources if self._is_left(name, service)]
-        if not (left or mark):
-            return Steps([], [*plan.coming(""), *self._unmark()])
-        places = {name: self._place(name, service) for name in left if not mark}
-        mine = self._mine(mark, places) or list(plan.resources)
-        part = replace(plan, resources=mine)
-        # Where nothing runs yet, there is nothing to adopt: Pacemaker starts it afterwards.
-        is_used = any(plan.addresses[name]["active_node"] or not plan.is_new(name) for name in mine)
-        running = mark.running if mark else mine if is_used or service != NONE else []
-        adopted = [*running, *(local_of(name) for name in running if part.needs_local(name))]
-        starts = [["crm_resource", "--force-start", "--resource", name] for name in adopted]
-        steps = self._around(mark, service, running, [*part.coming(service), *starts], adopted)
-        if not running:
-            steps.after.append(["crm_resource", "--wait"])
-        new, note = ", ".join(filter(plan.is_new, mine)), "will run where {} runs."
-        if service == NONE:
-            note = "will be tied to no service. To tie it later: eip-agent setup --with RESOURCE"
-        elsewhere = sorted({*places.values()} - {self.here})
-        return replace(steps, note=new and f"{new} {note.format(service)}", elsewhere=elsewhere)
-
-    def leaving(self, farewell: list[Command]) -> Steps:
-        """The way out; `farewell` ends the agent, once no resource needs it."""
-        plan, mark = self.plan, self._resumed()
-        ours = [name for name in plan.resources if plan.kind(name) == "ours"]
-        if not (ours or mark):
-            return Steps([], [*plan.without_alerts(), *self._unmark(), *farewell])
-        places = {
-            name: min(find_assigned_nodes(self.shown, name), default=self.here) for name in ours
-        }
-        mine = self._mine(mark, places)
-        running = mark.running if mark else [n for n in mine if find_assigned_nodes(self.shown, n)]
-        # Who gives up a setup half way goes back to what was there: perhaps nothing.
-        part, gives_up = replace(plan, resources=mine), mark and mark.service != _LEAVING
-        to = self.asked.leave or (NOTHING if gives_up and all(map(plan.is_new, mine)) else "")
-        # What was deleted must be forgotten too: Pacemaker would stop it as an orphan.
-        known = {get_base_name(each) for each in plan.cib.iter("lrm_resource")}
-        looked = [n for n in [*mine, *map(local_of, mine)] if n in known or plan.kind(n)]
-        steps = self._around(mark, _LEAVING, running, list(part.leaving(to)), looked)
-        successors = (part.successor(name, to) for name in running)
-        elsewhere = sorted({node for name, node in places.items() if name not in mine})
-        return replace(
-            steps,
-            after=steps.after + ([] if elsewhere else [*plan.without_alerts(), *farewell]),
-            successors=[each for each in successors if each is not None],
-            elsewhere=elsewhere,
-        )
-
-    def _is_left(self, name: str, service: str) -> bool:
-        if self.plan.kind(name) != "ours":
-            return self.plan.kind(name) in ("", AWSEIP, MOVE_IP)
-        return service != NONE and replace(self.plan, resources=[name]).needs_ties(service)
-
-    def _place(self, name: str, service: str) -> str:
-        """The node that has an address and its service, or else this one."""
-        target = self.plan.find(service) if self.plan.is_new(name) else None
-        is_single = target is not None and (target.tag != "clone" or is_promotable(target))
-        about = [each for each in [name, *([service] if is_single else [])] if self.plan.kind(each)]
-        if stopped := [each for each in about if not find_assigned_nodes(self.shown, each)]:
-            raise RefusedError(f"{stopped[0]} is not running.\nStart it first.")
-        nodes = sorted({node for each in about for node in find_assigned_nodes(self.shown, each)})
-        if nodes[1:]:
-            raise RefusedError(
-                f"{' and '.join(about)} run on several nodes: {', '.join(nodes)}.\n"
-                "Move them to one, and type the command again."
-            )
-        holder = self.status["node_names"].get(self.plan.addresses[name]["active_node"])
-        return str(nodes[0] if nodes else holder or self.here)
-
-    def _mine(self, mark: Mark | None, places: Mapping[str, str]) -> list[str]:
-        names = [name for name, node in places.items() if node == self.here]
-        there = mark.node if mark else self.here if names else min(places.values())
-        if there != self.here:
-            raise ElsewhereError(f"{there} is the active node.\nType the command there first.")
-        return [n for n in self.plan.resources if n in names or (mark and n in mark.running)]
-
-    def _marks(self) -> list[Mark]:
-        found = []
-        for node in self.plan.cib.iterfind("configuration/nodes/node"):
-            for pair in node.iterfind(f"instance_attributes/nvpair[@name='{_MARK}']"):
-                began, service, *running = [*pair.get("value", "").split(), "", ""]
-                at = int(began) if began.isdecimal() else 0
-                found.append(Mark(node.get("uname", ""), at, service, [*filter(None, running)]))
-        return found
-
-    def _resumed(self) -> Mark | None:
-        """The setup whose maintenance lasts."""
-        mark = next(iter(self._marks()), None) if is_in_maintenance(self.plan.cib) else None
-        if mark and self.asked.yes and self.now - mark.began > _FRESH_SECONDS:
-            raise RefusedError(
-                "A setup began more than an hour ago, so the maintenance mode may be somebody "
-                f"else's by now.\nType the command on {mark.node}, without --yes."
-            )
-        return mark
-
-    def _unmark(self) -> list[Command]:
-        return [_attribute(mark.node, "--delete") for mark in self._marks()]
-
-    def _around(
-        self,
-        mark: Mark | None,
-        service: str,
-        running: list[str],
-        changes: list[Command],
-        looked: list[str],
-    ) -> Steps:
-        """Maintenance mode around the changes; Pacemaker then finds each resource running."""
-        on, off = (spelled(self.plan.shell, "maintenance", value) for value in ("true", "false"))
-        if not mark and is_in_maintenance(self.plan.cib):
-            end = shlex.join(off)
-            raise RefusedError(f"Somebody has put the cluster in maintenance mode.\nType: {end}")
-        said = " ".join([str(self.now), service, *running])
-        begin = [] if mark else [*self._unmark(), _attribute(self.here, "--update", said), on]
-        looks = [["crm_resource", "--refresh", "--force", "--resource", name] for name in looked]
-        return Steps(begin + changes + looks, [off, _attribute(self.here, "--delete")], running)
+def _choose_stock_agent(address: Mapping[str, Any]) -> str:
+    """Return the stock agent that can move this kind of floating IP."""
+    return _AWS_VPC_MOVE_IP if _get_route_tables(address) else _AWSEIP
 
 
-def is_in_maintenance(cib: ET.Element) -> bool:
-    """Whether the whole cluster is."""
-    return any(pair.get("value", "").lower() in TRUE_VALUES for pair in cib.iterfind(MAINTENANCE))
+# Resource definitions as XML
 
 
-def _attribute(node: str, *change: str) -> Command:
-    return ["crm_attribute", "--node", node, "--name", _MARK, *change]
+def _convert_to_arbiter_resource(primitive: ET.Element) -> ET.Element:
+    """Return an arbiter resource that replaces `primitive` and stores its definition.
+
+    The ID, the meta attributes and the utilization are kept, so that constraints and other
+    references to the resource remain valid.
+    """
+    original = copy.deepcopy(primitive)
+    for element in original.iter():
+        element.text = element.tail = None  # Remove the indentation.
+    converted = _create_primitive(original.get("id", ""), "eip-arbiter", "eip", _ARBITER_OPERATIONS)
+    for section in original:
+        if section.tag in ("meta_attributes", "utilization"):
+            converted.append(copy.deepcopy(section))
+    encoded = base64.b64encode(ET.tostring(original)).decode()
+    attributes = {"multiple-active": "block", _ORIGINAL_ATTRIBUTE: encoded}
+    _set_attributes(converted, "meta_attributes", attributes)
+    return converted
+
+
+def read_original_definition(primitive: ET.Element | None) -> ET.Element | None:
+    """Return the definition that an arbiter resource replaced, or None if missing or invalid.
+
+    Only a stock agent with the same resource ID is valid. Otherwise, a user who may only write
+    meta attributes could make setup run an arbitrary resource agent as root.
+    """
+    if primitive is None:
+        return None
+    nvpair = primitive.find(f"meta_attributes/nvpair[@name='{_ORIGINAL_ATTRIBUTE}']")
+    if nvpair is None:
+        return None
+    try:
+        original = ET.fromstring(base64.b64decode(nvpair.get("value", "")))  # noqa: S314 - from the CIB
+    except (ValueError, ET.ParseError):
+        return None
+    is_valid = (
+        original.tag == "primitive"
+        and original.get("id") == primitive.get("id")
+        and original.get("class") == "ocf"
+        and original.get("provider") == "heartbeat"
+        and original.get("type") in _STOCK_AGENTS
+    )
+    return original if is_valid else None
+
+
+def _create_stock_resource(name: str, address: Mapping[str, Any], nic: str) -> ET.Element:
+    """Return a stock agent definition for a floating IP. The caller adds any route tables."""
+    agent = _choose_stock_agent(address)
+    if agent == _AWS_VPC_MOVE_IP:
+        parameters = {"ip": address["address"], "interface": nic}
+    else:
+        parameters = {"elastic_ip": address["address"], "allocation_id": address["allocation_id"]}
+    primitive = _create_primitive(name, "heartbeat", agent, _STOCK_OPERATIONS)
+    _set_attributes(primitive, "instance_attributes", parameters)
+    return primitive
+
+
+def _create_primitive(
+    name: str, provider: str, agent: str, operations: Mapping[str, tuple[str, str]]
+) -> ET.Element:
+    """Return an OCF `primitive` element, given the interval and the timeout of each operation."""
+    attributes = {"id": name, "class": "ocf", "provider": provider, "type": agent}
+    primitive = ET.Element("primitive", attributes)
+    section = ET.SubElement(primitive, "operations")
+    for operation, (interval, timeout) in operations.items():
+        op_id = f"{name}-{operation}-interval-{interval}"
+        ET.SubElement(section, "op", id=op_id, name=operation, interval=interval, timeout=timeout)
+    return primitive
+
+
+def _set_attributes(primitive: ET.Element, tag: str, values: Mapping[str, str]) -> None:
+    """Add or replace values in a resource's `instance_attributes` or `meta_attributes`."""
+    section = primitive.find(tag)
+    if section is None:
+        section = ET.SubElement(primitive, tag, id=f"{primitive.get('id')}-{tag}")
+    section[:] = [nvpair for nvpair in section if nvpair.get("name") not in values]
+    for name, value in values.items():
+        ET.SubElement(section, "nvpair", id=f"{section.get('id')}-{name}", name=name, value=value)
+
+
+# Command syntax
+
+_SHELL_TEMPLATES = {
+    "pcs": {
+        "set_maintenance_mode": "property set maintenance-mode={value}",
+        "create_alert": "alert create id=eip-agent path={path}",
+        "delete_alert": "alert remove {id}",
+        "create_arbiter_resource": "resource create {id} ocf:eip-arbiter:eip "
+        "op start timeout=60s monitor interval=10s meta multiple-active=block",
+        "create_local_resource": "resource create {id} ocf:heartbeat:IPaddr2 "
+        "{parameters} op monitor interval=10s",
+        # Without --force, both shells would stop the resource first.
+        "delete_resource": "resource delete --force {id}",
+        "set_stop_unexpected": "resource meta {id} multiple-active=stop_unexpected",
+        "create_group": "resource group add {id} {members}",
+        "add_to_group": "resource group add {group} {id} --{position}",
+        "colocate": "constraint colocation add {first} with {second} id={id}",
+        "colocate_with_promoted": "constraint colocation add {first} "
+        "with Promoted {second} id={id}",
+        "start_before": "constraint order {first} then {second} id={id}",
+        "sync_corosync_conf": "cluster sync corosync",
+    },
+    "crm": {
+        "set_maintenance_mode": "configure property maintenance-mode={value}",
+        "create_alert": "configure alert eip-agent {path}",
+        "delete_alert": "configure delete {id}",
+        "create_arbiter_resource": "configure primitive {id} ocf:eip-arbiter:eip "
+        "op start timeout=60s interval=0 op monitor interval=10s meta multiple-active=block",
+        "create_local_resource": "configure primitive {id} ocf:heartbeat:IPaddr2 "
+        "params {parameters} op monitor interval=10s",
+        "delete_resource": "--force configure delete {id}",
+        "set_stop_unexpected": "resource meta {id} set multiple-active stop_unexpected",
+        "create_group": "configure group {id} {members}",
+        "add_to_group": "configure modgroup {group} add {id} {position}",
+        "colocate": "configure colocation {id} inf: {first} {second}",
+        "colocate_with_promoted": "configure colocation {id} inf: {first} {second}:Promoted",
+        "start_before": "configure order {id} Mandatory: {first} {second}",
+        "sync_corosync_conf": "corosync push",
+    },
+}
+
+
+def build_shell_command(shell: str, action: str, **fields: str | list[str]) -> Command:
+    """Return the command for an action in the syntax of a cluster shell.
+
+    Args:
+        shell: `pcs` or `crm`.
+        action: The name of a template in `_SHELL_TEMPLATES`.
+        **fields: The values of the template's fields. A list expands to several arguments.
+    """
+    quoted = {
+        name: shlex.quote(value) if isinstance(value, str) else shlex.join(value)
+        for name, value in fields.items()
+    }
+    return [shell, *shlex.split(_SHELL_TEMPLATES[shell][action].format(**quoted))]
+
+
+def _build_replace_command(primitive: ET.Element) -> Command:
+    """Return the `cibadmin` command that replaces the definition of a resource.
+
+    Neither `pcs` nor `crm` can change the agent of a resource. They would have to delete the
+    resource, which also deletes its constraints.
+    """
+    xml = ET.tostring(primitive, "unicode")
+    return ["cibadmin", "--replace", "--scope", "resources", "--xml-text", xml]
+
+
+def _build_marker_command(node: str, *options: str) -> Command:
+    """Return the `crm_attribute` command that updates or deletes a node's `SetupMarker`."""
+    return ["crm_attribute", "--node", node, "--name", _MARKER_ATTRIBUTE, *options]
