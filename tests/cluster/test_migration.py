@@ -60,7 +60,7 @@ def test_the_page_migrates_a_cluster_without_a_move_and_without_a_restart(
     await_followed(migration, "eip")
     said = migration.set_up("migration.md", "on the active node", killed=True)
     await_followed(migration)
-    assert "this node is set up for a failover" in said
+    assert "This node is set up for a failover" in said
     assert all(kept in configured(migration) for kept in ('value="7"', 'rsc="eip"'))
     migration.await_well()
     assert "Nothing to change." in migration.type_on(migration.nodes[1], "eip-agent", "setup")[1]

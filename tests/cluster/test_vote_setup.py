@@ -77,7 +77,9 @@ def test_corosync_runs_as_before_until_both_nodes_cast_the_vote(web: Voting) -> 
 
 def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> None:
     said = web.setup("n2", "--quorum-device", "--yes")
-    assert "each node that runs casts it" in said
+    assert (
+        "each node that runs casts it" in web.type_on("n2", "eip-agent", "doctor", "--verbose")[1]
+    )
     assert "\nfailure" not in said
     assert [web.flags(node) for node in web.cluster.nodes] == [{"Quorate", "Qdevice"}] * 2
     one, other, policy, constraints = web.state()
