@@ -99,7 +99,7 @@ class Files:
                 path.write_text(listed(fencer if target == "n1" else "fence"))
         settings = self.settings(node, (resource,))
         holders = {resource: holder} if holder else {}
-        return predict_placements(Cib.live(settings, str(self.scratch)), holders)[resource]
+        return predict_placements(Cib.copy_live(settings, str(self.scratch)), holders)[resource]
 
 
 NOT_HERE = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"

@@ -65,7 +65,7 @@ class Cib:
             self.root = root
 
     @classmethod
-    def live(cls, settings: Settings, folder: str) -> Cib:
+    def copy_live(cls, settings: Settings, folder: str) -> Cib:
         """A copy of what the cluster has now; of a large one, what bears on the resources."""
         root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
         if _size(root) > _FEW:
@@ -80,30 +80,30 @@ class Cib:
     @cached_property
     def crm_mon(self) -> str:
         """What `crm_mon` prints of it."""
-        return self.ask("crm_mon", "-1", "--output-as=xml").output
+        return self.run("crm_mon", "-1", "--output-as=xml").output
 
     @cached_property
-    def shown(self) -> ET.Element:
+    def status(self) -> ET.Element:
         """The same, parsed."""
         return parse_xml(self.crm_mon, "crm_mon")
 
-    def ask(self, program: str, *arguments: str, good: Collection[int] = (0,)) -> CommandResult:
+    def run(self, program: str, *arguments: str, good: Collection[int] = (0,)) -> CommandResult:
         """Has one of Pacemaker's tools read this copy."""
         places = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
         return check_command(program, *arguments, good=good, environment=places)
 
-    def option(self, name: str) -> str:
+    def get_option(self, name: str) -> str:
         """A cluster option; empty where it is not set."""
         return self._value("crm_attribute", "--type=crm_config", "--query", "--quiet", "-n", name)
 
-    def parameter(self, resource: str, name: str, *options: str) -> str:
+    def get_parameter(self, resource: str, name: str, *options: str) -> str:
         """A resource's parameter in force; empty where it is not set."""
         query = "--resource", resource, *options, "--get-parameter", name
         return self._value("crm_resource", *query)
 
-    def meta(self, resource: str, name: str) -> str:
+    def get_meta(self, resource: str, name: str) -> str:
         """The same for a meta attribute."""
-        return self.parameter(resource, name, "--meta")
+        return self.get_parameter(resource, name, "--meta")
 
     def with_attributes(self, name: str, values: Mapping[str, Mapping[str, str]]) -> Cib:
         """Another copy under that name, in which nodes have these attributes."""
@@ -112,7 +112,7 @@ class Cib:
             _set_attributes(changed, node, attributes, f"eip-agent-{name}-{node}")
         return Cib(self.settings, self._folder, name, changed)
 
-    def transitions(self, failed: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
+    def simulate(self, failed: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
         """The CIB after each transition if these nodes failed; each lasts until the next one."""
         if (size := _size(self.root)) > _MANY:
             raise ClusterTooLargeError(
@@ -125,16 +125,16 @@ class Cib:
             after = Cib(self.settings, self._folder, f"after-{number % 2}")
             files = f"--xml-file={before.path}", f"--save-output={after.path}"
             graph = f"--save-graph={after.path}.graph"
-            before.ask("crm_simulate", *options, *files, graph, *failing)
+            before.run("crm_simulate", *options, *files, graph, *failing)
             yield after
             before, failing = after, []
 
-    def graph(self) -> ET.Element:
+    def read_graph(self) -> ET.Element:
         """What Pacemaker did in the transition that led to this copy."""
         return _simulated(f"{self.path}.graph")
 
     def _value(self, program: str, *arguments: str) -> str:
-        done = self.ask(program, *arguments, good=(0, *_UNSET))
+        done = self.run(program, *arguments, good=(0, *_UNSET))
         return done.output.strip() if done.status == 0 else ""
 
 
@@ -253,18 +253,18 @@ class Simulation:
             values[node][f"last-failure-{name}#start_0"] = str(int(time.time()))
         supposed = self.cib.with_attributes("supposed", values) if values else self.cib
         after, fenced = self._converged(supposed, case)
-        hoped = self._places(self._promoted(after, case).shown, case)
+        hoped = self._places(self._promoted(after, case).status, case)
         return SimulationResult(
-            self._places(after.shown, case), hoped, fenced, devices(after.shown)
+            self._places(after.status, case), hoped, fenced, devices(after.status)
         )
 
     def _promoted(self, after: Cib, case: Scenario) -> Cib:
         """What follows if the copies that only start now get a score for their promotion."""
         scores: dict[str, dict[str, str]] = {}
-        for name, node in find_unpromoted(after.shown) - find_unpromoted(self.now):
+        for name, node in find_unpromoted(after.status) - find_unpromoted(self.now):
             if node not in find_running_nodes(self.now, name):
                 scores.setdefault(node, {})[f"master-{name}"] = "1"
-        if not scores or all(find_running_nodes(after.shown, name) for name in self._names):
+        if not scores or all(find_running_nodes(after.status, name) for name in self._names):
             return after
         scored = after.with_attributes("hoped", scores)
         return self._converged(scored, Scenario(frozenset(), case.quorate))[0]
@@ -276,10 +276,10 @@ class Simulation:
     def _converged(self, cib: Cib, case: Scenario) -> tuple[Cib, frozenset[str]]:
         """The CIB once nothing is left to do, and the nodes that are fenced on the way."""
         before, fenced = None, frozenset[str]()
-        for after in cib.transitions(case.failed, case.quorate):
+        for after in cib.simulate(case.failed, case.quorate):
             if get_cluster_options(self.now).get(get_fencing_option_name(self.now)) == "true":
-                fenced |= _fenced(after.graph())
-            places = self._places(after.shown, case), find_unpromoted(after.shown)
+                fenced |= _fenced(after.read_graph())
+            places = self._places(after.status, case), find_unpromoted(after.status)
             if places == before:
                 return after, fenced
             before = places

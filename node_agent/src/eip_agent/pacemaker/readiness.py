@@ -69,7 +69,7 @@ def copy_cib(settings: Settings) -> CibCopy:
     folder = os.path.join(os.path.dirname(settings.socket), "scheduler")
     shutil.rmtree(folder, ignore_errors=True)
     os.makedirs(folder, mode=0o700)
-    cib = Cib.live(settings, folder)
+    cib = Cib.copy_live(settings, folder)
     return CibCopy(cib.root, partial(predict_placements, cib))
 
 

@@ -217,7 +217,7 @@ class FencingForecast:
         self._listed: dict[str, frozenset[str]] = {}
         self._trouble = ""
 
-    def fence(self, case: Scenario, *more: str) -> FenceResult:
+    def predict(self, case: Scenario, *more: str) -> FenceResult:
         """Whether all nodes would be fenced that have to be, before anything else starts.
 
         A device that has failed to start, and is tried again, may be of no use.
@@ -314,11 +314,11 @@ class FencingForecast:
         return self._covers(device, target)
 
     def _covers(self, device: str, target: str) -> bool | None:
-        check = self._cib.parameter(device, "pcmk_host_check")
+        check = self._cib.get_parameter(device, "pcmk_host_check")
         if check == "none":
             return True
-        hosts = _BETWEEN.split(self._cib.parameter(device, "pcmk_host_list"))
-        pairs = _BETWEEN.split(self._cib.parameter(device, "pcmk_host_map"))
+        hosts = _BETWEEN.split(self._cib.get_parameter(device, "pcmk_host_list"))
+        pairs = _BETWEEN.split(self._cib.get_parameter(device, "pcmk_host_map"))
         names = {name.lower() for name in (*hosts, *(re.split("[:=]", pair)[0] for pair in pairs))}
         if check in ("", "static-list") and names - {""}:
             return target.lower() in names
@@ -326,8 +326,8 @@ class FencingForecast:
 
     def _has_watchdog(self, target: str, devices: Mapping[str, frozenset[str]]) -> bool:
         """Whether the node's own watchdog does it, which the others only wait for."""
-        seconds = self._cib.option("stonith-watchdog-timeout")
-        if _OFF.match(seconds) or self._cib.option("have-watchdog") != "true":
+        seconds = self._cib.get_option("stonith-watchdog-timeout")
+        if _OFF.match(seconds) or self._cib.get_option("have-watchdog") != "true":
             return False
         return _WATCHDOG not in devices or self._covers(_WATCHDOG, target) is not False
 
@@ -372,7 +372,7 @@ class _Question:
 
     def __init__(self, cib: Cib, holders: Mapping[str, str]) -> None:
         self._cib, self._holders, settings = cib, holders, cib.settings
-        self._root = cib.shown
+        self._root = cib.status
         self._view = parse_crm_mon(cib.crm_mon, settings.node_name, settings.resources)
         if self._view.state in ("offline", "unknown"):
             raise CommandError(f"crm_mon does not say how {settings.node_name} is")
@@ -387,7 +387,7 @@ class _Question:
         """A resource, its group, and what is tied to it and runs with it now."""
         whole = find_group_or_self(self._root, name)
         query = "--resource", name, "--stack", "--output-as=xml"
-        done = self._cib.ask("crm_resource", *query, good=(0, _NO_SUCH, _USAGE))
+        done = self._cib.run("crm_resource", *query, good=(0, _NO_SUCH, _USAGE))
         # Pacemaker 2.0 cannot say it so: there only the group counts.
         text = "" if done.status == _USAGE else done.output
         stack = parse_xml(text or "<none/>", "crm_resource")
@@ -498,7 +498,7 @@ class _Question:
         if not NAME_PATTERN.match(place):
             message = "it would run on a node whose name no report can carry"
             return None, Reason(ReasonCode.NODE_NAME_UNSUPPORTED, message)
-        fenced, why = self._fencers.fence(case)
+        fenced, why = self._fencers.predict(case)
         if not fenced:
             return (None if fenced is None else ""), why
         why = self._fails_again((name,), case, place)

@@ -38,7 +38,7 @@ def could_take_over(cib: Path, node: str, resource: str) -> str:
     )
     folder = cib.with_name(node)
     folder.mkdir()
-    chance = chances_of(Cib.live(settings, str(folder)), {})[resource]
+    chance = chances_of(Cib.copy_live(settings, str(folder)), {})[resource]
     found = judge_chance(resource, chance, node, ())
     return "no" if f"{node} cannot take {resource} over" in found.found else found.level
 

@@ -15,14 +15,14 @@ def test_a_command_that_fails_is_no_answer_and_says_so_in_its_own_words(files: F
     settings = files.settings("n2", ("eip", "web"))
     why = r"^cibadmin: exit status 4: Call failed \(-13\): Permission denied$"
     with pytest.raises(CommandError, match=why):
-        Cib.live(settings, str(files.scratch))
+        Cib.copy_live(settings, str(files.scratch))
 
 
 def test_a_missing_command_is_no_answer(files: Files) -> None:
     files.commands.hide("cibadmin")
     settings = files.settings("n2", ("eip",))
     with pytest.raises(CommandError, match=r"^cibadmin: cannot be run: No such file or directory$"):
-        Cib.live(settings, str(files.scratch))
+        Cib.copy_live(settings, str(files.scratch))
 
 
 def test_a_cib_that_is_not_shown_as_a_whole_is_not_simulated(files: Files) -> None:

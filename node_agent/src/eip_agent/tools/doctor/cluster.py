@@ -157,26 +157,26 @@ def _properties(cib: Cib, view: ClusterView) -> Iterator[Finding]:
         ("maintenance-mode", "Pacemaker starts and stops nothing"),
         ("stop-all-resources", "Pacemaker runs nothing"),
     ):
-        if get_cluster_options(cib.shown).get(option) == "true":
+        if get_cluster_options(cib.status).get(option) == "true":
             text = f"{option} is on: {found}"
             yield failure("Pacemaker mode", text, f"pcs property set {option}=false")
-    if next(cib.transitions()).graph().get("failed-start-offset") != "INFINITY":
+    if next(cib.simulate()).read_graph().get("failed-start-offset") != "INFINITY":
         text = "start-failure-is-fatal is false: a start that was refused is tried for ever"
         yield warning("Pacemaker mode", text, "pcs property unset start-failure-is-fatal")
-    policy = get_cluster_options(cib.shown).get("no-quorum-policy", "unknown to crm_mon")
+    policy = get_cluster_options(cib.status).get("no-quorum-policy", "unknown to crm_mon")
     yield ok("Pacemaker quorum policy", f"no-quorum-policy is {policy}")
 
 
 def _fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     """Fencing may be by devices or by the watchdog alone: Pacemaker itself tells if it has any."""
     complaints = _complaints(cib)
-    name = get_fencing_option_name(cib.shown)
-    enabled = get_cluster_options(cib.shown).get(name)
+    name = get_fencing_option_name(cib.status)
+    enabled = get_cluster_options(cib.status).get(name)
     about_fencing = [text for text in complaints if _FENCING.search(text)]
     if enabled == "true" and about_fencing:
         text = f"Pacemaker starts nothing: {about_fencing[0]}"
         todo = f"configure fencing, or pcs property set {name}=false"
-        if name != _NEWER_NAME and cib.option(_NEWER_NAME):
+        if name != _NEWER_NAME and cib.get_option(_NEWER_NAME):
             text += f"; {_NEWER_NAME} is set, but this version of Pacemaker does not know it"
         yield failure(_FENCE, text, todo)
     elif complaints:
@@ -194,7 +194,7 @@ def _fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
 
 def _complaints(cib: Cib) -> list[str]:
     """What `crm_verify` calls an error; none where the configuration is valid."""
-    done = cib.ask("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _INVALID))
+    done = cib.run("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _INVALID))
     return (
         (_LOGGED.findall(done.combined_output) or [" ".join(done.combined_output.split())])
         if done.status
@@ -205,9 +205,9 @@ def _complaints(cib: Cib) -> list[str]:
 def _fencers(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     """Pacemaker has no complaint even of a device that fences nobody."""
     check_cib_complete(cib.root)
-    fencers = FencingForecast(Simulation(cib, cib.shown, cib.settings.resources))
+    fencers = FencingForecast(Simulation(cib, cib.status, cib.settings.resources))
     verdicts = {
-        node: fencers.fence(Scenario(frozenset({node}), True), node)
+        node: fencers.predict(Scenario(frozenset({node}), True), node)
         for node in view.membership.members
     }
     todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
@@ -224,13 +224,13 @@ def _health(cib: Cib) -> Iterator[Finding]:
     if not settings.health_units + settings.health_tcp + settings.health_http:
         return
     red = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
-    if red.shown.find(f"nodes/node[@name='{settings.node_name}'][@health='red']") is None:
+    if red.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']") is None:
         text = "the agent checks this node's health, but Pacemaker takes no notice"
         todo = "pcs property set node-health-strategy=migrate-on-red"
         yield warning("Node health", text, todo)
 
 
 def _rivals(cib: Cib) -> Iterator[Finding]:
-    for name, agent in sorted(find_other_ip_agents(cib.shown).items()):
+    for name, agent in sorted(find_other_ip_agents(cib.status).items()):
         text = f"{name} is a {agent}: it moves an address behind the arbiter's back"
         yield failure("Other agents", text, f"pcs resource delete {name}, once ours is tried")

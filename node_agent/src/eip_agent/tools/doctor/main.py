@@ -83,8 +83,8 @@ def _about_the_cluster(
     policy, has_parts = "", os.path.exists(cluster.UNIT)
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
         try:
-            cib = Cib.live(settings, folder)
-            policy = get_cluster_options(cib.shown).get("no-quorum-policy", "")
+            cib = Cib.copy_live(settings, folder)
+            policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
             has_parts &= cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is not None
             found = list(cluster.check_pacemaker(cib, view, holders))
         except (system.CommandError, OSError) as error:

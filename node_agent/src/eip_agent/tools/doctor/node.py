@@ -175,9 +175,9 @@ def judge_agents_sight(answer: Mapping[str, Any], view: ClusterView) -> Iterator
 def judge_acls(cib: Cib) -> Iterator[Finding]:
     """Judges what Pacemaker's ACLs let the agent do, by Pacemaker's own evaluation of them."""
     check = "Pacemaker ACLs"
-    if not cib.option("enable-acl").lower().startswith(TRUE_VALUES):
+    if not cib.get_option("enable-acl").lower().startswith(TRUE_VALUES):
         return
-    access = cib.ask("cibadmin", "--query", "--user", USER, "--show-access=namespace")
+    access = cib.run("cibadmin", "--query", "--user", USER, "--show-access=namespace")
     marked = parse_xml(access.output, "cibadmin")
     hidden = (e.tag for e in marked.iter() if e.tag.startswith(f"{{{_NAMESPACE}denied}}"))
     denied = next(hidden, "").rpartition("}")[2]

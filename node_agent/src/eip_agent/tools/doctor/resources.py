@@ -75,19 +75,19 @@ def judge_chance(name: str, chance: Placement, node: str, members: Collection[st
 def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Finding]:
     """Judges one watched resource; `failed` is what has failed on this node."""
     check = f"Resource {name}"
-    top = find_top_level(cib.shown, name)
+    top = find_top_level(cib.status, name)
     if top is None:
         todo = f"pcs resource create {name} {RESOURCE_AGENT} op start timeout=60s monitor"
         todo += " interval=10s meta multiple-active=block; or correct `resources`"
         yield failure(check, "the agent watches it, but Pacemaker does not know it", todo)
         return
-    copies = find_primitives(top, find_group_or_self(cib.shown, name))
+    copies = find_primitives(top, find_group_or_self(cib.status, name))
     members = list(dict.fromkeys(map(get_base_name, copies)))
     # Whether that keeps it from running here is the scheduler's answer.
     for member in sorted(set(members).intersection(failed)):
         todo = f"find the reason (crm_mon -1), then crm_resource --cleanup --resource {member}"
         yield note(check, f"{member} has failed on this node", todo)
-    stickiness = cib.meta(name, "resource-stickiness")
+    stickiness = cib.get_meta(name, "resource-stickiness")
     # Without a value it is 1 for a clone.
     if stickiness == "0" or (not stickiness and top.tag != "clone"):
         text = "resource-stickiness is 0: the service moves back when a failed node returns"
@@ -135,9 +135,9 @@ def _enable(cib: Cib, part: str) -> str:
 
 
 def _manage(cib: Cib, part: str) -> str:
-    if cib.meta(part, "maintenance").lower() in TRUE_VALUES:
+    if cib.get_meta(part, "maintenance").lower() in TRUE_VALUES:
         name = "maintenance"
-    elif cib.meta(part, "is-managed").lower() not in ("", *TRUE_VALUES):
+    elif cib.get_meta(part, "is-managed").lower() not in ("", *TRUE_VALUES):
         name = "is-managed"
     else:
         return "end the maintenance of the cluster or of the node that it runs on"
@@ -159,7 +159,7 @@ def _missing_limits(cib: Cib, name: str, top: ET.Element) -> Iterator[str]:
     """What would keep a clone or a bundle to one node, as arguments of `pcs resource`."""
     outer = get_base_name(top)
     if top.tag == "clone" and _instances(top) > 1:
-        promoted = cib.meta(outer, "promoted-max") or cib.meta(outer, "master-max")
+        promoted = cib.get_meta(outer, "promoted-max") or cib.get_meta(outer, "master-max")
         if top.get("multi_state") != "true":
             yield f"meta {outer} clone-max=1"
         elif promoted not in ("", "1"):
@@ -186,8 +186,8 @@ def _misplaced(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
     for limit in _missing_limits(cib, name, top):
         text = "it runs on several nodes at once: no node is the one that its address belongs to"
         yield warning(f"Resource {name}", text, f"pcs resource {limit}; or watch another")
-    nodes = {n.get("name", "") for n in cib.shown.iterfind("nodes/node[@type='remote']")}
-    found = sorted(nodes & find_assigned_nodes(cib.shown, name))
+    nodes = {n.get("name", "") for n in cib.status.iterfind("nodes/node[@type='remote']")}
+    found = sorted(nodes & find_assigned_nodes(cib.status, name))
     if found and top.tag != "bundle":
         text = f"it runs on {', '.join(found)}, a remote node: no agent reports from there"
         todo = f"pcs constraint location {name} avoids {found[0]}; or watch another"
@@ -196,17 +196,17 @@ def _misplaced(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
 
 def _restarted_twice(cib: Cib, name: str) -> Iterator[Finding]:
     """A copy that runs on after its node's Corosync died is found when that node comes back."""
-    runs = re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", cib.option("dc-version"))
+    runs = re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", cib.get_option("dc-version"))
     if runs and tuple(map(int, runs.groups())) < (2, 1, 3):
         return  # it knows nothing better, as the doctor says of the version
-    if cib.meta(name, "multiple-active") in ("", "stop_start"):
+    if cib.get_meta(name, "multiple-active") in ("", "stop_start"):
         text = "when a node returns that still runs it, Pacemaker restarts the good copy too"
         todo = f"pcs resource meta {name} multiple-active=stop_unexpected"
         yield warning(f"Resource {name}", text, todo)
 
 
 def _our_resource(cib: Cib, check: str, name: str) -> Iterator[Finding]:
-    if cib.meta(name, "multiple-active") != "block":
+    if cib.get_meta(name, "multiple-active") != "block":
         text = "at the heal of a partition Pacemaker may restart or move the healthy copy"
         yield warning(check, text, f"pcs resource update {name} meta multiple-active=block")
     operations = _operations(cib, name)
@@ -223,9 +223,9 @@ def _our_resource(cib: Cib, check: str, name: str) -> Iterator[Finding]:
 
 def _operations(cib: Cib, name: str) -> dict[str, Mapping[str, str]]:
     """What the scheduler gives to each operation if a resource moves; empty if it could not."""
-    for after in cib.transitions(find_assigned_nodes(cib.shown, name)):
+    for after in cib.simulate(find_assigned_nodes(cib.status, name)):
         found: dict[str, Mapping[str, str]] = {}
-        for action in after.graph().iter("rsc_op"):
+        for action in after.read_graph().iter("rsc_op"):
             task, values = action.get("operation", ""), action.find("attributes")
             if values is None or name not in map(get_base_name, action.iterfind("primitive")):
                 continue
@@ -257,7 +257,7 @@ def _seconds(operation: Mapping[str, str], name: str) -> float:
 def _bans(cib: Cib, names: set[str]) -> Iterator[Finding]:
     """Constraints that keep a resource off a node, and what a move by hand left behind."""
     check = "Pacemaker constraints"
-    for ban in cib.shown.iterfind("bans/ban"):
+    for ban in cib.status.iterfind("bans/ban"):
         name, node = ban.get("resource", "?"), ban.get("node", "?")
         constraint = _constraint_of(cib, ban.get("id", "?"))
         if name in names and constraint != OUTVOTED_CONSTRAINT:  # which nobody should delete

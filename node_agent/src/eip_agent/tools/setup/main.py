@@ -151,7 +151,9 @@ class Setup:
             options=dict(self._arguments.option),
             cluster_id=self._settings.cluster_id,
         )
-        planner = Planner(builder, cib.shown, status, local_node, self._started_at, self._arguments)
+        planner = Planner(
+            builder, cib.status, status, local_node, self._started_at, self._arguments
+        )
         if not self._is_leaving:
             self._check_agents_ready(cib, status)
             return planner.plan_join()
@@ -221,11 +223,11 @@ class Setup:
             CommandError: Pacemaker would stop, demote or migrate any resource, would start one of
                 `running_resources`, or has not probed a resource yet.
         """
-        root = copy.deepcopy(Cib.live(self._settings, self._temp_dir).root)
+        root = copy.deepcopy(Cib.copy_live(self._settings, self._temp_dir).root)
         for nvpair in root.iterfind(MAINTENANCE_MODE_XPATH):
             nvpair.set("value", "false")
         managed_cib = Cib(self._settings, self._temp_dir, "managed", root)
-        graph = next(managed_cib.transitions()).graph()
+        graph = next(managed_cib.simulate()).read_graph()
         for action in graph.iterfind("synapse/action_set/rsc_op"):
             operation = action.get("operation", "")
             key = action.get("operation_key", "")  # RESOURCE_OPERATION_INTERVAL
@@ -376,7 +378,7 @@ class QuorumDeviceSetup(Setup):
                 raise SetupError(message)
         self._check_agents_ready(cib, self._query_agent_status())
 
-        options = get_cluster_options(cib.shown)
+        options = get_cluster_options(cib.status)
         cib_commands = []
         if cib.root.find(_OUTVOTED_RULE_XPATH) is None:
             constraint = _build_outvoted_constraint(options["no-quorum-policy"])
@@ -393,7 +395,7 @@ class QuorumDeviceSetup(Setup):
         commands = [["install", "-m", "644", str(unit_draft), UNIT]]
         commands += self._plan_conf_update(old_conf, new_conf) + _RELOAD_COMMANDS + cib_commands
         preamble = _format_diff(old_conf, new_conf)
-        if options.get(get_fencing_option_name(cib.shown)) == "true":
+        if options.get(get_fencing_option_name(cib.status)) == "true":
             preamble += _FENCING_ADVICE
         return Plan(final_commands=commands, preamble=preamble + _EXPERIMENTAL_WARNING)
 
@@ -407,7 +409,7 @@ class QuorumDeviceSetup(Setup):
         commands = []
         rule = cib.root.find(_OUTVOTED_RULE_XPATH)
         if rule is not None:
-            current_policy = get_cluster_options(cib.shown)["no-quorum-policy"]
+            current_policy = get_cluster_options(cib.status)["no-quorum-policy"]
             original_policy = rule.get("id", "").partition("-was-")[2]
             if original_policy and original_policy != current_policy:
                 commands.append([*_SET_NO_QUORUM_POLICY, original_policy])
