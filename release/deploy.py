@@ -39,7 +39,7 @@ _DELETE_WAIT = {"Delay": 3, "MaxAttempts": 600}
 
 
 class RefusedError(Exception):
-    """The fact, and what to type."""
+    """The fact, and the command to run."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -97,21 +97,21 @@ class Target:
 
 
 def obstacle(target: Target, stack: Stack) -> str:
-    """Why the stack takes no deployment now, and what to type; empty if it takes one."""
+    """Why the stack takes no deployment now, and the command to run; empty if it takes one."""
     status = stack.get("StackStatus", "")
     if status in NEVER_RAN:
         return (
             f"The first deployment of {target} failed{target.failure()}, and CloudFormation can "
-            f"only delete such a stack. Type: {target.make('remove')}"
+            f"only delete such a stack. Run: {target.make('remove')}"
         )
     if status == "DELETE_FAILED":
         return (
             f"{target} is half removed{target.failure()}. "
-            f"Fix that, then type: {target.make('remove')}"
+            f"Fix that, then run: {target.make('remove')}"
         )
     if status == "UPDATE_ROLLBACK_FAILED":
         command = target.aws(f"cloudformation continue-update-rollback --stack-name {target.name}")
-        return f"An update of {target} could not be rolled back. Type: {command}"
+        return f"An update of {target} could not be rolled back. Run: {command}"
     if is_busy(stack):
         return f"{target} is busy ({status}). Repeat the command in a few minutes."
     return ""
@@ -132,11 +132,11 @@ def outcome(target: Target, before: Stack, after: Stack, *, failed: bool) -> tup
     if failed and changed and status != UNBEGUN:
         ended = "was rolled back" if status == "UPDATE_ROLLBACK_COMPLETE" else f"is {status}"
         said = f"The update of {target} failed{target.failure()}, and the stack {ended}."
-        return False, f"{said} Fix that, then type: {again}"
+        return False, f"{said} Fix that, then run: {again}"
     if failed:
-        return False, f"Nothing was deployed to {target}. Fix the error above, then type: {again}"
+        return False, f"Nothing was deployed to {target}. Fix the error above, then run: {again}"
     if status == UNBEGUN:
-        return True, f"{target} is not deployed yet. To deploy it, type: {again}"
+        return True, f"{target} is not deployed yet. To deploy it, run: {again}"
     if not changed:
         return True, f"Nothing changed in {target}. There is nothing more to do."
     return True, _what_next(target, before, after)
@@ -188,7 +188,7 @@ def remove(target: Target, ask: Callable[[str], str]) -> str:
     if users := list(_in_the_way(target, stack, made)):
         raise RefusedError(
             f"{target} is still in use. Remove {'; '.join(users)}. "
-            f"Then type: {target.make('remove')}"
+            f"Then run: {target.make('remove')}"
         )
     attached = [(p, *h) for p in policies for h in _holders(target, p, "PermissionsPolicy")]
     table = _table(target, made)
@@ -207,7 +207,7 @@ def remove(target: Target, ask: Callable[[str], str]) -> str:
             "To take one out first, see docs/leave.md."
         )
     if ask("\n".join([*plan, "To go on, type the stack's name: "])) != target.name:
-        raise RefusedError(f"Nothing was removed. To start again, type: {target.make('remove')}")
+        raise RefusedError(f"Nothing was removed. To start again, run: {target.make('remove')}")
     for policy, kind, name in attached:
         detach = getattr(target.client("iam"), f"detach_{kind.lower()}_policy")
         detach(PolicyArn=policy, **{f"{kind}Name": name})
@@ -309,10 +309,10 @@ def _what_is_left(target: Target, table: str, stack: Stack) -> str:
     if table:
         unprotect = f"dynamodb update-table --table-name {table} --no-deletion-protection-enabled"
         delete = f"dynamodb delete-table --table-name {table}"
-        lines.append(f"Left: the table {table} with the history. To delete it, type:")
+        lines.append(f"Left: the table {table} with the history. To delete it, run:")
         lines += [f"  {target.aws(unprotect)}", f"  {target.aws(delete)}"]
     if stack["StackStatus"] in NEVER_RAN:
-        then = f"Fix what failed, then type: {target.make('deploy', '--guided')}"
+        then = f"Fix what failed, then run: {target.make('deploy', '--guided')}"
     else:
         then = "Your Elastic IPs and routes stay where they are."
     return "\n".join([*lines, f"{target} is removed. {then}"])
@@ -358,7 +358,7 @@ class Sam:
         session = boto3.Session(profile_name=self.options["profile"])
         name, region = self.options["stack_name"], self.options["region"] or session.region_name
         if session.get_credentials() is None:
-            raise RefusedError("There are no AWS credentials. Type: aws configure")
+            raise RefusedError("There are no AWS credentials. Run: aws configure")
         if ask:
             name = name or f"eip-arbiter-{self.options['config_env']}"
             name = ask(f"Stack name [{name}]: ") or name
@@ -372,7 +372,7 @@ class Sam:
         target = Target(name, region, client, options, self.options["profile"])
         if not (name and region):
             missing = "region" if name else "stack name"
-            raise RefusedError(f"No {missing} is set. Type: {target.make('deploy', '--guided')}")
+            raise RefusedError(f"No {missing} is set. Run: {target.make('deploy', '--guided')}")
         return target
 
     def parameters(self, target: Target, stack: Stack) -> dict[str, str]:
@@ -452,7 +452,7 @@ def main(goal: str, *arguments: str) -> int:
     except RefusedError as error:
         print(error, file=sys.stderr)
     except (BotoCoreError, ClientError) as error:
-        check = "To check your credentials, type: aws sts get-caller-identity"
+        check = "To check your credentials, run: aws sts get-caller-identity"
         print(f"A call to AWS failed: {str(error).rstrip('.')}. {check}", file=sys.stderr)
     else:
         return 0

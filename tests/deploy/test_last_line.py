@@ -100,7 +100,7 @@ def test_every_other_status_takes_a_deployment_or_says_what_to_do(aws: Stubbed) 
 def test_a_change_set_that_was_declined_or_refused_is_not_a_deployment(aws: Stubbed) -> None:
     waiting = stack("REVIEW_IN_PROGRESS")
     assert outcome(aws.target, {}, waiting, failed=False)[1].startswith(f"{IT} is not deployed yet")
-    refused = f"Nothing was deployed to {IT}. Fix the error above, then type: make deploy {ARGS}"
+    refused = f"Nothing was deployed to {IT}. Fix the error above, then run: make deploy {ARGS}"
     assert outcome(aws.target, {}, waiting, failed=True) == (False, refused)
     earlier = stack("UPDATE_ROLLBACK_COMPLETE", LastUpdatedTime=THEN)
     assert outcome(aws.target, earlier, earlier, failed=True) == (False, refused)

@@ -66,9 +66,9 @@ def test_the_makefile_runs_what_is_tested_here() -> None:
 
 def test_what_is_missing_is_named(aws: Emulator) -> None:
     no_keys = make(aws, "deploy", without="AWS_ACCESS")
-    assert no_keys[:2] == (1, "There are no AWS credentials. Type: aws configure")
+    assert no_keys[:2] == (1, "There are no AWS credentials. Run: aws configure")
     no_region = make(aws, "deploy", without="AWS_DEFAULT_REGION")
-    assert no_region[:2] == (1, "No region is set. Type: make deploy ARGS=' --guided'")
+    assert no_region[:2] == (1, "No region is set. Run: make deploy ARGS=' --guided'")
     mistyped = make(aws, "deploy", "--parameter-overrides", "EnableFunctionURL=false")
     assert mistyped[:2] == (1, "There is no parameter EnableFunctionURL. See docs/reference.md.")
 
@@ -82,7 +82,7 @@ def test_a_failed_first_deployment_is_removed_with_its_table(aws: Emulator) -> N
     status, said, _ = make(aws, "deploy", template=broken)
     assert status == 1
     assert said.startswith(f"The first deployment of {IT} failed (Taken: ")
-    assert said.endswith("can only delete such a stack. Type: make remove")
+    assert said.endswith("can only delete such a stack. Run: make remove")
     assert make(aws, "deploy") == (1, said, ""), "sam is not even started"
     status, said, _ = make(aws, "remove", typed=f"{NAME}\n")
     assert (status, said.partition(", then")[0]) == (0, f"{IT} is removed. Fix what failed")
@@ -146,7 +146,7 @@ def test_a_stack_that_imports_and_a_foreign_rule_are_named(aws: Emulator) -> Non
         1,
         (
             f"{IT} is still in use. Remove the stack classic, which imports from it; "
-            "the rule pager on its bus, or that rule's stack. Then type: make remove"
+            "the rule pager on its bus, or that rule's stack. Then run: make remove"
         ),
     )
     foreign = make(aws, "remove", "--stack-name", "classic", typed="classic\n")
@@ -178,7 +178,7 @@ def test_removal_names_clusters_and_holders_and_touches_nothing_before_the_answe
         return sum(len(answer["AttachedPolicies"]) for answer in answers)
 
     status, said, output = make(aws, "remove", typed="y\n")
-    assert (status, said) == (1, "Nothing was removed. To start again, type: make remove")
+    assert (status, said) == (1, "Nothing was removed. To start again, run: make remove")
     for named in ("the role nodes", "the user alice", "the group ops", "these clusters: web."):
         assert named in output
     assert (attached(), aws.stack(NAME)["StackStatus"]) == (3, "UPDATE_COMPLETE")
