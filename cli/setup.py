@@ -28,8 +28,8 @@ def add_installer(target_dir: Path, version: str) -> None:
     if prebuilt.exists():
         content = prebuilt.read_bytes()
     elif build_script.exists():
-        # Load the agent's build script. Its function `single_file` returns the installer's bytes.
-        content = runpy.run_path(str(build_script))["single_file"](version)
+        # Load the agent's build script. Its function `build_installer` returns the file's bytes.
+        content = runpy.run_path(str(build_script))["build_installer"](version)
     else:
         raise SystemExit(
             "Cannot find the node_agent directory next to cli. Install from a complete checkout "

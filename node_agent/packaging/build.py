@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Builds the agent's packages: a .deb, an .rpm, and one file that installs it. Needs no root.
+"""Build the agent's .deb, .rpm, installer (eip-agent.sh) and software bill of materials (SBOM).
 
-layout.py lists their files. The formats' own tools pack them (`dpkg-deb`, and `rpmbuild` of
-Debian's package `rpm`): they are on any Debian, and leave nothing to us but two descriptions.
-Everything is dated SOURCE_DATE_EPOCH, by default the last commit's time, and sorted, so that one
-commit gives the same bytes everywhere.
+layout.py lists the files. `dpkg-deb` and `rpmbuild` create the packages from deb/control and
+rpm/eip-agent.spec. Both tools are available on Debian, and neither needs root.
+
+The build is reproducible: files are sorted, and every timestamp is SOURCE_DATE_EPOCH, which
+defaults to the time of the last commit.
 """
 
 from __future__ import annotations
@@ -23,113 +24,138 @@ import textwrap
 import time
 from pathlib import Path
 
-from layout import NODE_AGENT, PACKAGING, ROOT, contents, single_file, sortable, with_list
+from layout import (
+    NODE_AGENT_DIR,
+    PACKAGING_DIR,
+    PROJECT_DIR,
+    add_manifest,
+    build_installer,
+    collect_files,
+    to_package_version,
+)
 
-TOOLS = {"deb": "dpkg-deb", "rpm": "rpmbuild", "sh": "python3", "sbom": "python3"}
-DEB, RPM = "eip-agent_{}_all.deb", "eip-agent-{}-1.noarch.rpm"
+REQUIRED_TOOLS = {"deb": "dpkg-deb", "rpm": "rpmbuild", "sh": "python3", "sbom": "python3"}
+DEB_FILENAME, RPM_FILENAME = "eip-agent_{}_all.deb", "eip-agent-{}-1.noarch.rpm"
 MAINTAINER = os.environ.get("MAINTAINER", "EIP Arbiter <packages@eip-arbiter.invalid>")
-"""Whom users of the packages write to; the default address tells that nobody answers there."""
+"""The contact address in the packages. The default is deliberately undeliverable."""
 
 
 def main() -> int:
-    """Runs the command line and returns its exit status."""
+    """Build the requested artifacts, print their paths, and return the exit status."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("folder", type=Path, help="where the packages go")
-    parser.add_argument("--version", default=_version())
-    parser.add_argument("--only", choices=sorted(TOOLS), help="by default all of them")
-    parser.add_argument("--sign", metavar="KEY", help="of GnuPG: signs what is built")
+    parser.add_argument("output_dir", type=Path, help="directory to write the artifacts to")
+    parser.add_argument(
+        "--version", default=_read_agent_version(), help="package version (default: %(default)s)"
+    )
+    parser.add_argument("--only", choices=sorted(REQUIRED_TOOLS), help="build only this artifact")
+    parser.add_argument("--sign", metavar="KEY", help="sign the artifacts with this GnuPG key")
     arguments = parser.parse_args()
-    kinds = [arguments.only] if arguments.only else list(TOOLS)
-    missing = [TOOLS[kind] for kind in kinds if shutil.which(TOOLS[kind]) is None]
+    kinds = [arguments.only] if arguments.only else list(REQUIRED_TOOLS)
+    missing = [REQUIRED_TOOLS[kind] for kind in kinds if shutil.which(REQUIRED_TOOLS[kind]) is None]
     if missing:
-        sys.stderr.write(f"missing: {', '.join(missing)} (on Debian: apt-get install dpkg rpm)\n")
+        sys.stderr.write(
+            f"Missing tools: {', '.join(missing)}. On Debian, run: apt-get install dpkg rpm\n"
+        )
         return 1
-    os.environ["SOURCE_DATE_EPOCH"] = str(_epoch())
-    folder = arguments.folder.resolve()
-    folder.mkdir(parents=True, exist_ok=True)
+    os.environ["SOURCE_DATE_EPOCH"] = str(_get_source_date_epoch())
+    output_dir = arguments.output_dir.resolve()
+    output_dir.mkdir(parents=True, exist_ok=True)
+    builders = {"deb": build_deb, "rpm": build_rpm, "sh": write_installer, "sbom": write_sbom}
     for kind in kinds:
-        with tempfile.TemporaryDirectory() as work:
-            made = {"deb": deb, "rpm": rpm, "sh": sh, "sbom": sbom}[kind](
-                Path(work), folder, arguments.version
-            )
+        with tempfile.TemporaryDirectory() as work_dir:
+            artifact = builders[kind](Path(work_dir), output_dir, arguments.version)
         if arguments.sign:
-            sign(made, arguments.sign)
-        sys.stdout.write(f"{made}\n")
+            sign_artifact(artifact, arguments.sign)
+        sys.stdout.write(f"{artifact}\n")
     return 0
 
 
-def sign(made: Path, key: str) -> None:
-    """Signs a package: an .rpm within itself, all else by a file beside it."""
-    if made.suffix == ".rpm":
+def sign_artifact(artifact: Path, key: str) -> None:
+    """Sign with a GnuPG key. An .rpm embeds its signature; other artifacts get an .asc file."""
+    if artifact.suffix == ".rpm":
         defines = (f"--define=_gpg_name {key}", f"--define=__gpg {shutil.which('gpg')}")
-        _run("rpmsign", *defines, "--addsign", made)
+        _run_command("rpmsign", *defines, "--addsign", artifact)
     else:
         options = ("--batch", "--yes", "--armor", "--local-user", key)
-        _run("gpg", *options, "--output", f"{made}.asc", "--detach-sign", made)
+        _run_command("gpg", *options, "--output", f"{artifact}.asc", "--detach-sign", artifact)
 
 
-def deb(work: Path, folder: Path, version: str) -> Path:
-    """Packs for Debian and Ubuntu."""
-    tree, version = work / "tree", sortable(version)
-    stage(tree)
+def build_deb(work_dir: Path, output_dir: Path, version: str) -> Path:
+    """Build the package for Debian and Ubuntu, and return its path."""
+    tree, version = work_dir / "tree", to_package_version(version)
+    stage_common_files(tree)
     _stage_for_deb(tree, version)
     files = sorted(path for path in tree.rglob("*") if path.is_file())
-    sums = [f"{hashlib.md5(p.read_bytes()).hexdigest()}  {p.relative_to(tree)}\n" for p in files]  # noqa: S324 - the format's
-    _write(tree / "DEBIAN/md5sums", "".join(sums).encode(), 0o644)
+    checksums = [
+        f"{hashlib.md5(path.read_bytes()).hexdigest()}  {path.relative_to(tree)}\n"  # noqa: S324 - dpkg requires MD5
+        for path in files
+    ]
+    _write_file(tree / "DEBIAN/md5sums", "".join(checksums).encode(), 0o644)
     for script in ("postinst", "prerm", "postrm"):
-        _write(tree / "DEBIAN" / script, (PACKAGING / "deb" / script).read_bytes(), 0o755)
-    _write(tree / "DEBIAN/conffiles", (PACKAGING / "deb/conffiles").read_bytes(), 0o644)
+        _write_file(tree / "DEBIAN" / script, (PACKAGING_DIR / "deb" / script).read_bytes(), 0o755)
+    _write_file(tree / "DEBIAN/conffiles", (PACKAGING_DIR / "deb/conffiles").read_bytes(), 0o644)
     kilobytes = sum(path.stat().st_size for path in files) // 1024
-    control = (PACKAGING / "deb/control").read_text()
+    control = (PACKAGING_DIR / "deb/control").read_text()
     text = control.format(version=version, kilobytes=kilobytes, maintainer=MAINTAINER)
-    _write(tree / "DEBIAN/control", text.encode(), 0o644)
-    _date(tree)
-    made = folder / DEB.format(version)
-    _run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", tree, made)
-    return made
+    _write_file(tree / "DEBIAN/control", text.encode(), 0o644)
+    _normalize_tree(tree)
+    artifact = output_dir / DEB_FILENAME.format(version)
+    _run_command("dpkg-deb", "--root-owner-group", "-Zxz", "--build", tree, artifact)
+    return artifact
 
 
-def rpm(work: Path, folder: Path, version: str) -> Path:
-    """Packs for RHEL, SLES and their relatives."""
-    version = sortable(version)
-    stage(work / "tree")
-    _stage_for_rpm(work / "tree")
-    _date(work / "tree")
-    _write(work / "changes", _rpm_changelog(version).encode(), 0o644)
-    values = {
-        "_topdir": work / "rpm",
-        "staged": work / "tree",
+def build_rpm(work_dir: Path, output_dir: Path, version: str) -> Path:
+    """Build the package for RHEL, SLES and their derivatives, and return its path."""
+    version = to_package_version(version)
+    stage_common_files(work_dir / "tree")
+    _stage_for_rpm(work_dir / "tree")
+    _normalize_tree(work_dir / "tree")
+    _write_file(work_dir / "changes", _format_rpm_changelog(version).encode(), 0o644)
+    macros = {
+        "_topdir": work_dir / "rpm",
+        "staged": work_dir / "tree",
         "agent_version": version,
-        "changes": work / "changes",
+        "changes": work_dir / "changes",
         "packager": MAINTAINER,
     }
-    defines = [f"--define={name} {value}" for name, value in values.items()]
-    _run("rpmbuild", "--quiet", "-bb", *defines, PACKAGING / "rpm/eip-agent.spec")
-    name = RPM.format(version)
-    return Path(shutil.copy(work / "rpm/RPMS/noarch" / name, folder / name))
+    defines = [f"--define={name} {value}" for name, value in macros.items()]
+    _run_command("rpmbuild", "--quiet", "-bb", *defines, PACKAGING_DIR / "rpm/eip-agent.spec")
+    name = RPM_FILENAME.format(version)
+    return Path(shutil.copy(work_dir / "rpm/RPMS/noarch" / name, output_dir / name))
 
 
-def sh(_work: Path, folder: Path, version: str) -> Path:
-    """Writes the single file. It carries the packages of its version that are in the folder."""
-    names = (name.format(sortable(version)) for name in (DEB, RPM))
-    packages = [folder / name for name in names if (folder / name).exists()]
-    _write(folder / "eip-agent.sh", single_file(version, *packages), 0o755)
-    return folder / "eip-agent.sh"
+def write_installer(_work_dir: Path, output_dir: Path, version: str) -> Path:
+    """Write eip-agent.sh and return its path.
+
+    The installer embeds any packages of the same version that are already in `output_dir`.
+    """
+    names = (name.format(to_package_version(version)) for name in (DEB_FILENAME, RPM_FILENAME))
+    packages = [output_dir / name for name in names if (output_dir / name).exists()]
+    _write_file(output_dir / "eip-agent.sh", build_installer(version, *packages), 0o755)
+    return output_dir / "eip-agent.sh"
 
 
-def sbom(work: Path, folder: Path, version: str) -> Path:
-    """Lists what the packages hold, in CycloneDX's words; they contain nobody else's code."""
-    stage(work / "tree")
-    _stage_for_deb(work / "tree", sortable(version))
-    _stage_for_rpm(work / "tree")
-    files = sorted(path for path in (work / "tree").rglob("*") if path.is_file())
+def write_sbom(work_dir: Path, output_dir: Path, version: str) -> Path:
+    """Write a CycloneDX SBOM for both packages, and return its path.
+
+    The SBOM lists only files, because the packages contain no third-party code.
+    """
+    stage_common_files(work_dir / "tree")
+    _stage_for_deb(work_dir / "tree", to_package_version(version))
+    _stage_for_rpm(work_dir / "tree")
+    files = sorted(path for path in (work_dir / "tree").rglob("*") if path.is_file())
     licenses = [{"license": {"id": "Apache-2.0"}}]
-    about = {"type": "application", "name": "eip-agent", "version": version, "licenses": licenses}
-    made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(_epoch()))
+    application = {
+        "type": "application",
+        "name": "eip-agent",
+        "version": version,
+        "licenses": licenses,
+    }
+    timestamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(_get_source_date_epoch()))
     components = [
         {
             "type": "file",
-            "name": f"/{path.relative_to(work / 'tree')}",
+            "name": f"/{path.relative_to(work_dir / 'tree')}",
             "hashes": [
                 {"alg": "SHA-256", "content": hashlib.sha256(path.read_bytes()).hexdigest()}
             ],
@@ -140,106 +166,114 @@ def sbom(work: Path, folder: Path, version: str) -> Path:
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
-        "metadata": {"timestamp": made_at, "component": about},
+        "metadata": {"timestamp": timestamp, "component": application},
         "components": components,
     }
-    made = folder / f"eip-agent-{version}.cdx.json"
-    made.write_text(json.dumps(document, indent=1) + "\n")
-    return made
+    artifact = output_dir / f"eip-agent-{version}.cdx.json"
+    artifact.write_text(json.dumps(document, indent=1) + "\n")
+    return artifact
 
 
-def stage(tree: Path) -> None:
-    """Lays out the files as they will lie on a node."""
-    for name, (content, mode) in with_list(contents()).items():
-        _write(tree / name, _packed(content) if name.endswith(".gz") else content, mode)
+def stage_common_files(tree: Path) -> None:
+    """Write the files that both packages contain into `tree`, which represents a node's /."""
+    for name, (content, mode) in add_manifest(collect_files()).items():
+        _write_file(tree / name, _compress(content) if name.endswith(".gz") else content, mode)
 
 
 def _stage_for_deb(tree: Path, version: str) -> None:
-    """Adds the files that only the .deb has."""
-    about = tree / "usr/share/doc/eip-agent"
-    _write(about / "changelog.gz", _packed(_debian_changelog(version).encode()), 0o644)
-    _write(about / "copyright", (PACKAGING / "deb/copyright").read_bytes(), 0o644)
-    argued = (PACKAGING / "deb/lintian-overrides").read_bytes()
-    _write(tree / "usr/share/lintian/overrides/eip-agent", argued, 0o644)
+    """Add the changelog, the copyright file and the lintian overrides to `tree`."""
+    doc_dir = tree / "usr/share/doc/eip-agent"
+    _write_file(
+        doc_dir / "changelog.gz", _compress(_format_debian_changelog(version).encode()), 0o644
+    )
+    _write_file(doc_dir / "copyright", (PACKAGING_DIR / "deb/copyright").read_bytes(), 0o644)
+    overrides = (PACKAGING_DIR / "deb/lintian-overrides").read_bytes()
+    _write_file(tree / "usr/share/lintian/overrides/eip-agent", overrides, 0o644)
 
 
 def _stage_for_rpm(tree: Path) -> None:
-    """Adds the file that only the .rpm has."""
-    license_text = (ROOT / "LICENSE").read_bytes()
-    _write(tree / "usr/share/licenses/eip-agent/LICENSE", license_text, 0o644)
+    """Add the license file to `tree`."""
+    license_text = (PROJECT_DIR / "LICENSE").read_bytes()
+    _write_file(tree / "usr/share/licenses/eip-agent/LICENSE", license_text, 0o644)
 
 
-def _changes(version: str) -> list[str]:
-    """The entries of this version in CHANGELOG.md, one line each."""
-    text = (ROOT / "CHANGELOG.md").read_text()
+def _read_changelog_entries(version: str) -> list[str]:
+    """Return this version's entries in CHANGELOG.md, each joined into one line."""
+    text = (PROJECT_DIR / "CHANGELOG.md").read_text()
     version = version.partition("~dev")[0]
-    of_version = text.partition(f"\n## {version}")[2].partition("\n## ")[0]
-    entries = of_version.partition("\n")[2].split("\n- ")[1:]
+    section = text.partition(f"\n## {version}")[2].partition("\n## ")[0]
+    entries = section.partition("\n")[2].split("\n- ")[1:]
     return [" ".join(entry.split()) for entry in entries] or [f"Version {version}."]
 
 
-def _debian_changelog(version: str) -> str:
+def _format_debian_changelog(version: str) -> str:
+    """Return this version's changes in the format of debian/changelog."""
     entries = [
         textwrap.fill(entry, 78, initial_indent="  * ", subsequent_indent="    ")
-        for entry in _changes(version)
+        for entry in _read_changelog_entries(version)
     ]
-    date = email.utils.formatdate(_epoch())
+    date = email.utils.formatdate(_get_source_date_epoch())
     lines = [f"eip-agent ({version}) unstable; urgency=medium", "", *entries, ""]
     return "\n".join([*lines, f" -- {MAINTAINER}  {date}", ""])
 
 
-def _rpm_changelog(version: str) -> str:
-    date = time.strftime("%a %b %d %Y", time.gmtime(_epoch()))
+def _format_rpm_changelog(version: str) -> str:
+    """Return this version's changes in the format of a spec file's %changelog section."""
+    date = time.strftime("%a %b %d %Y", time.gmtime(_get_source_date_epoch()))
     entries = [
-        # A percent sign begins a macro there.
+        # Escape percent signs, which start a macro in a spec file.
         textwrap.fill(entry.replace("%", "%%"), 78, initial_indent="- ", subsequent_indent="  ")
-        for entry in _changes(version)
+        for entry in _read_changelog_entries(version)
     ]
     return "\n".join([f"* {date} {MAINTAINER} - {version}-1", *entries, ""])
 
 
-def _packed(content: bytes) -> bytes:
-    """By the tool, as Python's own gzip writes another header from version to version."""
+def _compress(content: bytes) -> bytes:
+    """Compress with the gzip command, because Python's gzip header varies between versions."""
     command = ["gzip", "--no-name", "--best"]
     return subprocess.run(command, input=content, check=True, stdout=subprocess.PIPE).stdout
 
 
-def _write(path: Path, content: bytes, mode: int) -> None:
+def _write_file(path: Path, content: bytes, mode: int) -> None:
+    """Write a file with the given mode, creating its parent directories if necessary."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(content)
     path.chmod(mode)
 
 
-def _date(tree: Path) -> None:
-    """Gives every file and folder the same time, and folders the same mode whatever the umask."""
+def _normalize_tree(tree: Path) -> None:
+    """Make the timestamps and directory modes in `tree` independent of the clock and umask."""
     for path in [*tree.rglob("*"), tree]:
         if path.is_dir():
             path.chmod(0o755)
-        os.utime(path, (_epoch(), _epoch()))
+        os.utime(path, (_get_source_date_epoch(), _get_source_date_epoch()))
 
 
-def _epoch() -> int:
-    given = os.environ.get("SOURCE_DATE_EPOCH")
-    if given:
-        return int(given)
-    command = ["git", "-C", str(ROOT), "log", "-1", "--format=%ct"]
+def _get_source_date_epoch() -> int:
+    """Return SOURCE_DATE_EPOCH if it is set, or else the Unix time of the last commit."""
+    configured = os.environ.get("SOURCE_DATE_EPOCH")
+    if configured:
+        return int(configured)
+    command = ["git", "-C", str(PROJECT_DIR), "log", "-1", "--format=%ct"]
     return int(subprocess.run(command, check=True, capture_output=True).stdout)
 
 
-def _version() -> str:
-    text = (NODE_AGENT / "src/eip_agent/__init__.py").read_text()
-    found = re.search(r'^__version__ = "(.+)"$', text, re.MULTILINE)
-    if found is None:
+def _read_agent_version() -> str:
+    """Return `__version__` from the agent's source code, without importing the agent."""
+    text = (NODE_AGENT_DIR / "src/eip_agent/__init__.py").read_text()
+    match = re.search(r'^__version__ = "(.+)"$', text, re.MULTILINE)
+    if match is None:
         raise SystemExit("eip_agent/__init__.py has no __version__")
-    return found[1]
+    return match[1]
 
 
-def _run(*command: str | Path) -> None:
-    subprocess.run([str(word) for word in command], check=True, stdout=subprocess.DEVNULL)
+def _run_command(*command: str | Path) -> None:
+    """Run a command and discard its standard output. Raise CalledProcessError if it fails."""
+    subprocess.run([str(argument) for argument in command], check=True, stdout=subprocess.DEVNULL)
 
 
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except subprocess.CalledProcessError as error:  # such as gpg, without the key
-        sys.exit(f"{Path(error.cmd[0]).name} failed, and says why above")
+    except subprocess.CalledProcessError as error:  # For example, gpg cannot find the key.
+        sys.exit(f"{Path(error.cmd[0]).name} failed. See its error message above.")

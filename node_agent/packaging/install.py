@@ -1,8 +1,17 @@
-# ruff: noqa: INP001 - no package
-"""Installs or updates the agent on this node: sh eip-agent.sh [setting=value]...
+# ruff: noqa: INP001 - this directory is not a Python package
+"""Install or upgrade the agent on this node: sh eip-agent.sh [setting=value]...
 
-This is `__main__.py` of the single file, a zip file behind a few lines of shell. It checks first,
-then changes only what differs. If it is killed, run it again.
+eip-agent.sh is a short shell script followed by a zip archive, so `sys.argv[0]` is the path of that
+archive. layout.py builds it with these members:
+
+    __main__.py            This module.
+    version                The agent's version.
+    agent.deb, agent.rpm   The packages. An installer built from a Git checkout may lack them.
+    tree/                  The agent's files, for an installation without a package.
+    postinst               The Debian post-installation script, for the same purpose.
+
+The installer validates its input first, and then changes only what differs. It is safe to run it
+again after an interruption.
 """
 
 from __future__ import annotations
@@ -22,295 +31,387 @@ import time
 import zipfile
 from pathlib import Path
 
-PRIVATE, CONFIG = Path("/usr/lib/eip-agent"), Path("/etc/eip-agent/eip-agent.conf")
+LIB_DIR, CONFIG_PATH = Path("/usr/lib/eip-agent"), Path("/etc/eip-agent/eip-agent.conf")
 UNIT = "eip-agent.service"
-LOCK = Path("/run/eip-agent-install.lock")
-PENDING = Path("/run/eip-agent-install.pending")
-"""Something was changed, and the agent has not been restarted since. It outlives a kill."""
-LOCK_SECONDS = float(os.environ.get("EIP_INSTALL_LOCK_SECONDS", "120"))
-COMMAND_SECONDS = 120
-INSTALL = {
-    # Not apt or dnf: they need their repositories, and their hooks may restart other services.
+LOCK_PATH = Path("/run/eip-agent-install.lock")
+RESTART_FLAG = Path("/run/eip-agent-install.pending")
+"""Exists from the first change until the agent restarts, so that a rerun still restarts it."""
+LOCK_TIMEOUT_SECONDS = float(os.environ.get("EIP_INSTALL_LOCK_SECONDS", "120"))
+COMMAND_TIMEOUT_SECONDS = 120
+INSTALL_COMMANDS = {
+    # Avoid apt and dnf, which need their repositories and whose hooks may restart other services.
     "deb": ("dpkg", "--force-confold", "--install"),
     "rpm": ("rpm", "--upgrade", "--oldpackage", "--replacepkgs"),
 }
 Files = dict[Path, tuple[bytes, int]]
+"""The content and mode of each file, by installed path."""
 
 
 def main() -> None:
-    """Runs the command line."""
-    parser = argparse.ArgumentParser(prog="sh eip-agent.sh", description="Installs eip-agent.")
-    parser.add_argument("settings", nargs="*", metavar="setting=value", help=f"go into {CONFIG}")
-    parser.add_argument("--downgrade", action="store_true", help="replace a newer agent")
+    """Validate the settings, install the agent, write its configuration, and start it."""
+    parser = argparse.ArgumentParser(
+        prog="sh eip-agent.sh", description="Install or upgrade eip-agent."
+    )
+    parser.add_argument(
+        "settings", nargs="*", metavar="setting=value", help=f"settings to write to {CONFIG_PATH}"
+    )
+    parser.add_argument("--downgrade", action="store_true", help="allow replacing a newer version")
     arguments = parser.parse_intermixed_args()
     if os.geteuid() != 0:
-        sys.exit(f"eip-agent: only root can install it. Type: sudo sh {sys.argv[0]}")
+        sys.exit(f"eip-agent: installation requires root. Run: sudo sh {sys.argv[0]}")
     if not Path("/usr/bin/python3").exists():
         sys.exit("eip-agent: the resource agent needs /usr/bin/python3. Install python3 first.")
     os.umask(0o022)
     os.environ.update(LC_ALL="C", PATH=os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin")
-    lock()
+    acquire_lock()
     with zipfile.ZipFile(sys.argv[0]) as archive:
-        files = unpacked(archive)
-        sample = files.pop(CONFIG)[0]
-        old = CONFIG.read_bytes() if CONFIG.exists() else sample
-        new = with_settings(old, arguments.settings) if arguments.settings else old
-        install(archive, files, may_downgrade=arguments.downgrade)
-    if new != old or not CONFIG.exists():
-        PENDING.touch()
-        replace(CONFIG.resolve(), new)
-        say(f"The settings are in {CONFIG}.")
-    if PENDING.exists() and shutil.which("restorecon"):
-        must("restorecon", "-R", "-i", PRIVATE, CONFIG.parent, *files)
-    start(is_wanted=bool(arguments.settings))
+        files = read_archive_files(archive)
+        sample_config = files.pop(CONFIG_PATH)[0]
+        old_config = CONFIG_PATH.read_bytes() if CONFIG_PATH.exists() else sample_config
+        new_config = (
+            apply_settings(old_config, arguments.settings) if arguments.settings else old_config
+        )
+        install_agent(archive, files, may_downgrade=arguments.downgrade)
+    if new_config != old_config or not CONFIG_PATH.exists():
+        RESTART_FLAG.touch()
+        replace_file(CONFIG_PATH.resolve(), new_config)
+        print_line(f"Wrote the configuration to {CONFIG_PATH}.")
+    if RESTART_FLAG.exists() and shutil.which("restorecon"):
+        check_command("restorecon", "-R", "-i", LIB_DIR, CONFIG_PATH.parent, *files)
+    start_service(should_enable=bool(arguments.settings))
 
 
-def lock() -> None:
-    """Waits for another installer. The lock ends with this process."""
-    held, deadline = os.open(LOCK, os.O_CREAT, 0o600), time.monotonic() + LOCK_SECONDS
+def acquire_lock() -> None:
+    """Wait until no other installer is running. The lock is held until this process exits."""
+    lock_fd, deadline = (
+        os.open(LOCK_PATH, os.O_CREAT, 0o600),
+        time.monotonic() + LOCK_TIMEOUT_SECONDS,
+    )
     while time.monotonic() < deadline:
         try:
-            return fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             time.sleep(0.2)
-    sys.exit("eip-agent: another installer is running here. Run this again when it has ended.")
+    sys.exit("eip-agent: another installer is running. Try again when it has finished.")
 
 
-def unpacked(archive: zipfile.ZipFile) -> Files:
-    """Content and mode of each file, by its place on the node."""
+def read_archive_files(archive: zipfile.ZipFile) -> Files:
+    """Return the files in the archive's tree/ directory, with the man pages compressed."""
     files = {}
     for member in archive.infolist():
         if member.filename.startswith("tree/"):
             path, content = Path(member.filename.removeprefix("tree")), archive.read(member)
-            packed = gzip.compress(content, mtime=0) if path.suffix == ".gz" else content
-            files[path] = packed, member.external_attr >> 16 & 0o777
+            installed_content = gzip.compress(content, mtime=0) if path.suffix == ".gz" else content
+            files[path] = installed_content, member.external_attr >> 16 & 0o777
     return files
 
 
-def with_settings(old: bytes, words: list[str]) -> bytes:
-    """The settings file with these values, if the new agent accepts it. Other lines stay."""
-    sys.path.insert(0, f"{sys.argv[0]}/tree{PRIVATE}")
+def apply_settings(config: bytes, assignments: list[str]) -> bytes:
+    """Return the configuration with the `name=value` assignments applied and other lines kept.
+
+    Nothing is written to the configuration file. Exit if the new agent would reject the result, or
+    if the change would move a node that is still in use to another cluster or arbiter.
+    """
+    # Validate with the version that is being installed, by importing it from the archive.
+    sys.path.insert(0, f"{sys.argv[0]}/tree{LIB_DIR}")
     from eip_agent.config import SettingsError, load_settings  # noqa: PLC0415
 
-    text = old.decode()
-    before = values(text)
-    wanted = dict(before)
-    for word in words:
-        if not re.fullmatch(r"[a-z_]+=[ -~]*", word):
-            sys.exit(f"eip-agent: {word!r} is not setting=value on one line. Nothing was changed.")
-        name, _, value = word.partition("=")
-        if wanted.get(name) != value.strip():
-            wanted[name] = value.strip()
-            text = with_line(text, name, f"{name} = {value}".strip())
-    if values(text) != wanted:
-        sys.exit(f"eip-agent: cannot edit {CONFIG}. Set these there by hand: {' '.join(words)}")
-    with tempfile.NamedTemporaryFile() as trial:
-        Path(trial.name).write_bytes(text.encode())
+    text = config.decode()
+    old_settings = parse_settings(text)
+    new_settings = dict(old_settings)
+    for assignment in assignments:
+        if not re.fullmatch(r"[a-z_]+=[ -~]*", assignment):
+            sys.exit(
+                f"eip-agent: expected setting=value on one line, got {assignment!r}. "
+                "Nothing was changed."
+            )
+        name, _, value = assignment.partition("=")
+        if new_settings.get(name) != value.strip():
+            new_settings[name] = value.strip()
+            text = set_config_line(text, name, f"{name} = {value}".strip())
+    if parse_settings(text) != new_settings:
+        sys.exit(
+            f"eip-agent: cannot edit {CONFIG_PATH}. "
+            f"Add these settings manually: {' '.join(assignments)}"
+        )
+    with tempfile.NamedTemporaryFile() as candidate:
+        Path(candidate.name).write_bytes(text.encode())
         try:
-            load_settings(trial.name, {})
+            load_settings(candidate.name, {})
         except SettingsError as error:
-            problems = str(error).replace(trial.name, str(CONFIG))
-            sys.exit(f"eip-agent: nothing was changed, because of these settings. {problems}")
+            problems = str(error).replace(candidate.name, str(CONFIG_PATH))
+            sys.exit(f"eip-agent: invalid configuration. Nothing was changed. {problems}")
     for name in ("cluster_id", "table"):
-        if before.get(name) and before[name] != wanted[name]:
-            runs = any(Path("/run/resource-agents").glob("eip-arbiter-*.state"))
-            if runs or run("systemctl", "is-enabled", UNIT)[1] not in ("disabled", "not-found"):
+        if old_settings.get(name) and old_settings[name] != new_settings[name]:
+            has_running_resource = any(Path("/run/resource-agents").glob("eip-arbiter-*.state"))
+            if has_running_resource or run_command("systemctl", "is-enabled", UNIT)[1] not in (
+                "disabled",
+                "not-found",
+            ):
                 sys.exit(
-                    f"eip-agent: this node has {name} {before[name]}, not {wanted[name]}. Nothing"
-                    " was changed.\nTo leave that arbiter first, type: eip-agent setup --leave\n"
-                    f"If it is gone, delete the line {name} in {CONFIG} and run this again."
+                    f"eip-agent: this node has {name} {old_settings[name]}, "
+                    f"not {new_settings[name]}. Nothing was changed.\n"
+                    "The node must leave its current arbiter first. Run: eip-agent setup --leave\n"
+                    f"If that arbiter no longer exists, delete {name} from {CONFIG_PATH} "
+                    "and run the installer again."
                 )
-            say(f"The agent was disabled. Its {name} changes: {before[name]} -> {wanted[name]}.")
+            print_line(
+                f"The agent is disabled, so its {name} can be changed: "
+                f"{old_settings[name]} -> {new_settings[name]}."
+            )
     return text.encode()
 
 
-def values(text: str) -> dict[str, str]:
-    """What a settings file sets."""
+def parse_settings(text: str) -> dict[str, str]:
+    """Return the settings in the [agent] section of a configuration file."""
     parser = configparser.ConfigParser(interpolation=None)
-    parser.read_string(text, str(CONFIG))
+    parser.read_string(text, str(CONFIG_PATH))
     return dict(parser["agent"]) if "agent" in parser else {}
 
 
-def with_line(text: str, name: str, line: str) -> str:
-    """Replaces a setting with its continuation lines, or adds it below its example or the head."""
-    for place, kept in (
+def set_config_line(text: str, name: str, line: str) -> str:
+    """Return the configuration `text` with `line` as the definition of the setting `name`."""
+    for pattern, prefix_template in (
+        # Replace an existing definition, including its continuation lines.
         (rf"^{name}[ \t]*[=:].*(\n[ \t]+[^#;\s].*)*", ""),
+        # Otherwise, insert the line below the commented-out example.
         (rf"^#{name} =.*", "{}\n"),
+        # Otherwise, insert the line below the section header.
         (r"^\[agent\].*", "{}\n"),
     ):
-        if found := re.search(place, text, re.MULTILINE | re.IGNORECASE):
-            return text[: found.start()] + kept.format(found[0]) + line + text[found.end() :]
+        if match := re.search(pattern, text, re.MULTILINE | re.IGNORECASE):
+            return (
+                text[: match.start()]
+                + prefix_template.format(match[0])
+                + line
+                + text[match.end() :]
+            )
     return f"{text}\n[agent]\n{line}\n"
 
 
-def install(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool) -> None:
-    """Brings the agent to this version: by a package if possible, and never over a package."""
+def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool) -> None:
+    """Install the archive's version of the agent, as a package if possible.
+
+    Without a suitable package in the archive, copy `files` into place. Exit instead if that would
+    overwrite an installed package, or if a newer agent is installed and `may_downgrade` is false.
+    """
     version = archive.read("version").decode()
-    kind, has = packaged("eip-agent")
-    if not kind and (PRIVATE / "uninstall").exists():
-        has = (PRIVATE / "uninstall").read_text().partition("# eip-agent ")[2].split()[0]
-    if order(has) > order(version) and not may_downgrade:
-        sys.exit(
-            f"eip-agent: this node has {has}, which is newer than {version}. Nothing was changed.\n"
-            "Update eip-arbiter. To go back, get this file with `eip-arbiter join --save FILE`,"
-            " and type here: sh FILE --downgrade"
+    installed_format, installed_version = query_package("eip-agent")
+    if not installed_format and (LIB_DIR / "uninstall").exists():
+        # An installation without a package records its version in the uninstall script.
+        installed_version = (
+            (LIB_DIR / "uninstall").read_text().partition("# eip-agent ")[2].split()[0]
         )
-    manager = kind or packaged("pacemaker")[0]
-    if kind and has == version:
-        say(f"The package eip-agent {version} is already installed.")
-        if any(differs(path, *files[path]) for path in files if path.suffix == ".py"):
-            say("Its code differs from this file's, and stays. To replace it, install a package.")
-    elif f"agent.{manager}" in archive.namelist():
-        with tempfile.TemporaryDirectory() as folder:
-            install_package(manager, archive.extract(f"agent.{manager}", folder))
-        say(f"Installed the package eip-agent {version}.")
-    elif kind:
+    if parse_version(installed_version) > parse_version(version) and not may_downgrade:
         sys.exit(
-            f"eip-agent: this node has the package {has or 'half installed'}, and this file has no"
-            f" .{kind} of {version}. Nothing was changed.\nUse the eip-arbiter of a release, or"
-            " install the package from `make agent-packages`. Then run this again."
+            f"eip-agent: this node has {installed_version}, which is newer than {version}. "
+            "Nothing was changed.\nUpgrade eip-arbiter. To downgrade the agent instead, save the "
+            "installer with `eip-arbiter join --save FILE` and copy it to this node. "
+            "Run: sh FILE --downgrade"
+        )
+    node_format = installed_format or query_package("pacemaker")[0]
+    if installed_format and installed_version == version:
+        print_line(f"The package eip-agent {version} is already installed.")
+        if any(is_outdated(path, *files[path]) for path in files if path.suffix == ".py"):
+            print_line(
+                "The installed code differs from this installer's code and was not changed. "
+                "To replace it, install a package."
+            )
+    elif f"agent.{node_format}" in archive.namelist():
+        with tempfile.TemporaryDirectory() as directory:
+            install_package(node_format, archive.extract(f"agent.{node_format}", directory))
+        print_line(f"Installed the package eip-agent {version}.")
+    elif installed_format:
+        sys.exit(
+            f"eip-agent: found an installed package ({installed_version or 'incomplete'}), "
+            f"but this installer contains no .{installed_format} of version {version}. "
+            "Nothing was changed.\nUse a released version of eip-arbiter, or install the package "
+            "that `make agent-packages` builds. Then run the installer again."
         )
     else:
-        lay_out(files)
-        if PENDING.exists() or run("id", "eip-agent")[0]:  # the package's script makes the user
-            must("sh", "-c", archive.read("postinst").decode(), "postinst", "configure")
-        say(f"eip-agent {version} is installed. To remove it: {PRIVATE}/uninstall")
+        install_files(files)
+        if RESTART_FLAG.exists() or run_command("id", "eip-agent")[0] != 0:
+            # The script creates the eip-agent user and reloads systemd.
+            check_command("sh", "-c", archive.read("postinst").decode(), "postinst", "configure")
+        print_line(f"eip-agent {version} is installed. To remove it, run: {LIB_DIR}/uninstall")
 
 
-def packaged(name: str) -> tuple[str, str]:
-    """The kind and the version of an installed package; no version if it is half installed."""
-    status, said = run("dpkg-query", "-W", "-f", "${db:Status-Status} ${Version}", name)
-    state, _, version = said.partition(" ")
+def query_package(name: str) -> tuple[str, str]:
+    """Return the format ("deb" or "rpm") and the version of an installed package.
+
+    Both are empty if the package is not installed. Only the version is empty if the package is
+    partially installed.
+    """
+    status, output = run_command("dpkg-query", "-W", "-f", "${db:Status-Status} ${Version}", name)
+    state, _, version = output.partition(" ")
     if status == 0 and state not in ("not-installed", "config-files"):
         return "deb", version if state.startswith(("installed", "triggers")) else ""
-    # On Debian, a question to rpm would create its database.
+    # On Debian, querying rpm would create an RPM database as a side effect.
     if not Path("/etc/debian_version").exists():
-        status, said = run("rpm", "--query", "--queryformat", "%{VERSION}\n", name)
+        status, output = run_command("rpm", "--query", "--queryformat", "%{VERSION}\n", name)
         if status == 0:
-            return "rpm", said.split()[-1]
+            return "rpm", output.split()[-1]
     return "", ""
 
 
-def order(version: str) -> list[list[float]]:
-    """Sorts 0.3.0~dev1 before 0.3.0, as dpkg and rpm do."""
-    release, _, early = version.partition("~")
-    numbers = [[float(n) for n in re.findall(r"\d+", part)] for part in (release, early)]
+def parse_version(version: str) -> list[list[float]]:
+    """Return a sort key that puts 0.3.0~dev1 before 0.3.0, as dpkg and rpm do."""
+    release, _, prerelease = version.partition("~")
+    numbers = [[float(n) for n in re.findall(r"\d+", part)] for part in (release, prerelease)]
     return [numbers[0], numbers[1] or [float("inf")]]
 
 
-def install_package(kind: str, package: str) -> None:
-    """Hands a package to the node's package manager, and waits for its lock."""
-    if kind == "deb":  # rpm checks this by itself; dpkg would unpack first, and block apt
-        needs = re.findall(r"(?:^|, )([^ ,]+)", must("dpkg-deb", "--field", package, "Depends"))
-        if missing := " ".join(name for name in needs if not packaged(name)[1]):
-            sys.exit(f"eip-agent: packages are missing. First type: apt-get install {missing}")
-    PENDING.touch()
-    deadline = time.monotonic() + LOCK_SECONDS
+def install_package(package_format: str, package_path: str) -> None:
+    """Install a package file with dpkg or rpm, retrying while the package database is locked."""
+    if package_format == "deb":
+        # rpm checks dependencies before it changes anything. dpkg unpacks the package first, and
+        # a missing dependency would then block apt.
+        dependencies = re.findall(
+            r"(?:^|, )([^ ,]+)", check_command("dpkg-deb", "--field", package_path, "Depends")
+        )
+        if missing := " ".join(name for name in dependencies if not query_package(name)[1]):
+            sys.exit(f"eip-agent: required packages are missing. Run: apt-get install {missing}")
+    RESTART_FLAG.touch()
+    deadline = time.monotonic() + LOCK_TIMEOUT_SECONDS
     while True:
-        status, said = run(*INSTALL[kind], package)
+        status, output = run_command(*INSTALL_COMMANDS[package_format], package_path)
         if status == 0:
             return
-        if not re.search(r"\block(ed)?\b", said) or time.monotonic() > deadline:
-            sys.exit(f"eip-agent: {INSTALL[kind][0]} failed. Fix this and run it again:\n{said}")
+        if not re.search(r"\block(ed)?\b", output) or time.monotonic() > deadline:
+            sys.exit(
+                f"eip-agent: {INSTALL_COMMANDS[package_format][0]} failed. "
+                f"Fix this error and try again:\n{output}"
+            )
         time.sleep(1)
 
 
-def lay_out(files: Files) -> None:
-    """Replaces the agent's folder in one step, and then each other file in one step."""
-    own = {path: file for path, file in files.items() if PRIVATE in path.parents}
-    changed = [path for path in files if differs(path, *files[path])]
-    there = {path for path in PRIVATE.rglob("*") if path.is_file() and path.suffix != ".pyc"}
-    staged = PRIVATE.with_name(".eip-agent.new")
-    shutil.rmtree(staged, ignore_errors=True)
-    if there != own.keys() or own.keys() & changed:
-        PENDING.touch()
-        for path, file in own.items():
-            replace(staged / path.relative_to(PRIVATE), *file)
-        listed = (PRIVATE / "files").read_text().split() if PRIVATE / "files" in there else []
-        for path in set(map(Path, listed)) - files.keys() - there:
+def install_files(files: Files) -> None:
+    """Install the files without a package manager, and delete those of the previous version.
+
+    /usr/lib/eip-agent is replaced as a whole, so that an interruption cannot leave modules from two
+    versions. Each file outside that directory is then replaced atomically.
+    """
+    lib_files = {path: file for path, file in files.items() if LIB_DIR in path.parents}
+    changed_paths = [path for path in files if is_outdated(path, *files[path])]
+    existing_lib_paths = {
+        path for path in LIB_DIR.rglob("*") if path.is_file() and path.suffix != ".pyc"
+    }
+    staging_dir = LIB_DIR.with_name(".eip-agent.new")
+    shutil.rmtree(staging_dir, ignore_errors=True)
+    if existing_lib_paths != lib_files.keys() or lib_files.keys() & changed_paths:
+        RESTART_FLAG.touch()
+        for path, file in lib_files.items():
+            replace_file(staging_dir / path.relative_to(LIB_DIR), *file)
+        old_manifest = (
+            (LIB_DIR / "files").read_text().split()
+            if LIB_DIR / "files" in existing_lib_paths
+            else []
+        )
+        for path in set(map(Path, old_manifest)) - files.keys() - existing_lib_paths:
             path.unlink(missing_ok=True)
-        exchange(staged, PRIVATE)
-        shutil.rmtree(staged, ignore_errors=True)
-    for path in changed:
-        if path not in own:
-            PENDING.touch()
-            replace(path, *files[path])
+        replace_directory(staging_dir, LIB_DIR)
+        shutil.rmtree(staging_dir, ignore_errors=True)
+    for path in changed_paths:
+        if path not in lib_files:
+            RESTART_FLAG.touch()
+            replace_file(path, *files[path])
 
 
-def exchange(new: Path, old: Path) -> None:
-    """Puts one folder in the place of another."""
-    here, swap = -100, 2  # AT_FDCWD and RENAME_EXCHANGE
+def replace_directory(new: Path, old: Path) -> None:
+    """Move the directory `new` to the path `old`, atomically if the system supports that.
+
+    After an atomic swap, the previous content is at `new`, and the caller must delete it.
+    """
+    at_fdcwd, rename_exchange = -100, 2  # Constants from the Linux headers; see renameat2(2).
     renameat2 = getattr(ctypes.CDLL(None), "renameat2", None)
-    if renameat2 is None or renameat2(here, bytes(new), here, bytes(old), swap) != 0:
-        # The first installation, or a file system that cannot swap.
+    if (
+        renameat2 is None
+        or renameat2(at_fdcwd, bytes(new), at_fdcwd, bytes(old), rename_exchange) != 0
+    ):
+        # Either `old` does not exist yet, or the system does not support an atomic swap.
         shutil.rmtree(old, ignore_errors=True)
         new.rename(old)
 
 
-def differs(path: Path, content: bytes, mode: int) -> bool:
-    """Whether a file is missing, or is not this one."""
+def is_outdated(path: Path, content: bytes, mode: int) -> bool:
+    """Return True if the file is missing or has a different content or mode."""
     return not path.is_file() or (path.read_bytes(), path.stat().st_mode & 0o777) != (content, mode)
 
 
-def replace(path: Path, content: bytes, mode: int | None = None) -> None:
-    """Readers see the old file or the new one. Without a mode, it keeps its mode and owner."""
+def replace_file(path: Path, content: bytes, mode: int | None = None) -> None:
+    """Write a file atomically. If `mode` is None, an existing file keeps its mode and owner."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f".{path.name}.new")
-    with new.open("wb") as file:
+    temporary_path = path.with_name(f".{path.name}.new")
+    with temporary_path.open("wb") as file:
         if mode is None and path.exists():
-            os.chown(new, path.stat().st_uid, path.stat().st_gid)
+            os.chown(temporary_path, path.stat().st_uid, path.stat().st_gid)
             mode = path.stat().st_mode
-        new.chmod(mode or 0o644)
+        temporary_path.chmod(mode or 0o644)
         file.write(content)
         file.flush()
         os.fsync(file.fileno())
-    new.replace(path)
+    temporary_path.replace(path)
 
 
-def start(*, is_wanted: bool) -> None:
-    """Restarts the agent if something changed. Only who gives settings wants it enabled."""
+def start_service(*, should_enable: bool) -> None:
+    """Restart a running agent if anything changed, and print the next steps.
+
+    If `should_enable` is true, also enable and start the service. The caller requests that only if
+    settings were given on the command line.
+    """
     has_systemd = Path("/run/systemd/system").is_dir()
-    if has_systemd and is_wanted:
-        if run("systemctl", "is-enabled", UNIT)[1] != "enabled":
-            must("systemctl", "enable", UNIT)
-        must("systemctl", "restart" if PENDING.exists() else "start", UNIT)
-        say("The agent is running.")
+    if has_systemd and should_enable:
+        if run_command("systemctl", "is-enabled", UNIT)[1] != "enabled":
+            check_command("systemctl", "enable", UNIT)
+        check_command("systemctl", "restart" if RESTART_FLAG.exists() else "start", UNIT)
+        print_line("The agent is running.")
     elif has_systemd:
-        if PENDING.exists():
-            must("systemctl", "try-restart", UNIT)
-        say(f"On a new node, fill in {CONFIG} and type: systemctl enable --now eip-agent")
+        if RESTART_FLAG.exists():
+            check_command("systemctl", "try-restart", UNIT)
+        print_line(f"On a new node, edit {CONFIG_PATH}. Then run: systemctl enable --now eip-agent")
     else:
-        say("systemd is not running here. Start or restart the agent yourself: eip-agent run")
-    PENDING.unlink(missing_ok=True)
-    say("When every node has its agent, type on the node that runs the service: eip-agent setup")
+        print_line(
+            "systemd is not running, so start or restart the agent manually. Run: eip-agent run"
+        )
+    RESTART_FLAG.unlink(missing_ok=True)
+    print_line("Install the agent on every node. Then, on the active node, run: eip-agent setup")
 
 
-def run(*command: str | Path) -> tuple[int, str]:
-    """The exit status and the output of a command, which may be missing."""
+def run_command(*command: str | Path) -> tuple[int, str]:
+    """Run a command and return its exit status and output.
+
+    The output includes standard error only if the command failed. As in a shell, the status is 127
+    if the command does not exist.
+    """
     try:
-        done = subprocess.run(
-            command, input="", capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS
+        result = subprocess.run(
+            command,
+            input="",
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=COMMAND_TIMEOUT_SECONDS,
         )
     except FileNotFoundError:
         return 127, "command not found"
-    return done.returncode, (done.stdout + done.stderr * bool(done.returncode)).strip()
+    return result.returncode, (result.stdout + result.stderr * bool(result.returncode)).strip()
 
 
-def must(*command: str | Path) -> str:
-    """The output of a command that has to succeed."""
-    status, said = run(*command)
+def check_command(*command: str | Path) -> str:
+    """Run a command and return its output. Exit the installer if the command fails."""
+    status, output = run_command(*command)
     if status != 0:
-        sys.exit(f"eip-agent: {command[0]} failed. Fix this and run it again:\n{said}")
-    return said
+        sys.exit(f"eip-agent: {command[0]} failed. Fix this error and try again:\n{output}")
+    return output
 
 
-def say(sentence: str) -> None:
-    """Prints one line."""
-    sys.stdout.write(f"{sentence}\n")
+def print_line(message: str) -> None:
+    """Print one line to standard output."""
+    sys.stdout.write(f"{message}\n")
 
 
 if __name__ == "__main__":
     try:
         main()
     except (OSError, UnicodeError, configparser.Error, subprocess.TimeoutExpired) as error:
-        sys.exit(f"eip-agent: the installation stopped. Fix this and run it again: {error}")
+        sys.exit(f"eip-agent: installation failed. Fix this error and try again: {error}")

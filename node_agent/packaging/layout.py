@@ -1,5 +1,9 @@
-# ruff: noqa: INP001 - no package
-"""The one list of the agent's files, and the single file that installs them. Needs Python alone."""
+# ruff: noqa: INP001 - this directory is not a Python package
+"""The files that the agent installs on a node, and the builder of the installer eip-agent.sh.
+
+The .deb, the .rpm and the installer all use this file list. `pip install ./cli` also runs this
+module, on any user's machine, so it must not depend on Git or other external tools.
+"""
 
 from __future__ import annotations
 
@@ -8,110 +12,137 @@ import re
 import zipfile
 from pathlib import Path
 
-PACKAGING = Path(__file__).resolve().parent
-NODE_AGENT, ROOT = PACKAGING.parents[0], PACKAGING.parents[1]
-MODULES = (NODE_AGENT / "src/eip_agent", ROOT / "layers/contract/src/eip_contract")
-PRIVATE, UNITS = "usr/lib/eip-agent", "usr/lib/systemd/system"
-FILES = (
-    (PACKAGING / "eip-agent", "usr/bin/eip-agent", 0o755),
-    (PACKAGING / "sysusers.conf", "usr/lib/sysusers.d/eip-agent.conf", 0o644),
-    (NODE_AGENT / "alert/eip-agent-alert", f"{PRIVATE}/eip-agent-alert", 0o755),
-    (NODE_AGENT / "guard/metadata-guard", f"{PRIVATE}/metadata-guard", 0o755),
-    # Here, not among the examples in /usr/share/doc, which small images leave out.
-    (ROOT / "examples/classic/bootstrap.sh", f"{PRIVATE}/classic-bootstrap", 0o755),
-    (NODE_AGENT / "etc/eip-agent.conf", "etc/eip-agent/eip-agent.conf", 0o644),
-    (NODE_AGENT / "ocf/eip", "usr/lib/ocf/resource.d/eip-arbiter/eip", 0o755),
-    (NODE_AGENT / "systemd/eip-agent.service", f"{UNITS}/eip-agent.service", 0o644),
+PACKAGING_DIR = Path(__file__).resolve().parent
+NODE_AGENT_DIR, PROJECT_DIR = PACKAGING_DIR.parents[0], PACKAGING_DIR.parents[1]
+PYTHON_PACKAGES = (
+    NODE_AGENT_DIR / "src/eip_agent",
+    PROJECT_DIR / "layers/contract/src/eip_contract",
+)
+LIB_DIR = "usr/lib/eip-agent"
+UNIT_DIR = "usr/lib/systemd/system"
+# Each entry is (source path, installed path relative to /, mode).
+STATIC_FILES = (
+    (PACKAGING_DIR / "eip-agent", "usr/bin/eip-agent", 0o755),
+    (PACKAGING_DIR / "sysusers.conf", "usr/lib/sysusers.d/eip-agent.conf", 0o644),
+    (NODE_AGENT_DIR / "alert/eip-agent-alert", f"{LIB_DIR}/eip-agent-alert", 0o755),
+    (NODE_AGENT_DIR / "guard/metadata-guard", f"{LIB_DIR}/metadata-guard", 0o755),
+    # This example is not installed in /usr/share/doc, because minimal images omit that directory.
+    (PROJECT_DIR / "examples/classic/bootstrap.sh", f"{LIB_DIR}/classic-bootstrap", 0o755),
+    (NODE_AGENT_DIR / "etc/eip-agent.conf", "etc/eip-agent/eip-agent.conf", 0o644),
+    (NODE_AGENT_DIR / "ocf/eip", "usr/lib/ocf/resource.d/eip-arbiter/eip", 0o755),
+    (NODE_AGENT_DIR / "systemd/eip-agent.service", f"{UNIT_DIR}/eip-agent.service", 0o644),
     (
-        NODE_AGENT / "systemd/eip-metadata-guard.service",
-        f"{UNITS}/eip-metadata-guard.service",
+        NODE_AGENT_DIR / "systemd/eip-metadata-guard.service",
+        f"{UNIT_DIR}/eip-metadata-guard.service",
         0o644,
     ),
     (
-        NODE_AGENT / "systemd/nftables-guard.conf",
-        f"{UNITS}/nftables.service.d/eip-metadata-guard.conf",
+        NODE_AGENT_DIR / "systemd/nftables-guard.conf",
+        f"{UNIT_DIR}/nftables.service.d/eip-metadata-guard.conf",
         0o644,
     ),
 )
-MAIN = """\
+MAIN_MODULE = """\
 import sys
 
 if sys.version_info < (3, 9):
-    sys.exit("eip-agent: Python 3.9 or newer is needed, this is %d.%d" % sys.version_info[:2])
+    sys.exit("eip-agent: Python 3.9 or newer is required, found %d.%d" % sys.version_info[:2])
 
 from eip_agent.__main__ import main
 
 sys.exit(main())
 """
 Files = dict[str, tuple[bytes, int]]
+"""The content and mode of each file, by installed path relative to /."""
 
 
-def contents() -> Files:
-    """Content and mode of what every form puts on a node. Manual pages are not compressed yet."""
-    files = {target: (source.read_bytes(), mode) for source, target, mode in FILES}
-    files[f"{PRIVATE}/__main__.py"] = MAIN.encode(), 0o644
-    for path, name in _modules():
-        files[f"{PRIVATE}/{name}"] = path.read_bytes(), 0o644
-    for page in sorted((NODE_AGENT / "man").glob("*.[1-8]")):
+def collect_files() -> Files:
+    """Return the files that the .deb, the .rpm and the installer have in common.
+
+    Man pages already have names that end in .gz, but their content is not compressed yet.
+    """
+    files = {target: (source.read_bytes(), mode) for source, target, mode in STATIC_FILES}
+    files[f"{LIB_DIR}/__main__.py"] = MAIN_MODULE.encode(), 0o644
+    for path, name in _list_modules():
+        files[f"{LIB_DIR}/{name}"] = path.read_bytes(), 0o644
+    for page in sorted((NODE_AGENT_DIR / "man").glob("*.[1-8]")):
         files[f"usr/share/man/man{page.suffix[1:]}/{page.name}.gz"] = page.read_bytes(), 0o644
     return files
 
 
-def with_list(files: Files) -> Files:
-    """Adds their list: by it, a package and the single file remove what is not of their version."""
-    names = sorted(name for name in [*files, f"{PRIVATE}/files"] if name.startswith("usr/"))
-    return {**files, f"{PRIVATE}/files": ("".join(f"/{name}\n" for name in names).encode(), 0o644)}
+def add_manifest(files: Files) -> Files:
+    """Return `files` plus the manifest /usr/lib/eip-agent/files, which lists the paths in /usr.
 
-
-def single_file(version: str, *packages: Path) -> bytes:
-    """The installer: the agent's launcher, which finds a Python, before a zip file that it runs.
-
-    It needs neither a tool nor git: `pip install ./cli` makes it on anybody's machine.
+    The packages and the installer use the manifest to delete files left by another version.
     """
-    version, files = sortable(version), contents()
-    files[f"{PRIVATE}/uninstall"] = _uninstall(version, files), 0o755
-    members = {f"tree/{name}": file for name, file in with_list(files).items()}
+    names = sorted(name for name in [*files, f"{LIB_DIR}/files"] if name.startswith("usr/"))
+    return {**files, f"{LIB_DIR}/files": ("".join(f"/{name}\n" for name in names).encode(), 0o644)}
+
+
+def build_installer(version: str, *packages: Path) -> bytes:
+    """Return the content of eip-agent.sh, a shell script followed by a zip archive.
+
+    The script is the agent's launcher, changed so that it passes its own file to Python. Python
+    then runs the archive's `__main__.py`, which is install.py.
+
+    Args:
+        version: The agent's version.
+        *packages: A .deb and an .rpm to embed, if available. Without a suitable package, the
+            installer copies the files from the archive's tree/ directory.
+    """
+    version, files = to_package_version(version), collect_files()
+    files[f"{LIB_DIR}/uninstall"] = _build_uninstall_script(version, files), 0o755
+    members = {f"tree/{name}": file for name, file in add_manifest(files).items()}
     members["version"] = version.encode(), 0o644
-    members["__main__.py"] = (PACKAGING / "install.py").read_bytes(), 0o644
-    members["postinst"] = (PACKAGING / "deb/postinst").read_bytes(), 0o644
+    members["__main__.py"] = (PACKAGING_DIR / "install.py").read_bytes(), 0o644
+    members["postinst"] = (PACKAGING_DIR / "deb/postinst").read_bytes(), 0o644
     members.update({f"agent{path.suffix}": (path.read_bytes(), 0o644) for path in packages})
-    packed = io.BytesIO()
-    # Not compressed: what Python's zlib makes of the same bytes differs from one to another.
-    with zipfile.ZipFile(packed, "w", zipfile.ZIP_STORED) as archive:
+    buffer = io.BytesIO()
+    # Compression would make the build irreproducible, because zlib versions differ in their output.
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_STORED) as archive:
         for name, (content, mode) in sorted(members.items()):
             member = zipfile.ZipInfo(name)
-            member.create_system, member.external_attr = 3, mode << 16  # Unix, wherever it is built
+            member.create_system = 3  # Unix, regardless of the build platform.
+            member.external_attr = mode << 16  # Zip stores the Unix mode in the upper 16 bits.
             archive.writestr(member, content)
-    launcher = re.sub(r"(?m)^# .*\n", "", (PACKAGING / "eip-agent").read_text())
-    return launcher.replace(f"/{PRIVATE}", '"$0"').encode() + packed.getvalue()
+    launcher = re.sub(r"(?m)^# .*\n", "", (PACKAGING_DIR / "eip-agent").read_text())
+    return launcher.replace(f"/{LIB_DIR}", '"$0"').encode() + buffer.getvalue()
 
 
-def _uninstall(version: str, files: Files) -> bytes:
-    """What `dpkg --remove` does, by the package's own scripts."""
-    before, after = ((PACKAGING / "deb" / name).read_text() for name in ("prerm", "postrm"))
-    others = [f"/{name}" for name in files if not name.startswith((PRIVATE, "etc/"))]
+def _build_uninstall_script(version: str, files: Files) -> bytes:
+    """Return the uninstall script for an agent that was installed without a package.
+
+    The script embeds the Debian maintainer scripts, so it behaves like `dpkg --remove`. install.py
+    reads the installed version from its "# eip-agent VERSION" comment.
+    """
+    prerm, postrm = ((PACKAGING_DIR / "deb" / name).read_text() for name in ("prerm", "postrm"))
+    external_paths = [f"/{name}" for name in files if not name.startswith((LIB_DIR, "etc/"))]
     return f"""#!/bin/sh
-# eip-agent {version} came without a package. This removes it; its settings and its user stay.
-[ "$(id -u)" = 0 ] || {{ echo "eip-agent: only root can remove it. Type: sudo $0" >&2; exit 1; }}
+# eip-agent {version} was installed without a package. This script removes it.
+# The configuration and the user account are kept.
+[ "$(id -u)" = 0 ] || {{ echo "eip-agent: removal requires root. Run: sudo $0" >&2; exit 1; }}
 set -- remove
-if [ -e /{UNITS}/eip-agent.service ]; then
-{before}fi
-rm -f {" ".join(others)}
-rmdir /usr/lib/ocf/resource.d/eip-arbiter /{UNITS}/nftables.service.d 2>/dev/null || :
-{after}rm -rf /{PRIVATE}
-echo "eip-agent is removed. Its settings stay in /etc/eip-agent."
+if [ -e /{UNIT_DIR}/eip-agent.service ]; then
+{prerm}fi
+rm -f {" ".join(external_paths)}
+rmdir /usr/lib/ocf/resource.d/eip-arbiter /{UNIT_DIR}/nftables.service.d 2>/dev/null || :
+{postrm}rm -rf /{LIB_DIR}
+echo "Removed eip-agent. Its configuration remains in /etc/eip-agent."
 """.encode()
 
 
-def sortable(version: str) -> str:
-    """The version as dpkg and rpm sort it: `0.3.0.dev1` would be newer than 0.3.0 to them."""
+def to_package_version(version: str) -> str:
+    """Convert a Python version such as `0.3.0.dev1` to the package version `0.3.0~dev1`.
+
+    Without the tilde, dpkg and rpm would consider a development build newer than its release.
+    """
     return version.replace(".dev", "~dev")
 
 
-def _modules() -> list[tuple[Path, str]]:
-    """The Python modules with their names below the folder that `sys.path` gets."""
+def _list_modules() -> list[tuple[Path, str]]:
+    """Return the source path of each module, and its path relative to /usr/lib/eip-agent."""
     return [
         (path, path.relative_to(package.parent).as_posix())
-        for package in MODULES
+        for package in PYTHON_PACKAGES
         for path in sorted(package.rglob("*.py"))
     ]

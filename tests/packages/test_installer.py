@@ -32,7 +32,7 @@ def step(event, about):
     # Before each change, but for most of those in the folder that is not in use.
     if event in ("os.rename", "os.remove", "subprocess.Popen", "shutil.rmtree", "os.chmod"):
         name = str(about[0])
-        if event == "shutil.rmtree" or "settings.py" in name or name.endswith((
+        if event == "shutil.rmtree" or "config.py" in name or name.endswith((
             ".eip.new", "/eip", ".eip-agent.conf.new", "gone.service", "systemctl", "sh"
         )):
             left -= 1
@@ -47,12 +47,14 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 @pytest.fixture(scope="module")
 def older() -> bytes:
     """Version 0.1.0, in which every file differs, and which has two more."""
-    single_file = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))["single_file"]
-    now = single_file.__globals__["contents"]()
+    build_installer = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))[
+        "build_installer"
+    ]
+    now = build_installer.__globals__["collect_files"]()
     files = {name: (content + b"# older\n", mode) for name, (content, mode) in now.items()}
     files.update({name[1:]: (b"", 0o644) for name in GONE})
-    with mock.patch.dict(single_file.__globals__, contents=lambda: files):
-        return bytes(single_file("0.1.0"))
+    with mock.patch.dict(build_installer.__globals__, collect_files=lambda: files):
+        return bytes(build_installer("0.1.0"))
 
 
 def sh(machine: Throwaway, file: bytes, *words: str) -> subprocess.CompletedProcess[str]:
@@ -111,7 +113,7 @@ def test_it_installs_and_starts_the_agent_and_a_repeat_changes_nothing(machine: 
     machine.boot_systemd()
     fake(machine, "/usr/bin/restorecon", 'echo "$@" > /run/labeled')
     said = done(machine, installer.build_installer(WEB))
-    assert said.splitlines()[-1].endswith("runs the service: eip-agent setup")
+    assert said.splitlines()[-1].endswith("on the active node, run: eip-agent setup")
     assert machine.asked_of_systemd()[-2:] == ["enable eip-agent.service", RESTART]
     assert "/usr/lib/ocf/resource.d/eip-arbiter/eip" in machine.path("/run/labeled").read_text()
     status = machine.run("runuser", "-u", "eip-agent", "eip-agent", "status", check=False)
@@ -274,11 +276,13 @@ def test_without_a_package_of_its_own_it_leaves_an_installed_one_alone(
     machine: Throwaway, built: Built
 ) -> None:
     install(machine, "deb", built)
-    single_file = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))["single_file"]
-    assert "make agent-packages" in refused(machine, single_file("1.0.1"), *WORDS)
-    assert "newer than 1.0.0~dev5" in refused(machine, single_file("1.0.0.dev5"), *WORDS)
+    build_installer = runpy.run_path(str(ROOT / "node_agent/packaging/layout.py"))[
+        "build_installer"
+    ]
+    assert "make agent-packages" in refused(machine, build_installer("1.0.1"), *WORDS)
+    assert "newer than 1.0.0~dev5" in refused(machine, build_installer("1.0.0.dev5"), *WORDS)
     before = agent(machine)
-    done(machine, single_file("1.0.0"), *WORDS)
+    done(machine, build_installer("1.0.0"), *WORDS)
     assert agent(machine) == before
     assert "cluster_id = web" in machine.path(CONFIG).read_text()
 
@@ -301,7 +305,7 @@ def test_uninstall_refuses_while_the_resource_runs_and_leaves_the_settings(
     mark.touch()
     ended = machine.run(UNINSTALL, check=False)
     assert (ended.returncode, agent(machine)) == (1, before)
-    assert "move it away first" in ended.stderr
+    assert "Move the resource to another node first" in ended.stderr
     mark.unlink()
     machine.run(UNINSTALL)
     assert agent(machine) == {}

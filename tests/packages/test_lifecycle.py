@@ -78,7 +78,7 @@ def test_an_older_python3_is_passed_over_for_a_newer_one_beside_it(
     machine.run("sh", "-c", "rm /usr/bin/python3.*")
     refused = machine.run("eip-agent", "status", check=False)
     assert refused.returncode == 78
-    assert "Python 3.9 or newer is needed" in refused.stderr
+    assert "Python 3.9 or newer is required" in refused.stderr
 
 
 def test_without_systemd_sysusers_the_user_is_made_all_the_same(
@@ -129,7 +129,7 @@ def test_a_removal_is_refused_while_pacemaker_runs_the_resource_here(
     command = (*(DPKG if manager == "deb" else RPM), *_erase(manager))
     refused = machine.run(*command, check=False)
     assert refused.returncode != 0
-    assert "move it away first" in refused.stderr
+    assert "Move the resource to another node first" in refused.stderr
     machine.run("eip-agent", "status", "--help")
     mark.unlink()
     machine.run(*command)

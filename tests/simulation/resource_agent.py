@@ -35,7 +35,7 @@ def _code() -> types.CodeType:
     return compile(text[: -len(_LAST_LINE)], str(SOURCE), "exec")
 
 
-class _Mark(io.StringIO):
+class _FakeFile(io.StringIO):
     """An open file of the model."""
 
     def __init__(self, files: dict[str, tuple[str, float]], path: str, mode: str) -> None:
@@ -85,8 +85,8 @@ class ResourceAgent:
             utime=lambda path, times: files.__setitem__(path, (files[path][0], times[1])),
         )
 
-        def ask(operation: str, seconds: float) -> str:
-            request = json.loads(f'{{"resource":"{resource}","op":{operation}}}')
+        def call_daemon(json_fields: str, seconds: float) -> str:
+            request = json.loads(f'{{"resource":"{resource}",{json_fields}}}')
             answer = self._ask(request, seconds)
             if getcurrent().killed:  # type: ignore[attr-defined]
                 self._loop.pause()  # for good: it is told, and does nothing more
@@ -95,15 +95,15 @@ class ResourceAgent:
         space.update(
             os=os,
             time=clock.time,
-            open=lambda path, mode="r": _Mark(files, path, mode),
-            ask=ask,
-            is_file=lambda path: path in files,
-            NAME=resource,
-            MARK=f"/run/mark-{resource}",
-            PARENT=0,
-            is_absent=lambda ip: ip not in self._metadata_ips(),
-            note_of=lambda kind: f"{kind}.{resource}",
-            leave_note=lambda kind: files.__setitem__(f"{kind}.{resource}", ("", 0.0)),
+            open=lambda path, mode="r": _FakeFile(files, path, mode),
+            call_daemon=call_daemon,
+            is_regular_file=lambda path: path in files,
+            RESOURCE_NAME=resource,
+            STATE_FILE=f"/run/mark-{resource}",
+            EXECUTOR_PID=0,
+            is_absent_from_imds=lambda ip: ip not in self._metadata_ips(),
+            get_flag_path=lambda kind: f"{kind}.{resource}",
+            create_flag=lambda kind: files.__setitem__(f"{kind}.{resource}", ("", 0.0)),
             sys=types.SimpleNamespace(stderr=io.StringIO()),
         )
         return space

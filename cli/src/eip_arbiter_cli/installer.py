@@ -82,9 +82,9 @@ def _load_base_installer() -> bytes:
     if (_PACKAGE_DIR / "eip-agent.sh").exists():
         return (_PACKAGE_DIR / "eip-agent.sh").read_bytes()
     # `parents[2]` is the root of the checkout. `run_path` runs the agent's build script and returns
-    # the script's global names. Its function `single_file` builds the installer.
+    # the script's global names. Its function `build_installer` builds the installer.
     script_globals = runpy.run_path(str(_PACKAGE_DIR.parents[2] / "node_agent/packaging/layout.py"))
-    return bytes(script_globals["single_file"](__version__))
+    return bytes(script_globals["build_installer"](__version__))
 
 
 def _build_install_command(url: str, sha256: str) -> str:

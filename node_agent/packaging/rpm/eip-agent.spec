@@ -1,31 +1,33 @@
-# Packs the tree that build.py has staged; there is nothing to compile.
+# This spec packages the files that build.py has staged. There is nothing to compile.
 %global _binary_payload w9.gzdio
 %global _buildhost reproducible
 %global use_source_date_epoch_as_buildtime 1
 %global clamp_mtime_to_source_date_epoch 1
-# No bytecode: it would serve one minor version of Python only.
+# Do not generate bytecode, which is specific to one minor version of Python.
 %global __os_install_post %{nil}
 
 Name: eip-agent
 Version: %{agent_version}
 Release: 1
-Summary: Keeps an AWS Elastic IP on the node that Pacemaker made active
+Summary: Keeps an AWS floating IP on the active Pacemaker node
 License: Apache-2.0
 
 BuildArch: noarch
 AutoReqProv: no
-# RHEL 8 and SLES 15 call 3.6 python3, and have newer ones beside it; the resource agent takes either.
+# On RHEL 8 and SLES 15, python3 is 3.6. That is enough for the resource agent, but the daemon needs
+# one of the newer versions that can be installed alongside it.
 Requires: /usr/bin/python3, (python3 >= 3.9 or python39 or python3.11 or python3.12 or python311)
-# Pacemaker tells its view as XML since 2.0.3.
+# The agent needs "crm_mon --output-as=xml", which was added in Pacemaker 2.0.3.
 Requires: corosync >= 2.4, pacemaker >= 2.0.3, pacemaker-cli >= 2.0.3
-# By its path, as the package is shadow-utils or shadow.
+# Require the path, because the package is named shadow-utils on RHEL and shadow on SLES.
 Requires(post): /usr/sbin/useradd
 Recommends: nftables
 
 %description
-The node's side of EIP Arbiter: an agent that reports what Pacemaker and
-Corosync say here, the resource agent ocf:eip-arbiter:eip and a Pacemaker
-alert agent. The node needs no EC2 permission.
+This package contains the components of EIP Arbiter that run on cluster nodes:
+a daemon that reports the Pacemaker and Corosync state to the arbiter, the
+resource agent ocf:eip-arbiter:eip, and a Pacemaker alert agent. The nodes
+need no EC2 permissions.
 
 %install
 cp -a %{staged}/. %{buildroot}/
@@ -46,7 +48,8 @@ cp -a %{staged}/. %{buildroot}/
 %dir /etc/eip-agent
 %config(noreplace) /etc/eip-agent/eip-agent.conf
 
-# The scriptlets do what the Debian package's scripts do; see there for the reasons.
+# The scriptlets mirror postinst, prerm and postrm in ../deb, which explain each step. $1 is the number
+# of versions that are installed after the step: 0 on removal, and more than 1 during an upgrade.
 %post
 if command -v systemd-sysusers >/dev/null; then
     systemd-sysusers eip-agent.conf
@@ -55,34 +58,35 @@ else
     getent passwd eip-agent >/dev/null || useradd --system --user-group --groups haclient \
         --home-dir / --shell /usr/sbin/nologin --comment "EIP Arbiter node agent" eip-agent
 fi
-left=$(find /usr/lib/eip-agent -type f | grep -vxFf /usr/lib/eip-agent/files || :)
-case $left in
-*/uninstall*) echo "$left" | xargs -d '\n' rm -f ;;
-*) left= ;;
+stale_files=$(find /usr/lib/eip-agent -type f | grep -vxFf /usr/lib/eip-agent/files || :)
+case $stale_files in
+*/uninstall*) echo "$stale_files" | xargs -d '\n' rm -f ;;
+*) stale_files= ;;
 esac
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
-if [ "$1" -gt 1 ] || [ -n "$left" ]; then
+if [ "$1" -gt 1 ] || [ -n "$stale_files" ]; then
     systemctl try-restart eip-agent.service ||
-        echo "eip-agent.service does not start again: see journalctl -u eip-agent" >&2
+        echo "eip-agent.service failed to restart. Run: journalctl -u eip-agent" >&2
 fi
 
 %preun
 [ "$1" = 0 ] || exit 0
 if grep -qs '^[[:space:]]*model:[[:space:]]*eip_arbiter' /etc/corosync/corosync.conf; then
-    echo "eip-agent: Corosync counts on its vote; first type: eip-agent setup --quorum-device off" >&2
+    echo "eip-agent: cannot remove the agent while Corosync uses it as the quorum device." >&2
+    echo "Run: eip-agent setup --quorum-device off" >&2
     exit 1
 fi
-for mark in /run/resource-agents/eip-arbiter-*.state; do
-    [ -e "$mark" ] || continue
-    echo "eip-agent: a resource of ocf:eip-arbiter:eip runs on this node; move it away first," >&2
-    echo "for example with: pcs node standby $(uname -n)" >&2
+for state_file in /run/resource-agents/eip-arbiter-*.state; do
+    [ -e "$state_file" ] || continue
+    echo "eip-agent: cannot remove the agent while an ocf:eip-arbiter:eip resource is running here." >&2
+    echo "Move the resource to another node first. Run: pcs node standby $(uname -n)" >&2
     exit 1
 done
 if [ -d /run/systemd/system ]; then
     if systemctl --quiet is-active eip-metadata-guard.service &&
         ! /usr/lib/eip-agent/metadata-guard stop; then
-        echo "eip-agent: the metadata service stays closed to other users until the next boot" >&2
+        echo "eip-agent: cannot remove the firewall rules. Instance metadata stays restricted until reboot." >&2
     fi
     systemctl disable --now eip-agent.service eip-metadata-guard.service
 fi

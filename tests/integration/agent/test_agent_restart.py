@@ -137,7 +137,7 @@ def test_without_an_agent_a_start_fails_in_time_and_says_why(node: FakeNode) -> 
     failed = node.act("start", OCF_RESKEY_CRM_meta_timeout="4000")
     assert 1.5 < time.monotonic() - began < 4
     assert failed.returncode == 1
-    assert "is eip-agent.service running?" in failed.stderr
+    assert "Run: systemctl status eip-agent.service" in failed.stderr
 
 
 def test_a_start_that_failed_without_an_agent_is_forgotten_once_it_is_back(node: FakeNode) -> None:

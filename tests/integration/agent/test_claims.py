@@ -53,7 +53,7 @@ def test_a_refused_start_says_who_holds_it_and_is_cleaned_up_when_whole(node: Fa
     assert [suspect.node_name for suspect in node.region.reports[-1].suspects] == ["n2"]
     _, said = loser.communicate(timeout=10)
     assert loser.returncode == 1
-    assert "ocf-exit-reason:the address is not granted: 203.0.113.7 is on n2" in said
+    assert "ocf-exit-reason:IP not granted: 203.0.113.7 is on n2" in said
     node.write_cluster(start_failed=True)
     time.sleep(1)
     assert not node.calls()

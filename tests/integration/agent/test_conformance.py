@@ -1,4 +1,4 @@
-"""What other programs ask of the node's files: OCF, systemd, Python 3.9, packaging."""
+"""The agent conforms to OCF and systemd, and depends only on the standard library."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from support.agent.fake_node import PARTS, RESOURCE_AGENT, ROOT, FakeNode
 DTD = Path("/usr/share/resource-agents/ra-api-1.dtd")
 
 
-def test_the_metadata_is_valid_by_the_resource_agents_dtd(tmp_path: Path) -> None:
+def test_ocf_metadata_is_valid_against_the_dtd(tmp_path: Path) -> None:
     needed("xmllint", there=shutil.which("xmllint") is not None)
     needed("resource-agents", there=DTD.exists())
     text = subprocess.run([RESOURCE_AGENT, "meta-data"], capture_output=True, check=True).stdout
@@ -26,20 +26,20 @@ def test_the_metadata_is_valid_by_the_resource_agents_dtd(tmp_path: Path) -> Non
     subprocess.run(command, cwd=tmp_path, check=True, timeout=20)
 
 
-def test_ocf_tester_passes_the_resource_agent(tmp_path: Path) -> None:
+def test_resource_agent_passes_ocf_tester(tmp_path: Path) -> None:
     needed("ocf-tester", there=shutil.which("ocf-tester") is not None)
     needed("root", there=os.getuid() == 0)
     node = FakeNode(tmp_path)
-    # ocf-tester reads the metadata as nobody, who must be able to read the agent.
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder).chmod(0o755)
-        agent = shutil.copy(RESOURCE_AGENT, folder)
+    # ocf-tester runs meta-data as the user "nobody", so the script must be world-readable.
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)
+        resource_agent = shutil.copy(RESOURCE_AGENT, directory)
         try:
             node.write_config(resources="t")
             node.region.resource = "t"
             node.start()
-            done = subprocess.run(
-                ["ocf-tester", "-n", "t", "-o", f"socket={node.socket}", agent],
+            result = subprocess.run(
+                ["ocf-tester", "-n", "t", "-o", f"socket={node.socket}", resource_agent],
                 env={"PATH": os.environ["PATH"], "HA_RSCTMP": str(tmp_path)},
                 capture_output=True,
                 text=True,
@@ -48,8 +48,8 @@ def test_ocf_tester_passes_the_resource_agent(tmp_path: Path) -> None:
             )
         finally:
             node.close()
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "passed all tests" in done.stdout
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "passed all tests" in result.stdout
 
 
 @pytest.mark.parametrize(
@@ -63,44 +63,44 @@ def test_ocf_tester_passes_the_resource_agent(tmp_path: Path) -> None:
         ("stop", {}, 0),
     ],
 )
-def test_actions_without_an_agent(
+def test_action_returns_ocf_exit_code_without_the_daemon(
     tmp_path: Path, action: str, environment: dict[str, str], status: int
 ) -> None:
-    base = {"OCF_RESOURCE_INSTANCE": "eip", "OCF_RESKEY_socket": str(tmp_path / "run/x.sock")}
-    done = subprocess.run(
+    defaults = {"OCF_RESOURCE_INSTANCE": "eip", "OCF_RESKEY_socket": str(tmp_path / "run/x.sock")}
+    result = subprocess.run(
         [RESOURCE_AGENT, action],
-        env=base | {"HA_RSCTMP": str(tmp_path)} | environment,
+        env=defaults | {"HA_RSCTMP": str(tmp_path)} | environment,
         capture_output=True,
         check=False,
         timeout=20,
     )
-    assert done.returncode == status
+    assert result.returncode == status
 
 
-def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
+def test_unit_passes_systemd_analyze_verify(tmp_path: Path) -> None:
     needed("systemd-analyze", there=shutil.which("systemd-analyze") is not None)
     text = (ROOT / "node_agent/systemd/eip-agent.service").read_text()
     unit = tmp_path / "eip-agent.service"
-    # The program is installed by the package, which is not there yet.
+    # systemd-analyze checks that the executable exists, but the package is not installed here.
     unit.write_text(text.replace("/usr/bin/eip-agent ", "/usr/bin/env "))
-    done = subprocess.run(
+    result = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", str(unit)],
         capture_output=True,
         text=True,
         check=False,
         timeout=30,
     )
-    assert (done.returncode, done.stderr) == (0, "")
+    assert (result.returncode, result.stderr) == (0, "")
 
 
-def test_the_agent_imports_nothing_beyond_the_standard_library() -> None:
+def test_agent_imports_no_third_party_or_large_modules() -> None:
     code = (
         "import sys, eip_agent.__main__\n"
         "print([m for m in ('botocore', 'boto3', 'urllib3', 'asyncio', 'pathlib')"
         " if m in sys.modules])"
     )
     environment = {"PYTHONPATH": ":".join(str(ROOT / part) for part in PARTS)}
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", code],
         env=environment,
         capture_output=True,
@@ -108,4 +108,4 @@ def test_the_agent_imports_nothing_beyond_the_standard_library() -> None:
         check=True,
         timeout=20,
     )
-    assert done.stdout.strip() == "[]"
+    assert result.stdout.strip() == "[]"

@@ -1,4 +1,4 @@
-"""The unit's exposure, who is answered over the socket, and that nothing reaches a shell."""
+"""The unit's sandbox, access control on the socket, and protection against shell injection."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from support.agent.fake_node import ROOT, FakeNode
 pytestmark = pytest.mark.long
 
 UNIT = ROOT / "node_agent/systemd/eip-agent.service"
-ALERT = ROOT / "node_agent/alert/eip-agent-alert"
+ALERT_AGENT = ROOT / "node_agent/alert/eip-agent-alert"
 NOBODY = 65534
-ASK = (
+CLIENT_SCRIPT = (
     "import _socket,sys\nc=_socket.socket(_socket.AF_UNIX)\nc.connect(sys.argv[1])\n"
     'try:\n c.send(b\'{"op":"alert"}\\n\')\nexcept BrokenPipeError: pass\n'
     "print(c.recv(200).decode())"
 )
 
 
-def test_the_units_exposure_is_1_2_or_better_and_each_exception_is_explained() -> None:
+def test_unit_exposure_is_at_most_1_2_and_each_exception_is_explained() -> None:
     needed("systemd-analyze", there=shutil.which("systemd-analyze") is not None)
-    done = subprocess.run(
+    result = subprocess.run(
         ["systemd-analyze", "security", "--offline=true", "--no-pager", UNIT],
         env={"PATH": os.defpath, "LANG": "C.UTF-8"},
         capture_output=True,
@@ -41,42 +41,49 @@ def test_the_units_exposure_is_1_2_or_better_and_each_exception_is_explained() -
         check=False,
         timeout=30,
     )
-    level = re.search(r"exposure level for eip-agent\.service: ([0-9.]+)", done.stdout)
-    assert level is not None, done.stdout + done.stderr
+    level = re.search(r"exposure level for eip-agent\.service: ([0-9.]+)", result.stdout)
+    assert level is not None, result.stdout + result.stderr
     assert float(level[1]) <= 1.2
     comments = "".join(line for line in UNIT.read_text().splitlines() if line.startswith("#"))
-    left_open = re.findall(r"^✗ (\w+)=", done.stdout, re.MULTILINE)
-    assert left_open
-    assert [name for name in left_open if name not in comments] == []
+    relaxed_settings = re.findall(r"^✗ (\w+)=", result.stdout, re.MULTILINE)
+    assert relaxed_settings
+    assert [name for name in relaxed_settings if name not in comments] == []
 
 
-def test_a_restart_of_the_agent_leaves_pacemakers_shared_memory_alone() -> None:
-    """With RemoveIPC systemd deletes whatever IPC the unit's user or group owns when it stops.
+def test_unit_does_not_remove_pacemaker_shared_memory() -> None:
+    """With RemoveIPC, systemd deletes the IPC objects of the unit's user and group at each stop.
 
-    /dev/shm/qb-* of all of Pacemaker's connections belong to haclient, the unit's group.
+    Pacemaker's connections use /dev/shm/qb-*, which belong to the unit's group, haclient.
     """
     lines = UNIT.read_text().splitlines()
     assert "Group=haclient" in lines
     assert not [line for line in lines if line.startswith(("RemoveIPC=", "DynamicUser="))]
 
 
-def ids(name: str) -> tuple[int, int]:
+def get_uid_and_gid(name: str) -> tuple[int, int]:
     entry = pwd.getpwnam(name)
     return entry.pw_uid, entry.pw_gid
 
 
-def answer(uid: int, gid: int, groups: Sequence[int]) -> str:
-    """What the agent says to somebody, over a socket that the file system lets everybody open."""
-    with tempfile.TemporaryDirectory() as folder:
-        node = FakeNode(Path(folder))
+def send_alert_as(uid: int, gid: int, groups: Sequence[int]) -> str:
+    """Send an alert request as the given user, and return the agent's response.
+
+    The socket is made world-writable first, so that only the agent's own check can deny access.
+    """
+    with tempfile.TemporaryDirectory() as directory:
+        node = FakeNode(Path(directory))
         try:
             node.start()
             mode = node.socket.stat().st_mode & 0o777
-            assert mode == 0o660, "the file system keeps others out as well"
-            for path, mode in ((node.socket, 0o666), (node.socket.parent, 0o755), (folder, 0o755)):
+            assert mode == 0o660, "the file mode must also deny other users"
+            for path, mode in (
+                (node.socket, 0o666),
+                (node.socket.parent, 0o755),
+                (directory, 0o755),
+            ):
                 Path(path).chmod(mode)
             return subprocess.run(
-                ["/usr/bin/python3", "-IS", "-c", ASK, str(node.socket)],
+                ["/usr/bin/python3", "-IS", "-c", CLIENT_SCRIPT, str(node.socket)],
                 user=uid,
                 group=gid,
                 extra_groups=list(groups),
@@ -89,64 +96,67 @@ def answer(uid: int, gid: int, groups: Sequence[int]) -> str:
             node.close()
 
 
-def test_who_is_answered_and_who_is_not() -> None:
+def test_socket_accepts_only_root_and_cluster_users() -> None:
     needed("root", there=os.geteuid() == 0)
     needed("pacemaker", there="haclient" in {group.gr_name for group in grp.getgrall()})
     haclient = grp.getgrnam("haclient").gr_gid
-    hacluster, _ = ids("hacluster")
-    for uid, gid, groups, answered in (
+    hacluster, _ = get_uid_and_gid("hacluster")
+    for uid, gid, groups, is_allowed in (
         (0, 0, [], True),
         (hacluster, NOBODY, [], True),
         (NOBODY, haclient, [], True),
         (NOBODY, NOBODY, [4, haclient], True),
         (NOBODY, NOBODY, [4], False),
     ):
-        said = answer(uid, gid, groups)
-        assert ('"ok"' in said) is answered, (uid, gid, groups, said)
+        response = send_alert_as(uid, gid, groups)
+        assert ('"ok"' in response) is is_allowed, (uid, gid, groups, response)
 
 
-def test_a_hostile_alert_is_only_text(tmp_path: Path) -> None:
-    trap = tmp_path / "trap"
-    hostile = f"$(touch {trap});`touch {trap}`'\"; touch {trap}; #"
+def test_alert_agent_does_not_execute_alert_variables(tmp_path: Path) -> None:
+    marker_file = tmp_path / "trap"
+    injection = f"$(touch {marker_file});`touch {marker_file}`'\"; touch {marker_file}; #"
     names = ("recipient", "node", "desc", "rsc", "task", "kind")
-    done = subprocess.run(
-        [ALERT],
-        env={"PATH": os.defpath} | {f"CRM_alert_{name}": hostile for name in names},
+    result = subprocess.run(
+        [ALERT_AGENT],
+        env={"PATH": os.defpath} | {f"CRM_alert_{name}": injection for name in names},
         capture_output=True,
         check=False,
         timeout=20,
     )
-    assert (done.returncode, done.stderr) == (0, b"")
-    assert not trap.exists()
+    assert (result.returncode, result.stderr) == (0, b"")
+    assert not marker_file.exists()
 
 
-def test_no_code_of_the_node_starts_a_shell() -> None:
+def test_agent_code_never_starts_a_shell() -> None:
     calls = []
     files = [*(ROOT / "node_agent/src").rglob("*.py"), ROOT / "node_agent/ocf/eip"]
     for path in files:
         for call in ast.walk(ast.parse(path.read_text())):
             if isinstance(call, ast.Call):
-                calls += _shells(call)
+                calls += _find_unsafe_call(call)
     assert len(files) > 20
     assert calls == []
 
 
-def _shells(call: ast.Call) -> list[Any]:
+def _find_unsafe_call(call: ast.Call) -> list[Any]:
+    """Return the function's name in a list if the call can run a shell or evaluate code."""
     name = ast.unparse(call.func)
-    by_option = [word for word in call.keywords if word.arg == "shell"]
-    by_name = name in ("os.system", "os.popen", "subprocess.getoutput", "eval", "exec")
-    return [name] if by_option or by_name else []
+    shell_keywords = [keyword for keyword in call.keywords if keyword.arg == "shell"]
+    is_unsafe_function = name in ("os.system", "os.popen", "subprocess.getoutput", "eval", "exec")
+    return [name] if shell_keywords or is_unsafe_function else []
 
 
-def test_the_agent_needs_no_memory_that_is_writable_and_executable(node: FakeNode) -> None:
-    """As MemoryDenyWriteExecute has it, by the kernel's own switch (Linux 6.3 and later)."""
+def test_agent_runs_without_writable_executable_memory(node: FakeNode) -> None:
+    """Emulate MemoryDenyWriteExecute with prctl(PR_SET_MDWE), which requires Linux 6.3."""
     wrapper = node.folder / "python"
-    deny = "import ctypes, os, sys; r = ctypes.CDLL(None).prctl(65, 1, 0, 0, 0)"
-    run = f"os.execv({sys.executable!r}, ['python', *sys.argv[1:]]) if r == 0 else sys.exit(77)"
-    wrapper.write_text(f'#!/bin/sh\nexec /usr/bin/python3 -c "{deny}; {run}" "$@"\n')
+    deny_code = "import ctypes, os, sys; r = ctypes.CDLL(None).prctl(65, 1, 0, 0, 0)"
+    exec_code = (
+        f"os.execv({sys.executable!r}, ['python', *sys.argv[1:]]) if r == 0 else sys.exit(77)"
+    )
+    wrapper.write_text(f'#!/bin/sh\nexec /usr/bin/python3 -c "{deny_code}; {exec_code}" "$@"\n')
     wrapper.chmod(0o755)
-    tried = subprocess.run([wrapper, "-c", "import ctypes"], check=False, timeout=20)
-    needed("a kernel that can deny it", there=tried.returncode == 0)
+    probe = subprocess.run([wrapper, "-c", "import ctypes"], check=False, timeout=20)
+    needed("a kernel with PR_SET_MDWE", there=probe.returncode == 0)
     node.python = str(wrapper)
     node.write_config(corosync_cfgtool="")
     node.start()
@@ -154,12 +164,12 @@ def test_the_agent_needs_no_memory_that_is_writable_and_executable(node: FakeNod
     assert "Corosync library unavailable" not in node.log()
 
 
-def test_the_agent_starts_where_an_older_libffi_is_denied_its_memory(node: FakeNode) -> None:
-    """As on RHEL 8, under the unit: to load ctypes raises there, and nothing depends on it."""
-    (node.folder / "older").mkdir()
-    (node.folder / "older" / "ctypes.py").write_text("raise MemoryError\n")
+def test_agent_starts_when_ctypes_cannot_be_imported(node: FakeNode) -> None:
+    """On RHEL 8, an old libffi makes `import ctypes` fail under MemoryDenyWriteExecute."""
+    (node.folder / "stubs").mkdir()
+    (node.folder / "stubs" / "ctypes.py").write_text("raise MemoryError\n")
     wrapper = node.folder / "python"
-    path = f"PYTHONPATH={node.folder}/older:$PYTHONPATH"
+    path = f"PYTHONPATH={node.folder}/stubs:$PYTHONPATH"
     wrapper.write_text(f'#!/bin/sh\n{path} exec {sys.executable} "$@"\n')
     wrapper.chmod(0o755)
     node.python = str(wrapper)

@@ -1,4 +1,4 @@
-"""The metadata service closed to other users, by the packet filter that a machine has."""
+"""The metadata guard restricts the instance metadata service (IMDS) with nftables or iptables."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NAMESPACE = f"eip-guard-{os.getpid()}"
 SERVER = ["python3", "-m", "http.server", "--bind", "169.254.169.254", "80"]
 
 
-def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
+def run_in_namespace(*command: str | Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         ["ip", "netns", "exec", NAMESPACE, *command],
         capture_output=True,
@@ -31,20 +31,28 @@ def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[None]:
-    """A network of its own, in which something answers where the metadata service does."""
+def fake_imds(tmp_path: Path) -> Iterator[None]:
+    """Create a network namespace with an HTTP server on the IMDS address."""
     needed("root", there=os.geteuid() == 0)
     for tool in ("nft", "iptables", "curl"):
         needed(tool, there=shutil.which(tool, path="/usr/sbin:/usr/bin:/sbin:/bin") is not None)
     subprocess.run(["ip", "netns", "add", NAMESPACE], check=True, timeout=20)
     server = None
     try:
-        run("ip", "link", "set", "lo", "up")
-        run("ip", "address", "add", "169.254.169.254/32", "dev", "lo")
+        run_in_namespace("ip", "link", "set", "lo", "up")
+        run_in_namespace("ip", "address", "add", "169.254.169.254/32", "dev", "lo")
         command = ["ip", "netns", "exec", NAMESPACE, *SERVER, "--directory", str(tmp_path)]
         server = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        answered = ["curl", "-s", "--retry", "50", "--retry-connrefused", "--retry-delay", "0"]
-        assert run(*answered, "http://169.254.169.254/").returncode == 0
+        curl_with_retries = [
+            "curl",
+            "-s",
+            "--retry",
+            "50",
+            "--retry-connrefused",
+            "--retry-delay",
+            "0",
+        ]
+        assert run_in_namespace(*curl_with_retries, "http://169.254.169.254/").returncode == 0
         yield
     finally:
         if server is not None:
@@ -53,43 +61,43 @@ def machine(tmp_path: Path) -> Iterator[None]:
         subprocess.run(["ip", "netns", "delete", NAMESPACE], check=True, timeout=20)
 
 
-def who_reaches_it() -> set[int]:
-    """Of root, daemon and nobody, those who are answered."""
-    ask = ["curl", "-s", "-m", "2", "-o", "/dev/null", "http://169.254.169.254/"]
-    users = (0, 1, 65534)
-    commands = {user: ["setpriv", f"--reuid={user}", "--clear-groups", *ask] for user in users}
-    return {user for user, command in commands.items() if run(*command).returncode == 0}
+def find_allowed_uids() -> set[int]:
+    """Return the UIDs that can reach IMDS, out of 0 (root), 1 (daemon) and 65534 (nobody)."""
+    curl = ["curl", "-s", "-m", "2", "-o", "/dev/null", "http://169.254.169.254/"]
+    uids = (0, 1, 65534)
+    commands = {uid: ["setpriv", f"--reuid={uid}", "--clear-groups", *curl] for uid in uids}
+    return {uid for uid, command in commands.items() if run_in_namespace(*command).returncode == 0}
 
 
-@pytest.mark.usefixtures("machine")
+@pytest.mark.usefixtures("fake_imds")
 @pytest.mark.parametrize("tool", ["nft", "iptables"])
-def test_only_the_named_users_reach_it_until_it_is_stopped(tmp_path: Path, tool: str) -> None:
+def test_only_listed_users_reach_imds_until_the_guard_stops(tmp_path: Path, tool: str) -> None:
     script = tmp_path / "guard"
-    without = "nft-that-is-not-here" if tool == "iptables" else "nft"
-    text = GUARD.read_text().replace("command -v nft ", f"command -v {without} ")
+    nft_command = "missing-nft" if tool == "iptables" else "nft"
+    text = GUARD.read_text().replace("command -v nft ", f"command -v {nft_command} ")
     script.write_text(text)
-    assert who_reaches_it() == {0, 1, 65534}
-    for _ in range(2):  # as a reload does
-        done = run("sh", script, "start", "root", "daemon")
-        assert (done.returncode, done.stderr) == (0, "")
-        assert who_reaches_it() == {0, 1}
+    assert find_allowed_uids() == {0, 1, 65534}
+    for _ in range(2):  # Reloading the unit runs "start" a second time.
+        result = run_in_namespace("sh", script, "start", "root", "daemon")
+        assert (result.returncode, result.stderr) == (0, "")
+        assert find_allowed_uids() == {0, 1}
     for _ in range(2):
-        assert run("sh", script, "stop").returncode == 0
-        assert who_reaches_it() == {0, 1, 65534}
+        assert run_in_namespace("sh", script, "stop").returncode == 0
+        assert find_allowed_uids() == {0, 1, 65534}
 
 
-@pytest.mark.usefixtures("machine")
-def test_a_user_that_there_is_not_leaves_it_open_to_nobody_else() -> None:
-    done = run("sh", GUARD, "start", "root", "no-such-user")
-    assert done.returncode == 0
-    assert "there is no user no-such-user" in done.stderr
-    assert who_reaches_it() == {0}
-    assert run("sh", GUARD, "start", "no-such-user").returncode == 1
+@pytest.mark.usefixtures("fake_imds")
+def test_unknown_user_is_skipped_and_imds_is_still_restricted() -> None:
+    result = run_in_namespace("sh", GUARD, "start", "root", "no-such-user")
+    assert result.returncode == 0
+    assert "skipping unknown user no-such-user" in result.stderr
+    assert find_allowed_uids() == {0}
+    assert run_in_namespace("sh", GUARD, "start", "no-such-user").returncode == 1
 
 
-def test_the_unit_starts_after_the_firewall_that_empties_all_tables() -> None:
+def test_unit_starts_after_nftables_flushes_the_ruleset() -> None:
     lines = UNIT.read_text().splitlines()
     (after,) = [line for line in lines if line.startswith("After=")]
     assert "nftables.service" in after
-    (starts,) = [line for line in lines if line.startswith("ExecStart=")]
-    assert starts.endswith("metadata-guard start $USERS")
+    (exec_start,) = [line for line in lines if line.startswith("ExecStart=")]
+    assert exec_start.endswith("metadata-guard start $USERS")

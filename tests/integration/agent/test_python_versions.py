@@ -1,4 +1,4 @@
-"""The agent under every Python that a node may have, each skipped by name where it is not here."""
+"""The agent runs on every supported Python version. Missing versions are skipped."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from support.agent.fake_node import PARTS, RESOURCE_AGENT, ROOT, FakeNode, wait_
 
 pytestmark = pytest.mark.long
 
-OURS = f"{sys.version_info[0]}.{sys.version_info[1]}"
+CURRENT_VERSION = f"{sys.version_info[0]}.{sys.version_info[1]}"
 VERSIONS = ("3.9", "3.10", "3.11", "3.12", "3.13", "3.14")
 
 
 @pytest.fixture(params=VERSIONS)
 def python(request: pytest.FixtureRequest) -> str:
-    """An interpreter of this version, of pyenv's or on the path."""
-    if found := interpreter(request.param):
-        return found
-    if request.param == OURS:
-        pytest.fail(f"Python {OURS} runs these tests, and was not found")
-    # A skip also in CI, which installs only Debian's packages, and Debian has one version.
-    # The run's summary names each that was left out.
-    pytest.skip(f"Python {request.param} is missing: tested where the machine has it")
+    """Return the path of an interpreter for each version, from pyenv or PATH."""
+    if path := interpreter(request.param):
+        return path
+    if request.param == CURRENT_VERSION:
+        pytest.fail(f"Python {CURRENT_VERSION} is running these tests but was not found")
+    # Skip even in CI, which installs only Debian packages and therefore has one Python version.
+    # The test summary lists the skipped versions.
+    pytest.skip(f"Python {request.param} is missing: install it to run this test")
 
 
-def test_an_agent_claims_answers_releases_and_ends(tmp_path: Path, python: str) -> None:
+def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, python: str) -> None:
     node = FakeNode(tmp_path)
     node.python = python
     try:
@@ -37,10 +37,10 @@ def test_an_agent_claims_answers_releases_and_ends(tmp_path: Path, python: str) 
         assert node.act("start").returncode == 0
         node.write_cluster(resource_state="Started")
         assert node.act("monitor").returncode == 0
-        wait_until(lambda: not node.region.reports[-1].awaiting, "the claim is over")
+        wait_until(lambda: not node.region.reports[-1].awaiting, "the claim has completed")
         assert node.status()["publishing"] == "ok"
         command = [python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             env=node.environment(),
             capture_output=True,
@@ -48,7 +48,7 @@ def test_an_agent_claims_answers_releases_and_ends(tmp_path: Path, python: str) 
             check=False,
             timeout=60,
         )
-        assert '"check": "Control plane"' in done.stdout, done.stderr
+        assert '"check": "Control plane"' in result.stdout, result.stderr
         assert node.act("stop").returncode == 0
         assert "Traceback" not in node.log()
         assert node.stop() == 0
@@ -56,11 +56,11 @@ def test_an_agent_claims_answers_releases_and_ends(tmp_path: Path, python: str) 
         node.close()
 
 
-def test_all_modules_compile_without_a_warning(tmp_path: Path, python: str) -> None:
+def test_all_modules_compile_without_warnings(tmp_path: Path, python: str) -> None:
     for part in PARTS:
         shutil.copytree(ROOT / part, tmp_path / part)
     command = [python, "-W", "error", "-m", "compileall", "-q", str(tmp_path)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
     command = [python, "-W", "error", "-IS", str(RESOURCE_AGENT), "meta-data"]
     subprocess.run(command, capture_output=True, check=True, timeout=20)

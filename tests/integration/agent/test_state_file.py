@@ -1,4 +1,4 @@
-"""The resource agent's mark is only a copy: without it, every action ends as it would with it."""
+"""OCF actions return the same results if the state file is missing, corrupt or stale."""
 
 from __future__ import annotations
 
@@ -11,83 +11,99 @@ import pytest
 from support.agent.fake_node import PEER, FakeNode, wait_until
 from support.agent.ocf_actions import started
 
-RECURRING = {"OCF_RESKEY_CRM_meta_interval": "10000"}
+RECURRING_MONITOR = {"OCF_RESKEY_CRM_meta_interval": "10000"}
 
 
 @pytest.fixture
-def mark(node: FakeNode) -> Path:
+def state_file(node: FakeNode) -> Path:
+    """Return the path of the resource agent's state file, after creating its directory."""
     (node.folder / "rsctmp").mkdir()
     return node.folder / "rsctmp/eip-arbiter-eip.state"
 
 
-def test_a_lost_or_garbled_mark_is_written_again(node: FakeNode, mark: Path) -> None:
+def test_monitor_rewrites_missing_or_corrupt_state_file(node: FakeNode, state_file: Path) -> None:
     started(node)
+    # Leave the file missing, empty, corrupt, or replaced by a FIFO.
     for damage in (Path.exists, Path.touch, lambda path: path.write_bytes(b"\xff\0"), os.mkfifo):
-        mark.unlink()
-        damage(mark)
-        assert node.act("monitor", **RECURRING).returncode == 0
-        wait_until(lambda: node.act("monitor").returncode == 0 and mark.is_file(), "it is back")
-        assert mark.read_text().endswith(f" {node.region.term}\n")
+        state_file.unlink()
+        damage(state_file)
+        assert node.act("monitor", **RECURRING_MONITOR).returncode == 0
+        wait_until(
+            lambda: node.act("monitor").returncode == 0 and state_file.is_file(),
+            "the state file is rewritten",
+        )
+        assert state_file.read_text().endswith(f" {node.region.term}\n")
 
 
-def test_no_action_needs_the_mark(node: FakeNode, mark: Path) -> None:
-    mark.mkdir()
+def test_actions_work_when_state_file_cannot_be_written(node: FakeNode, state_file: Path) -> None:
+    state_file.mkdir()
     node.start()
     actions = "monitor", "start", "monitor", "stop", "monitor", "start"
     assert [node.act(action).returncode for action in actions] == [7, 0, 0, 0, 7, 0]
     node.region.grants = False
     node.region.grant(PEER)
-    wait_until(lambda: node.act("monitor", **RECURRING).returncode == 7, "the loss is told")
+    wait_until(
+        lambda: node.act("monitor", **RECURRING_MONITOR).returncode == 7,
+        "the monitor reports the lost IP",
+    )
 
 
-def test_a_garbled_mark_starts_nothing_on_a_standby(node: FakeNode, mark: Path) -> None:
+def test_corrupt_state_file_does_not_start_resource_on_standby_node(
+    node: FakeNode, state_file: Path
+) -> None:
     node.start()
     for content in (b"", b"\xff\0", b"one two three four"):
-        mark.write_bytes(content)
+        state_file.write_bytes(content)
         assert node.act("monitor").returncode == 7
-    assert node.act("monitor", **RECURRING, OCF_RESKEY_CRM_meta_role="Stopped").returncode == 7
+    assert (
+        node.act("monitor", **RECURRING_MONITOR, OCF_RESKEY_CRM_meta_role="Stopped").returncode == 7
+    )
     assert not any(report.awaiting for report in node.region.reports)
 
 
-def test_a_mark_that_a_stop_could_not_remove_starts_nothing(node: FakeNode, mark: Path) -> None:
+def test_stale_state_file_does_not_make_stopped_resource_run(
+    node: FakeNode, state_file: Path
+) -> None:
     started(node)
-    left = mark.read_text()
+    stale_content = state_file.read_text()
     assert node.act("stop").returncode == 0
-    mark.write_text(left)
+    state_file.write_text(stale_content)
     assert node.act("monitor").returncode == 7
     node.stop(signal.SIGKILL)
-    mark.write_text(left)
+    state_file.write_text(stale_content)
     assert node.act("start", OCF_RESKEY_CRM_meta_timeout="1000").returncode == 1
     assert node.act("stop").returncode == 0
-    mark.write_text(left)
+    state_file.write_text(stale_content)
     assert node.act("monitor").returncode == 7
 
 
-def test_a_start_that_nobody_could_write_down_outlives_the_agent(
-    node: FakeNode, mark: Path
+def test_resource_survives_agent_restart_when_start_could_not_be_saved(
+    node: FakeNode, state_file: Path
 ) -> None:
     node.start()
     assert node.act("stop").returncode == 0
-    mark.mkdir()
+    state_file.mkdir()
     assert node.process is not None
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (0, 0))
     assert node.act("start").returncode == 0
     node.write_cluster(resource_state="Started")
     node.stop(signal.SIGKILL)
-    assert node.act("monitor", **RECURRING).returncode == 0
+    assert node.act("monitor", **RECURRING_MONITOR).returncode == 0
     node.start()
-    assert node.act("monitor", **RECURRING).returncode == 0
+    assert node.act("monitor", **RECURRING_MONITOR).returncode == 0
     assert node.act("monitor").returncode == 0
 
 
-@pytest.mark.parametrize("noted", [True, False])
-def test_a_stop_that_the_agent_missed_counts(node: FakeNode, mark: Path, *, noted: bool) -> None:
-    mark.mkdir()
+@pytest.mark.parametrize("can_create_flag", [True, False])
+def test_resource_stays_stopped_when_agent_missed_the_stop(
+    node: FakeNode, state_file: Path, *, can_create_flag: bool
+) -> None:
+    state_file.mkdir()
     started(node)
-    if noted:
-        node.socket.rename(node.folder / "away")
+    if can_create_flag:
+        node.socket.rename(node.folder / "hidden.sock")
         assert node.act("stop").returncode == 0
-        (node.folder / "away").rename(node.socket)
+        (node.folder / "hidden.sock").rename(node.socket)
     else:
         node.stop(signal.SIGKILL)
         (node.socket.parent / "released.eip").mkdir()

@@ -1,4 +1,4 @@
-"""The resource agent alone: what it believes, and what it leaves behind for an agent to read."""
+"""While the daemon is down, the resource agent relies on instance metadata and flag files."""
 
 from __future__ import annotations
 
@@ -15,49 +15,49 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def node(node: FakeNode) -> FakeNode:
-    """A node with the folder for notes, which an agent would have made."""
+    """Return a node with the runtime directory that the daemon would have created."""
     (node.folder / "run").mkdir()
     return node
 
 
-def granted(node: FakeNode, seconds_ago: float) -> Path:
-    """The mark of a resource that was granted its address here so long ago."""
-    mark = node.folder / "rsctmp/eip-arbiter-eip.state"
-    mark.parent.mkdir(exist_ok=True)
-    mark.write_text(f"{PUBLIC_IP} {time.time() - seconds_ago:.3f} 45.0 2\n")
-    return mark
+def write_state_file(node: FakeNode, grant_age_seconds: float) -> Path:
+    """Write the state file for an earlier grant, with an IMDS lag of 45 s, and return its path."""
+    state_file = node.folder / "rsctmp/eip-arbiter-eip.state"
+    state_file.parent.mkdir(exist_ok=True)
+    state_file.write_text(f"{PUBLIC_IP} {time.time() - grant_age_seconds:.3f} 45.0 2\n")
+    return state_file
 
 
-def test_one_look_that_does_not_find_the_address_is_no_evidence(node: FakeNode) -> None:
-    mark = granted(node, 60.0)
+def test_monitor_succeeds_when_ip_is_absent_from_only_one_imds_response(node: FakeNode) -> None:
+    state_file = write_state_file(node, 60.0)
     node.region.public_ips = [PUBLIC_IP]
     node.region.told_first = [[]]
     assert node.act("monitor").returncode == 0
-    assert (mark.exists(), node.region.told_first) == (True, [])
+    assert (state_file.exists(), node.region.told_first) == (True, [])
     assert list((node.folder / "run").iterdir()) == []
 
 
-def test_a_new_association_is_given_its_time_to_show(node: FakeNode) -> None:
-    granted(node, 44.0)
+def test_monitor_reports_absent_ip_only_after_imds_lag(node: FakeNode) -> None:
+    write_state_file(node, 44.0)
     assert node.act("monitor").returncode == 0
-    mark = granted(node, 46.0)
+    state_file = write_state_file(node, 46.0)
     assert node.act("monitor").returncode == 7
-    assert not mark.exists()
-    notes = {path.name for path in (node.folder / "run").iterdir()}
-    assert notes == {"released.eip", "failed.eip"}
+    assert not state_file.exists()
+    flags = {path.name for path in (node.folder / "run").iterdir()}
+    assert flags == {"released.eip", "failed.eip"}
 
 
-def test_a_note_takes_the_place_of_whatever_was_planted_there(node: FakeNode) -> None:
-    elsewhere, note = node.folder / "elsewhere", node.folder / "run/released.eip"
-    note.symlink_to(elsewhere)
+def test_flag_file_replaces_symlink_or_fifo_without_opening_it(node: FakeNode) -> None:
+    link_target, flag = node.folder / "elsewhere", node.folder / "run/released.eip"
+    flag.symlink_to(link_target)
     assert node.act("stop").returncode == 0
-    assert (note.is_symlink(), note.is_file(), elsewhere.exists()) == (False, True, False)
-    note.unlink()
-    os.mkfifo(note)  # to open it would wait for a reader, for ever
+    assert (flag.is_symlink(), flag.is_file(), link_target.exists()) == (False, True, False)
+    flag.unlink()
+    os.mkfifo(flag)  # Opening a FIFO that has no reader would block forever.
     assert node.act("stop").returncode == 0
-    assert note.is_file()
-    note.unlink()
-    note.mkdir()
-    stopped = node.act("stop")
-    assert stopped.returncode == 0
-    assert "cannot leave a note" in stopped.stderr
+    assert flag.is_file()
+    flag.unlink()
+    flag.mkdir()
+    result = node.act("stop")
+    assert result.returncode == 0
+    assert "Cannot create a flag file" in result.stderr
