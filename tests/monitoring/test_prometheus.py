@@ -16,7 +16,7 @@ import yaml
 from eip_agent.metrics import METRICS, PREFIX
 from needs import needed
 from support.agent.fake_node import wait_until
-from support.agent.metrics import export, free_port, scraped
+from support.agent.metrics import export_metrics, free_port, scrape
 
 ROOT = Path(__file__).parents[2]
 RULES, TESTS = (ROOT / "examples/prometheus" / name for name in ("rules.yml", "rules.test.yml"))
@@ -38,7 +38,9 @@ def series(text: str) -> Series:
 
 
 def exported(folder: Path) -> list[Series]:
-    return [series(line) for line in export(folder).splitlines() if not line.startswith("#")]
+    return [
+        series(line) for line in export_metrics(folder).splitlines() if not line.startswith("#")
+    ]
 
 
 def test_the_rules_do_as_their_own_tests_say() -> None:
@@ -77,7 +79,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     needed("Debian's package prometheus", there=shutil.which("prometheus") is not None)
     folder, now = tmp_path_factory.mktemp("prometheus"), int(time.time()) - 1
     alert = 'ALERTS{alertname="EipSplitView",alertstate="firing",cluster_id="web"} 1\n'
-    text = export(folder).replace("# EOF", f"# TYPE ALERTS gauge\n{alert}# EOF")
+    text = export_metrics(folder).replace("# EOF", f"# TYPE ALERTS gauge\n{alert}# EOF")
     text = re.sub(r"(_timestamp_seconds\{.*\}) \d+", rf"\1 {now:.0f}", text)
     (folder / "text").write_text(re.sub(r"^([^#].*)$", rf"\1 {now:.0f}", text, flags=re.MULTILINE))
     blocks = folder / "blocks"
@@ -90,7 +92,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
          f"--web.listen-address={address}"], stderr=subprocess.DEVNULL,
     )  # fmt: skip
     try:
-        wait_until(lambda: scraped(port), "Prometheus answers", 60)
+        wait_until(lambda: scrape(port), "Prometheus answers", 60)
         yield f"http://{address}"
     finally:
         process.kill()

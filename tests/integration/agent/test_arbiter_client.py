@@ -17,21 +17,21 @@ from unit.agent.test_report_fields import report
     [("drop", "connection"), ("hang", "timeout"), ("throttle", "throttled")],
 )
 def test_failures_are_told_apart(node: FakeNode, answer: str, kind: str) -> None:
-    node.region.answer = answer
+    node.region.behavior = answer
     table = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
     with pytest.raises(AwsError) as caught:
         table.get_status(consistent=False)
     assert caught.value.kind == kind
-    node.region.answer = "ok"
+    node.region.behavior = "ok"
     status = table.get_status(consistent=True)
     assert status is not None
     assert node.region.reads[-1]
 
 
 def test_an_unknown_cluster_is_no_failure(node: FakeNode) -> None:
-    node.region.known = False
+    node.region.cluster_exists = False
     table = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
@@ -46,7 +46,7 @@ def test_a_report_arrives_as_the_contract_reads_it(node: FakeNode) -> None:
 
 
 def test_an_entry_that_eventbridge_rejects_is_a_failure(node: FakeNode) -> None:
-    node.region.answer = "reject"
+    node.region.behavior = "reject"
     events = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )

@@ -13,7 +13,7 @@ from eip_agent.arbiter import CachedStatus
 from eip_agent.tools.break_glass import advise
 from eip_contract.state import NO_PRIVATE_IP
 from support.agent.fake_node import PUBLIC_IP, FakeNode, wait_until
-from support.agent.ocf_actions import in_background
+from support.agent.ocf_actions import start_in_background
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 pytestmark = pytest.mark.long
@@ -118,7 +118,7 @@ def break_glass(node: FakeNode, *more: str) -> subprocess.CompletedProcess[str]:
 
 def waiting_start(node: FakeNode) -> subprocess.Popen[str]:
     """A start that waits, and that the metadata service has told where the address is."""
-    start = in_background(node, 20_000)
+    start = start_in_background(node, 20_000)
     wait_until(lambda: "starting" in json.dumps(node.status()["last_actions"]), "it waits")
     reads = node.region.metadata_reads
     wait_until(lambda: node.region.metadata_reads > reads + 1, "the metadata service was asked")
@@ -130,7 +130,7 @@ def dead_control_plane(node: FakeNode) -> None:
     node.region.grant(PEER)
     node.start()
     wait_until((node.folder / "state/last-known.json").exists, "the state is kept")
-    node.region.dead = DEAD
+    node.region.unreachable_services = DEAD
     node.write_cluster(peer_online=False, links_up=False)
 
 
@@ -181,8 +181,8 @@ def test_a_holder_restarts_its_service_while_the_control_plane_is_gone(node: Fak
     node.region.grant(ME)
     node.start()
     wait_until((node.folder / "state/last-known.json").exists, "the state is kept")
-    node.region.dead = DEAD
-    assert node.act("start").returncode == 0
+    node.region.unreachable_services = DEAD
+    assert node.run_action("start").returncode == 0
     assert "has been on this instance" in node.log()
 
 
@@ -192,7 +192,7 @@ def test_a_start_succeeds_while_lambda_is_gone_and_dynamodb_is_not(
 ) -> None:
     node.region.grant(PEER if by_hand else ME)
     node.start()
-    node.region.takes_in, node.region.dead = False, ("url",)
+    node.region.processes_reports, node.region.unreachable_services = False, ("url",)
     start = waiting_start(node)
     node.region.public_ips = [PUBLIC_IP]
     _, said = start.communicate(timeout=25)

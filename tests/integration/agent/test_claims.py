@@ -13,39 +13,39 @@ from pathlib import Path
 import pytest
 from integration.agent.test_socket import ask
 from support.agent.fake_node import ME, PEER, PUBLIC_IP, RESOURCE_AGENT, FakeNode, wait_until
-from support.agent.ocf_actions import in_background, started
+from support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 
 def losing(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.Popen[str]:
     """A start that claims, behind a cut, what the other node holds and keeps."""
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
     node.write_cluster(peer_online=False, links_up=False)
     node.start()
-    loser = in_background(node, timeout_ms)
+    loser = start_in_background(node, timeout_ms)
     wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "it claims")
     return loser
 
 
 def test_a_start_claims_waits_for_the_grant_and_a_stop_releases(node: FakeNode) -> None:
     node.start()
-    assert node.act("monitor").returncode == 7
+    assert node.run_action("monitor").returncode == 7
     began = time.monotonic()
-    assert node.act("start").returncode == 0
+    assert node.run_action("start").returncode == 0
     assert time.monotonic() - began < 8
     claim = next(report for report in node.region.reports if report.awaiting)
     assert (claim.cause, claim.resources["eip"].state) == ("claim", "starting")
     assert claim.next_report_within_ms == 200
     node.write_cluster(resource_state="Started")
-    assert node.act("monitor").returncode == 0
-    assert node.act("start").returncode == 0
+    assert node.run_action("monitor").returncode == 0
+    assert node.run_action("start").returncode == 0
     wait_until(lambda: not node.region.reports[-1].awaiting, "the claim is over")
     wait_until(lambda: node.region.reports[-1].public_ips == (PUBLIC_IP,), "the address shows")
-    assert node.act("stop").returncode == 0
+    assert node.run_action("stop").returncode == 0
     wait_until(lambda: any(each.cause == "release" for each in node.region.reports), "it lets go")
     assert node.region.reports[-1].resources["eip"].state == "stopped"
-    assert node.act("monitor").returncode == 7
-    assert node.act("stop").returncode == 0
+    assert node.run_action("monitor").returncode == 7
+    assert node.run_action("stop").returncode == 0
 
 
 def test_a_refused_start_says_who_holds_it_and_is_cleaned_up_when_whole(node: FakeNode) -> None:
@@ -70,7 +70,7 @@ def test_a_refused_start_says_who_holds_it_and_is_cleaned_up_when_whole(node: Fa
 def test_a_start_that_a_stop_overtook_is_cleaned_up_too(node: FakeNode) -> None:
     # Pacemaker stops what timed out, as after a node that stood still, and bans the node for it.
     loser = losing(node)
-    assert node.act("stop").returncode == 0
+    assert node.run_action("stop").returncode == 0
     _, said = loser.communicate(timeout=10)
     assert loser.returncode == 1
     assert "another operation took this start's place" in said
@@ -82,7 +82,7 @@ def test_a_start_that_a_stop_overtook_is_cleaned_up_too(node: FakeNode) -> None:
 
 def test_a_start_claims_no_more_once_pacemaker_has_died(node: FakeNode) -> None:
     """It would get the address for a node on which Pacemaker then runs nothing."""
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
     node.start()
     executor = "import subprocess, sys; subprocess.run(sys.argv[1:])"
@@ -96,10 +96,10 @@ def test_a_start_claims_no_more_once_pacemaker_has_died(node: FakeNode) -> None:
 
 
 def test_a_start_is_granted_as_soon_as_the_holder_lets_go(node: FakeNode) -> None:
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
     node.start()
-    winner = in_background(node)
+    winner = start_in_background(node)
     time.sleep(1)
     assert winner.poll() is None
     node.region.grant(ME)
@@ -107,26 +107,26 @@ def test_a_start_is_granted_as_soon_as_the_holder_lets_go(node: FakeNode) -> Non
 
 
 def test_a_grant_from_before_the_start_is_not_believed(node: FakeNode) -> None:
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(ME)
-    node.region.answer = "reject"
+    node.region.behavior = "reject"
     node.start()
-    loser = in_background(node, timeout_ms=4_000)
+    loser = start_in_background(node, timeout_ms=4_000)
     _, said = loser.communicate(timeout=10)
     assert loser.returncode == 1
     assert "did not answer in time" in said
 
 
 def test_an_address_with_a_later_term_elsewhere_is_lost(node: FakeNode) -> None:
-    started(node)
-    assert node.act("monitor").returncode == 0
-    node.region.grants = False
+    start_agent_and_resource(node)
+    assert node.run_action("monitor").returncode == 0
+    node.region.grants_claims = False
     node.region.grant(PEER)
-    wait_until(lambda: node.act("monitor").returncode == 7, "the monitor sees the loss")
+    wait_until(lambda: node.run_action("monitor").returncode == 7, "the monitor sees the loss")
     wait_until(
         lambda: node.region.reports[-1].resources["eip"].state == "stopped", "it claims no more"
     )
-    assert node.act("monitor").returncode == 7
+    assert node.run_action("monitor").returncode == 7
 
 
 @pytest.mark.parametrize("restarted", [False, True], ids=["the agent lives on", "it restarts"])
@@ -134,25 +134,25 @@ def test_a_loss_that_no_resource_agent_lived_to_act_on_is_told_again(
     node: FakeNode, restarted: bool
 ) -> None:
     """Pacemaker kills a monitor that it cancels, and then the copy would count as a good one."""
-    started(node)
-    node.region.grants = False
+    start_agent_and_resource(node)
+    node.region.grants_claims = False
     node.region.grant(PEER)
     question = b'{"resource":"eip","op":"monitor"}\n'
     wait_until(lambda: ask(node, question)["outcome"] == "lost", "the loss is told")
     if restarted:
         node.stop()
         node.start()
-    assert node.act("monitor").returncode == 7
+    assert node.run_action("monitor").returncode == 7
     assert node.region.reports[-1].resources["eip"].state == "stopped"
     node.region.grant(ME)
-    assert node.act("start").returncode == 0
-    assert node.act("monitor").returncode == 0
+    assert node.run_action("start").returncode == 0
+    assert node.run_action("monitor").returncode == 0
 
 
 def test_monitors_at_the_same_time_all_report_a_loss(node: FakeNode) -> None:
     """Pacemaker may have ended the one that finds it, and listens to its own probe."""
-    started(node)
-    node.region.grants = False
+    start_agent_and_resource(node)
+    node.region.grants_claims = False
     node.region.grant(PEER)
     wait_until(lambda: "active_node=n2" in node.log(), "the loss is read")
     question = b'{"resource":"eip","op":"monitor"}\n'
@@ -169,14 +169,14 @@ def test_monitors_at_the_same_time_all_report_a_loss(node: FakeNode) -> None:
 
 
 def test_a_loss_that_nobody_acted_on_is_over_when_the_address_is_back(node: FakeNode) -> None:
-    started(node)
-    node.region.grants = False
+    start_agent_and_resource(node)
+    node.region.grants_claims = False
     node.region.grant(PEER)
     question = b'{"resource":"eip","op":"monitor"}\n'
     wait_until(lambda: ask(node, question)["outcome"] == "lost", "the loss is told")
     node.region.grant(ME)
     wait_until(lambda: node.status()["addresses"]["eip"]["active_node"] == ME, "the return is read")
-    assert node.act("monitor").returncode == 0
+    assert node.run_action("monitor").returncode == 0
     wait_until(lambda: node.region.reports[-1].resources["eip"].state == "started", "it is told")
 
 
@@ -184,45 +184,45 @@ def test_a_loss_that_was_read_before_is_none_while_the_table_does_not_answer(
     node: FakeNode,
 ) -> None:
     # Between that read and now the address may have come back here.
-    started(node)
-    node.region.grants = False
+    start_agent_and_resource(node)
+    node.region.grants_claims = False
     node.region.grant(PEER)
     wait_until(lambda: "active_node=n2" in node.log(), "the loss is read")
-    node.region.answer = "drop"
-    assert node.act("monitor").returncode == 0
-    node.region.answer = "ok"
-    wait_until(lambda: node.act("monitor").returncode == 7, "the loss is read again")
+    node.region.behavior = "drop"
+    assert node.run_action("monitor").returncode == 0
+    node.region.behavior = "ok"
+    wait_until(lambda: node.run_action("monitor").returncode == 7, "the loss is read again")
 
 
 @pytest.mark.parametrize("answer", ["drop", "throttle"])
 def test_an_unreachable_control_plane_is_never_a_lost_address(node: FakeNode, answer: str) -> None:
-    started(node)
-    node.region.answer = answer
+    start_agent_and_resource(node)
+    node.region.behavior = answer
     wait_until(
         lambda: "Operation failed  operation=read_arbiter_state" in node.log(),
         "the outage is noticed",
     )
-    assert node.act("monitor").returncode == 0
+    assert node.run_action("monitor").returncode == 0
     began = time.monotonic()
-    assert node.act("stop").returncode == 0
+    assert node.run_action("stop").returncode == 0
     assert time.monotonic() - began < 1.5
-    node.region.answer = "ok"
+    node.region.behavior = "ok"
     wait_until(
         lambda: node.region.reports[-1].resources["eip"].state == "stopped", "the release arrives"
     )
 
 
 def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) -> None:
-    node.region.grants = False
+    node.region.grants_claims = False
     node.replace_command("crm_simulate", "exit 1")
     node.start()
     far = int(time.time() * 1000) + 60_000
     # Forced, since no scheduler answers.
-    node.region.order = {"id": "o1", "to": ME, "u": far, "f": True}
+    node.region.failover_request = {"id": "o1", "to": ME, "u": far, "f": True}
     node.region.grant(ME)
     wait_until(lambda: any("--move" in call for call in node.calls()), "Pacemaker is asked")
     wait_until(lambda: node.region.reports[-1].request is not None, "progress is reported")
-    node.region.order = None
+    node.region.failover_request = None
     wait_until(lambda: node.region.reports[-1].request is None, "the order is over")
     assert node.calls()[-1] == "--clear --resource eip --node n1"
 
@@ -252,12 +252,14 @@ def test_a_link_that_goes_down_is_reported_before_pacemaker_notices(node: FakeNo
 
 
 def test_a_loss_is_told_though_nothing_can_be_written(node: FakeNode) -> None:
-    started(node)
+    start_agent_and_resource(node)
     shutil.rmtree(node.folder / "state")
     (node.folder / "state").touch()
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
-    wait_until(lambda: node.act("monitor").returncode == 7, "the monitor says that it is lost")
+    wait_until(
+        lambda: node.run_action("monitor").returncode == 7, "the monitor says that it is lost"
+    )
     said = "Operation failed  operation=write_state_cache"
     wait_until(lambda: said in node.log(), "what cannot be kept is said")
     assert node.status()["refused_starts"] == ["eip"]
@@ -265,7 +267,7 @@ def test_a_loss_is_told_though_nothing_can_be_written(node: FakeNode) -> None:
 
 def test_a_waiting_start_gives_up_when_the_arbiter_says_no(node: FakeNode) -> None:
     loser = losing(node)
-    node.region.reason = "split"
+    node.region.reply_reason = "split"
     assert loser.wait(30) == 1
     assert "split-brain: " in node.log()
     assert float(node.log().split("after_seconds=")[-1].split()[0]) < 15, "not by its time-out"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings, SettingsError, load_settings
-from support.agent.fake_node import PARTS, ROOT
+from support.agent.fake_node import ROOT, SOURCE_DIRS
 
 NEEDED = "[agent]\ncluster_id = c\nbus = b\ntable = tab\n"
 
@@ -164,7 +164,7 @@ def test_contradictions_and_nonsense_are_refused(tmp_path: Path, line: str) -> N
 def test_wrong_settings_end_the_service_for_good(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "eip_agent", "run", "--config", str(tmp_path / "none")],
-        env={"PYTHONPATH": ":".join(str(ROOT / part) for part in PARTS)},
+        env={"PYTHONPATH": ":".join(str(ROOT / part) for part in SOURCE_DIRS)},
         capture_output=True,
         check=False,
         text=True,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from needs import needed
-from support.agent.fake_node import PARTS, RESOURCE_AGENT, ROOT, FakeNode
+from support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode
 
 DTD = Path("/usr/share/resource-agents/ra-api-1.dtd")
 
@@ -99,7 +99,7 @@ def test_agent_imports_no_third_party_or_large_modules() -> None:
         "print([m for m in ('botocore', 'boto3', 'urllib3', 'asyncio', 'pathlib')"
         " if m in sys.modules])"
     )
-    environment = {"PYTHONPATH": ":".join(str(ROOT / part) for part in PARTS)}
+    environment = {"PYTHONPATH": ":".join(str(ROOT / part) for part in SOURCE_DIRS)}
     result = subprocess.run(
         [sys.executable, "-c", code],
         env=environment,

@@ -47,6 +47,6 @@ def test_an_agent_starts_though_its_state_folder_cannot_be_made(tmp_path: Path) 
     try:
         node.write_config(state_dir=tmp_path / "file/state")
         node.start()
-        assert node.act("start").returncode == 0
+        assert node.run_action("start").returncode == 0
     finally:
         node.close()

@@ -6,7 +6,7 @@ import time
 
 import pytest
 from support.agent.fake_node import ME, FakeNode, wait_until
-from support.agent.ocf_actions import started
+from support.agent.ocf_actions import start_agent_and_resource
 
 pytestmark = pytest.mark.long
 
@@ -20,7 +20,7 @@ def node(node: FakeNode) -> FakeNode:
 def test_calm_reports_go_by_eventbridge_alone(node: FakeNode) -> None:
     node.start()
     wait_until(lambda: len(node.region.reports) > 1, "it reports")
-    assert node.region.by_url == []
+    assert node.region.function_url_reports == []
 
 
 @pytest.mark.parametrize("dead", [("events",), ("events", "dynamodb"), ("url",)])
@@ -28,35 +28,37 @@ def test_a_start_has_its_grant_while_another_way_is_dead(
     node: FakeNode, dead: tuple[str, ...]
 ) -> None:
     node.start()
-    node.region.dead = dead
+    node.region.unreachable_services = dead
     began = time.monotonic()
-    assert node.act("start").returncode == 0
+    assert node.run_action("start").returncode == 0
     assert time.monotonic() - began < 5
     assert node.region.holder == ME
 
 
 def test_a_release_arrives_while_eventbridge_is_dead(node: FakeNode) -> None:
-    started(node)
-    node.region.dead = ("events",)
-    assert node.act("stop").returncode == 0
+    start_agent_and_resource(node)
+    node.region.unreachable_services = ("events",)
+    assert node.run_action("stop").returncode == 0
     wait_until(
         lambda: node.region.reports[-1].resources["eip"].state == "stopped", "the release arrives"
     )
-    assert node.region.by_url[-1].resources["eip"].state == "stopped"
+    assert node.region.function_url_reports[-1].resources["eip"].state == "stopped"
 
 
 def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode) -> None:
     node.start()
-    node.region.dead = ("events",)
-    before = len(node.region.by_url)
+    node.region.unreachable_services = ("events",)
+    before = len(node.region.function_url_reports)
 
     def count_heartbeats() -> int:
         """Other reports can come in between, because the agent has only just started."""
-        return sum(report.cause == "heartbeat" for report in node.region.by_url[before:])
+        return sum(
+            report.cause == "heartbeat" for report in node.region.function_url_reports[before:]
+        )
 
     wait_until(lambda: count_heartbeats() > 1, "heartbeats arrive via the function URL")
     assert "Operation failed  operation=publish_report" in node.log()
-    node.region.dead = ()
+    node.region.unreachable_services = ()
     wait_until(
         lambda: "Operation recovered  operation=publish_report" in node.log(), "EventBridge is back"
     )
@@ -65,5 +67,5 @@ def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode)
 def test_without_a_url_there_is_one_way(node: FakeNode) -> None:
     node.write_config(function_url="none")
     node.start()
-    assert node.act("start").returncode == 0
-    assert node.region.by_url == []
+    assert node.run_action("start").returncode == 0
+    assert node.region.function_url_reports == []

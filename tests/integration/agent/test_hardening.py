@@ -160,7 +160,7 @@ def test_agent_runs_without_writable_executable_memory(node: FakeNode) -> None:
     node.python = str(wrapper)
     node.write_config(corosync_cfgtool="")
     node.start()
-    assert node.act("monitor").returncode == 7
+    assert node.run_action("monitor").returncode == 7
     assert "Corosync library unavailable" not in node.log()
 
 
@@ -174,4 +174,4 @@ def test_agent_starts_when_ctypes_cannot_be_imported(node: FakeNode) -> None:
     wrapper.chmod(0o755)
     node.python = str(wrapper)
     node.start()
-    assert node.act("monitor").returncode == 7
+    assert node.run_action("monitor").returncode == 7

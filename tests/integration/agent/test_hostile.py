@@ -31,7 +31,7 @@ from eip_contract.validation import parse_json_object
 from integration.agent.aws.test_client import KEYS, settings
 from needs import needed
 from support.agent.fake_node import ME, FakeNode, wait_until
-from support.agent.hostile import KINDS, Attack, dripping, endless, whole
+from support.agent.hostile import KINDS, Attack, build_response, dripping, endless
 from unit.agent.test_report_fields import report
 
 pytestmark = pytest.mark.long
@@ -52,7 +52,7 @@ def test_a_running_agent_outlives_them_all(node: FakeNode) -> None:
 
 @pytest.mark.parametrize("kind", [dripping, endless])
 def test_the_whole_of_an_answer_has_one_time_and_one_size(node: FakeNode, kind: Any) -> None:
-    node.region.mangle = lambda status, body: kind(status, body, DICE)
+    node.region.rewrite_response = lambda status, body: kind(status, body, DICE)
     channel = HttpConnection(node.url, connect_seconds=1.0, read_seconds=0.5)
     for _ in range(4):
         began = time.monotonic()
@@ -65,7 +65,7 @@ def test_the_whole_of_an_answer_has_one_time_and_one_size(node: FakeNode, kind: 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> None:
     clock, keyring = AwsClock(), CredentialCache(ImdsClient(node.url), KEYS)
-    node.region.mangle = lambda status, body: kind(status, body, DICE)
+    node.region.rewrite_response = lambda status, body: kind(status, body, DICE)
     service = ImdsClient(node.url)
     exchange = AwsArbiterClient(settings(node), keyring, clock)
     asks = (
@@ -100,7 +100,7 @@ def test_slow_questions_keep_nobody_out(node: FakeNode) -> None:
             channel.connect(str(node.socket))
             channel.send(b"{")
         assert node.status()["outcome"] == "ok"
-        assert node.act("monitor").returncode == 7
+        assert node.run_action("monitor").returncode == 7
     finally:
         for channel in slow:
             channel.close()
@@ -150,8 +150,8 @@ def test_the_resource_agent_waits_for_no_answer_without_an_end(node: FakeNode, p
     mark.touch()
     with planted(node.socket, parts()):
         began = time.monotonic()
-        assert node.act("monitor").returncode == 0, "no answer is no evidence"
-        assert node.act("stop").returncode == 0
+        assert node.run_action("monitor").returncode == 0, "no answer is no evidence"
+        assert node.run_action("stop").returncode == 0
         assert time.monotonic() - began < 10, "both have 20 s by the documentation's advice"
     assert (node.socket.parent / "released.eip").is_file()
 
@@ -172,12 +172,12 @@ def test_without_a_place_for_its_socket_the_node_reports_and_listens_once_there_
 
 
 def test_each_line_has_its_priority_in_the_journal(node: FakeNode) -> None:
-    node.region.known = False
-    node.region.answer = "throttle"
+    node.region.cluster_exists = False
+    node.region.behavior = "throttle"
     log = node.folder / "agent.log"
     log.touch()
     found = log.stat()
-    node.more_environment["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}"
+    node.extra_environment["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}"
     node.start()
     wait_until(lambda: "Operation failed  operation=publish_report" in node.log(), "it says so")
     for line in node.log().splitlines():
@@ -199,9 +199,9 @@ def test_whoever_asks_for_the_status_waits_for_no_answer_without_an_end(
 
 def test_a_number_without_an_end_is_an_unreadable_answer(node: FakeNode) -> None:
     def answer(status: int, body: bytes) -> Iterator[bytes]:
-        yield whole(status, body.replace(b'{"N": "1"}', b'{"N": 1e999}', 1))
+        yield build_response(status, body.replace(b'{"N": "1"}', b'{"N": 1e999}', 1))
 
-    node.region.mangle = answer
+    node.region.rewrite_response = answer
     exchange = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )

@@ -54,9 +54,9 @@ def test_nothing_is_above_the_last_number(tmp_path: Path) -> None:
 def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -> None:
     node.start()
     mine = node.region.reports[-1].incarnation
-    node.region.ahead_of_agent = (mine + 50, 7)
+    node.region.stored_report_number = (mine + 50, 7)
     wait_until(lambda: node.region.reports[-1].incarnation == mine + 51, "it goes on above that")
-    node.region.ahead_of_agent = None
+    node.region.stored_report_number = None
     answer = node.status()
     passed = f"{mine + 50}.7"
     assert answer["conflicting_report"] == passed
@@ -70,13 +70,13 @@ def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -
 def test_a_machine_clock_that_is_days_off_does_not_choose_the_incarnation(
     node: FakeNode, days: int
 ) -> None:
-    node.region.ahead_seconds, node.region.aws_dates = days * DAY, False
+    node.region.clock_offset_seconds, node.region.aws_sends_date = days * DAY, False
     node.start()
     assert abs(node.region.reports[-1].incarnation - time.time() - days * DAY) < 60
 
 
 def test_without_a_date_of_the_metadata_service_awss_counts(node: FakeNode) -> None:
-    node.region.ahead_seconds = 30 * DAY
-    node.region.metadata_dates = False
+    node.region.clock_offset_seconds = 30 * DAY
+    node.region.metadata_sends_date = False
     node.start()
     assert abs(node.region.reports[-1].incarnation - time.time() - 30 * DAY) < 60

@@ -14,7 +14,7 @@ from eip_agent.aws.imds import ImdsClient
 from eip_agent.config import Settings
 from eip_agent.tools.doctor import aws
 from support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, _Handler, wait_until
-from support.agent.ocf_actions import in_background
+from support.agent.ocf_actions import start_in_background
 from unit.agent.test_report_fields import report
 
 ROLES, ROLE = "security-credentials/", "security-credentials/node"
@@ -32,14 +32,14 @@ BROKEN_ROLES: dict[str, dict[str, tuple[int, str] | None]] = {
 def test_start_succeeds_after_a_manual_move_when_the_role_has_no_credentials(
     node: FakeNode, fault: str
 ) -> None:
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
     node.start()
     wait_until((node.folder / "state/last-known.json").exists, "the state is on disk")
     node.stop()
-    node.region.metadata_faults, node.region.answer = BROKEN_ROLES[fault], "drop"
+    node.region.metadata_faults, node.region.behavior = BROKEN_ROLES[fault], "drop"
     node.start()
-    with in_background(node, 60_000) as start:
+    with start_in_background(node, 60_000) as start:
         try:
             wait_until(lambda: "cause=claim" in node.log(), "the start is waiting")
             reads = node.region.metadata_reads
@@ -54,9 +54,9 @@ def test_start_succeeds_after_a_manual_move_when_the_role_has_no_credentials(
 
 @pytest.mark.long
 def test_credentials_are_refreshed_when_addresses_cannot_be_read(node: FakeNode) -> None:
-    node.region.metadata_faults, node.region.answer = {ROLES: (404, ""), "macs/": None}, "drop"
+    node.region.metadata_faults, node.region.behavior = {ROLES: (404, ""), "macs/": None}, "drop"
     node.start()
-    node.region.metadata_faults, node.region.answer = {"macs/": None}, "ok"
+    node.region.metadata_faults, node.region.behavior = {"macs/": None}, "ok"
     wait_until(lambda: node.region.reports, "a signed report arrives")
     wait_until(lambda: node.status()["metadata"] != "ok", "the address read fails")
     assert node.status()["credentials"] == "ok"
@@ -132,7 +132,7 @@ def test_break_glass_prints_the_move_when_imds_and_corosync_hang(node: FakeNode,
     node.start()
     wait_until((node.folder / "state/last-known.json").exists, "the state is on disk")
     node.stop()
-    node.region.metadata_faults, node.region.answer = {path: None}, "hang"
+    node.region.metadata_faults, node.region.behavior = {path: None}, "hang"
     (node.folder / "cfgtool").write_text("#!/bin/sh\nexec sleep 600\n")
     command = [node.python, "-m", "eip_agent", "break-glass", "--config", str(node.config)]
     done = subprocess.run(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, wait_until
-from support.agent.ocf_actions import in_background, started
+from support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 OCF_SUCCESS, OCF_NOT_RUNNING = 0, 7
 ALL_ENDPOINTS = ("events", "dynamodb", "url")
@@ -13,7 +13,7 @@ def restart_without_aws(node: FakeNode) -> None:
     """Restart the agent while only the metadata service responds."""
     wait_until((node.folder / "state/last-known.json").exists, "the agent saves the state")
     node.stop()
-    node.region.dead = ALL_ENDPOINTS
+    node.region.unreachable_services = ALL_ENDPOINTS
     node.start()
 
 
@@ -25,9 +25,9 @@ def wait_for_metadata_polls(node: FakeNode) -> None:
 
 def test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node(node: FakeNode) -> None:
     """With multiple-active=block, Pacemaker runs no monitor that would detect the loss."""
-    started(node)
+    start_agent_and_resource(node)
     node.write_cluster(peer_runs=True)
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
     wait_until(node.calls, "the agent runs crm_resource")
     assert node.calls()[0] == "--refresh --resource eip --node n1"
@@ -39,7 +39,7 @@ def hide_ip_from_the_active_node(node: FakeNode, lag_seconds: int) -> None:
     The agent is restarted because it otherwise trusts the last state that it read for 15 s.
     """
     node.write_config(metadata_lag_seconds=lag_seconds)
-    started(node)
+    start_agent_and_resource(node)
     restart_without_aws(node)
     node.region.public_ips = []
     wait_for_metadata_polls(node)
@@ -47,12 +47,14 @@ def hide_ip_from_the_active_node(node: FakeNode, lag_seconds: int) -> None:
 
 def test_monitor_succeeds_while_the_metadata_service_may_still_lag(node: FakeNode) -> None:
     hide_ip_from_the_active_node(node, lag_seconds=120)
-    assert node.act("monitor").returncode == OCF_SUCCESS
+    assert node.run_action("monitor").returncode == OCF_SUCCESS
 
 
 def test_monitor_fails_once_the_metadata_service_can_no_longer_lag(node: FakeNode) -> None:
     hide_ip_from_the_active_node(node, lag_seconds=1)
-    wait_until(lambda: node.act("monitor").returncode == OCF_NOT_RUNNING, "the monitor fails")
+    wait_until(
+        lambda: node.run_action("monitor").returncode == OCF_NOT_RUNNING, "the monitor fails"
+    )
 
 
 def test_restarted_agent_accepts_a_manual_move_while_aws_is_unreachable(node: FakeNode) -> None:
@@ -60,7 +62,7 @@ def test_restarted_agent_accepts_a_manual_move_while_aws_is_unreachable(node: Fa
     node.region.grant(PEER)
     node.start()
     restart_without_aws(node)
-    with in_background(node, timeout_ms=20_000) as start:
+    with start_in_background(node, timeout_ms=20_000) as start:
         wait_until(lambda: "eip" in node.status()["last_actions"], "the start reaches the agent")
         wait_for_metadata_polls(node)
         node.region.public_ips = [PUBLIC_IP]

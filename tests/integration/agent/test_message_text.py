@@ -13,8 +13,8 @@ from collections.abc import Iterator
 import pytest
 from eip_agent.tools import status as client
 from support.agent.fake_node import PEER, FakeNode, wait_until
-from support.agent.hostile import whole
-from support.agent.ocf_actions import started
+from support.agent.hostile import build_response
+from support.agent.ocf_actions import start_agent_and_resource
 
 TEXTS = {
     "noise": "zq7 xv",
@@ -46,7 +46,7 @@ def replace_text(node: FakeNode, text: str) -> None:
     """Make each Python program that the node starts from now on use `text` for all messages."""
     (node.folder / "sitecustomize.py").write_text(REPLACE_TEXT)
     path = f"{node.folder}:{node.environment()['PYTHONPATH']}"
-    node.more_environment |= {"PYTHONPATH": path, "REPLACEMENT_TEXT": text}
+    node.extra_environment |= {"PYTHONPATH": path, "REPLACEMENT_TEXT": text}
 
 
 def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:
@@ -77,9 +77,11 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
 ) -> None:
     def reject_aws_calls(status: int, body: bytes) -> Iterator[bytes]:
         is_aws_call = b"ThrottlingException" in body
-        yield whole(status, json.dumps({"__type": fault}).encode() if is_aws_call else body)
+        yield build_response(
+            status, json.dumps({"__type": fault}).encode() if is_aws_call else body
+        )
 
-    node.region.answer, node.region.mangle = "throttle", reject_aws_calls
+    node.region.behavior, node.region.rewrite_response = "throttle", reject_aws_calls
     if fault == "no role":
         node.region.metadata_faults = {"security-credentials/": (404, "")}
     # Generous limits keep a busy machine from turning the fault into a timeout.
@@ -107,21 +109,23 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
 @pytest.mark.parametrize("name", TEXTS)
 def test_resource_agent_exit_codes_do_not_depend_on_message_text(node: FakeNode, name: str) -> None:
     replace_text(node, TEXTS[name])
-    started(node)
-    assert node.act("monitor").returncode == OCF_SUCCESS
+    start_agent_and_resource(node)
+    assert node.run_action("monitor").returncode == OCF_SUCCESS
 
-    node.region.answer = "drop"
+    node.region.behavior = "drop"
     wait_until(
         lambda: "Operation failed  operation=read_arbiter_state" in node.log(), "AWS is unreachable"
     )
-    assert node.act("monitor").returncode == OCF_SUCCESS
+    assert node.run_action("monitor").returncode == OCF_SUCCESS
 
-    node.region.answer, node.region.grants = "ok", False
+    node.region.behavior, node.region.grants_claims = "ok", False
     node.region.grant(PEER)
-    wait_until(lambda: node.act("monitor").returncode == OCF_NOT_RUNNING, "the loss is detected")
-    assert node.act("stop").returncode == OCF_SUCCESS
+    wait_until(
+        lambda: node.run_action("monitor").returncode == OCF_NOT_RUNNING, "the loss is detected"
+    )
+    assert node.run_action("stop").returncode == OCF_SUCCESS
 
-    refused = node.act("start", OCF_RESKEY_CRM_meta_timeout="4000")
+    refused = node.run_action("start", OCF_RESKEY_CRM_meta_timeout="4000")
     assert refused.returncode == OCF_ERR_GENERIC
     assert TEXTS[name] in refused.stderr, "the text was not replaced"
 

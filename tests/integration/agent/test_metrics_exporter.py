@@ -21,7 +21,7 @@ from eip_contract.state import NodeStatus
 from needs import needed
 from support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 from support.agent.log import capture_log, format_without_details
-from support.agent.metrics import STATUS, free_port, scraped
+from support.agent.metrics import STATUS, free_port, scrape
 from support.agent.records import update_store
 
 
@@ -43,10 +43,10 @@ def test_every_metric_is_exported_and_prometheus_takes_both_forms(node: FakeNode
     node.region.holder, node.region.public_ips = ME, [PUBLIC_IP]
     node.write_config(metrics_file=path, metrics_port=port)
     node.start()
-    wait_until(lambda: names(scraped(port)) == METRICS.keys(), "every metric is known")
+    wait_until(lambda: names(scrape(port)) == METRICS.keys(), "every metric is known")
     wait_until(path.exists, "the file is there")
     assert stat.S_IMODE(path.stat().st_mode) == 0o644
-    for text in (scraped(port), path.read_text()):
+    for text in (scrape(port), path.read_text()):
         command = ["promtool", "check", "metrics"]
         done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
         assert (done.returncode, done.stdout + done.stderr) == (0, "")
@@ -75,8 +75,8 @@ def test_node_exporter_shows_them_through_a_link_while_pacemaker_is_dead(node: F
         stderr=subprocess.DEVNULL,
     )
     try:
-        wait_until(lambda: "info" in names(scraped(port)), "node_exporter shows them", 20)
-        text = scraped(port)
+        wait_until(lambda: "info" in names(scrape(port)), "node_exporter shows them", 20)
+        text = scrape(port)
     finally:
         exporter.kill()
         exporter.wait(10)

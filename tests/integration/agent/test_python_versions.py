@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from pythons import interpreter
-from support.agent.fake_node import PARTS, RESOURCE_AGENT, ROOT, FakeNode, wait_until
+from support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode, wait_until
 
 pytestmark = pytest.mark.long
 
@@ -34,9 +34,9 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
     node.python = python
     try:
         node.start()
-        assert node.act("start").returncode == 0
+        assert node.run_action("start").returncode == 0
         node.write_cluster(resource_state="Started")
-        assert node.act("monitor").returncode == 0
+        assert node.run_action("monitor").returncode == 0
         wait_until(lambda: not node.region.reports[-1].awaiting, "the claim has completed")
         assert node.status()["publishing"] == "ok"
         command = [python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
@@ -49,7 +49,7 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
             timeout=60,
         )
         assert '"check": "Control plane"' in result.stdout, result.stderr
-        assert node.act("stop").returncode == 0
+        assert node.run_action("stop").returncode == 0
         assert "Traceback" not in node.log()
         assert node.stop() == 0
     finally:
@@ -57,7 +57,7 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
 
 
 def test_all_modules_compile_without_warnings(tmp_path: Path, python: str) -> None:
-    for part in PARTS:
+    for part in SOURCE_DIRS:
         shutil.copytree(ROOT / part, tmp_path / part)
     command = [python, "-W", "error", "-m", "compileall", "-q", str(tmp_path)]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)

@@ -49,7 +49,7 @@ def kept(node: FakeNode) -> Path:
     path.parent.mkdir(exist_ok=True)
     cluster = load_settings(str(node.config), {}).cluster_id
     raw = {"cluster_id": cluster, "region": "eu-central-1", "instance_id": ME, "read_at": 0}
-    path.write_text(json.dumps({**raw, "item": node.region.item()}))
+    path.write_text(json.dumps({**raw, "item": node.region.build_item()}))
     return path
 
 
@@ -141,7 +141,7 @@ def test_a_forged_answer_reaches_no_terminal_and_ends_no_command(
     node: FakeNode, typed: Typed, answer: dict[str, Any]
 ) -> None:
     ControlServer(str(node.socket), lambda *_: answer).start()
-    start = node.act("start")
+    start = node.run_action("start")
     ends = [
         typed("status"),
         typed("break-glass", "--moved"),
@@ -160,7 +160,7 @@ def test_nobody_follows_a_link_in_the_sockets_place(node: FakeNode, typed: Typed
         node.socket.parent.mkdir(exist_ok=True)
         node.socket.symlink_to(node.folder / "roots")
         assert typed("status")[0] == 69
-        assert node.act("stop").returncode == 0
+        assert node.run_action("stop").returncode == 0
         alert = ROOT / "node_agent/alert/eip-agent-alert"
         for recipient, is_reached in ((node.socket, False), (node.folder / "roots", True)):
             subprocess.run([alert], env={"CRM_alert_recipient": str(recipient)}, check=True)
@@ -170,7 +170,7 @@ def test_nobody_follows_a_link_in_the_sockets_place(node: FakeNode, typed: Typed
 def test_a_link_is_no_note(node: FakeNode) -> None:
     node.socket.parent.mkdir(exist_ok=True)
     node.socket.with_name("released.eip").symlink_to(node.config)
-    assert node.act("monitor", OCF_RESKEY_CRM_meta_interval="10000").returncode == 0
+    assert node.run_action("monitor", OCF_RESKEY_CRM_meta_interval="10000").returncode == 0
 
 
 def test_nothing_that_root_runs_names_a_folder_that_everybody_writes() -> None:

@@ -15,7 +15,7 @@ def test_an_agent_tells_what_was_taken_and_since_when_it_fails(node: FakeNode) -
     before = node.status()
     assert before["last_sent"]["seq"] <= before["report"]["seq"]
     assert before["duration_seconds"]["publishing"] is None
-    node.region.answer = "reject"
+    node.region.behavior = "reject"
     wait_until(lambda: node.status()["publishing"] != "ok", "EventBridge refuses")
     wait_until(
         lambda: node.status()["report"]["seq"] > node.status()["last_sent"]["seq"], "it composes on"

@@ -21,19 +21,19 @@ from unit.agent.test_report_fields import ME, PEER, sight, status, with_view
 from support.agent.records import with_fields
 
 
-class Pacemaker:
+class FakeCrmResource:
     """Notes what crm_resource is asked for; fails while `error` says so."""
 
     def __init__(self) -> None:
-        self.asked: list[str] = []
+        self.calls: list[str] = []
         self.error = ""
 
     def run(self, arguments: list[str]) -> str:
-        self.asked.append(" ".join(arguments))
+        self.calls.append(" ".join(arguments))
         return self.error
 
 
-def at(now: float, **changes: Any) -> NodeState:
+def failed_start_state(now: float, **changes: Any) -> NodeState:
     refused = with_view(resources__failed_here=frozenset({"eip"}))
     base = sight(
         arbiter__status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
@@ -44,7 +44,7 @@ def at(now: float, **changes: Any) -> NodeState:
     return with_fields(base, **changes)
 
 
-def operations_of(
+def build_request_handler(
     board: StateStore,
     clean_up: FailureCleanup,
     kind: type[ResourceStateMachine] = ResourceStateMachine,
@@ -65,6 +65,6 @@ def operations_of(
     )
 
 
-def clean_up_in(folder: Path, run: ToolRunner) -> FailureCleanup:
+def build_failure_cleanup(folder: Path, run: ToolRunner) -> FailureCleanup:
     """The shipped clean-up of an agent that starts with this run folder."""
     return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, 0.0)

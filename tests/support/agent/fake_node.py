@@ -31,7 +31,7 @@ ROOT = Path(__file__).parents[3]
 RESOURCE_AGENT = ROOT / "node_agent/ocf/eip"
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 PUBLIC_IP = "203.0.113.7"
-PARTS = "layers/contract/src", "node_agent/src"
+SOURCE_DIRS = "layers/contract/src", "node_agent/src"
 
 
 @dataclass
@@ -41,52 +41,52 @@ class FakeRegion:
     holder: str | None = None
     term: int = 1
     phase: str = "settled"
-    grants: bool = True
-    order: dict[str, Any] | None = None
-    reason: str = ""
+    grants_claims: bool = True
+    failover_request: dict[str, Any] | None = None
+    reply_reason: str = ""
     """What a start is told while it waits."""
-    found: str = ""
+    findings_json: str = ""
     """What the per-minute check has written, as JSON."""
-    known: bool = True
+    cluster_exists: bool = True
     untagged: bool = False
     peer_seq: int = 5
     resource: str = "eip"
     public_ips: list[str] = field(default_factory=list)
-    answer: str = "ok"
-    dead: tuple[str, ...] = ()
+    behavior: str = "ok"
+    unreachable_services: tuple[str, ...] = ()
     """Of `events`, `dynamodb` and `url` those that drop each request."""
-    takes_in: bool = True
+    processes_reports: bool = True
     """Whether a function runs: EventBridge takes reports all the same."""
     metadata_up: bool = True
     metadata_faults: dict[str, tuple[int, str] | None] = field(default_factory=dict)
     """The status and body that IMDS returns for paths with a given suffix. None hangs."""
-    metadata_dates: bool = True
-    aws_dates: bool = True
-    ahead_of_agent: tuple[int, int] | None = None
+    metadata_sends_date: bool = True
+    aws_sends_date: bool = True
+    stored_report_number: tuple[int, int] | None = None
     """The last report of this node in the table, where it is none of this agent's."""
 
     private_ip_index: int = 0
     """`NO_PRIVATE_IP` for an overlay address."""
 
-    ahead_seconds: float = 0.0
+    clock_offset_seconds: float = 0.0
     token: str = "token"
-    told_first: list[list[str]] = field(default_factory=list)
+    queued_public_ips: list[list[str]] = field(default_factory=list)
     """What the metadata service says of public addresses before it says `public_ips`."""
     reports: list[NodeReport] = field(default_factory=list)
-    by_url: list[NodeReport] = field(default_factory=list)
+    function_url_reports: list[NodeReport] = field(default_factory=list)
     """Those of `reports` that came by the function's URL."""
     reads: list[bool] = field(default_factory=list)
     metadata_reads: int = 0
     """How often it was asked for the public addresses."""
-    mangle: Callable[[int, bytes], Iterator[bytes]] | None = None
+    rewrite_response: Callable[[int, bytes], Iterator[bytes]] | None = None
     """Makes of a status and a body the bytes that are sent instead of an honest answer."""
     lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def item(self) -> dict[str, Any]:
+    def build_item(self) -> dict[str, Any]:
         last = self.reports[-1] if self.reports else None
         records = {PEER: {"i": 1, "s": self.peer_seq, "n": "n2"}}
         if last is not None and not self.untagged:
-            incarnation, seq = self.ahead_of_agent or (last.incarnation, last.seq)
+            incarnation, seq = self.stored_report_number or (last.incarnation, last.seq)
             records[ME] = {"i": incarnation, "s": seq, "n": "n1"}
         address = {
             "al": "eipalloc-0123456789abcdef0",
@@ -95,7 +95,7 @@ class FakeRegion:
             "p": self.phase,
             "pub": PUBLIC_IP,
             "i": self.private_ip_index,
-            "o": self.order,
+            "o": self.failover_request,
             "an": self._answers(last) if last else {},
         }
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
@@ -108,10 +108,10 @@ class FakeRegion:
         said = last.resources.get(self.resource)
         if said is None or said.claim is None:
             return {}
-        reason = self.reason if last.awaiting else "partition" if last.suspects else "free"
+        reason = self.reply_reason if last.awaiting else "partition" if last.suspects else "free"
         return {ME: [reason, last.incarnation, last.seq, 0]} if reason else {}
 
-    def take(self, entry: Mapping[str, Any]) -> None:
+    def receive_event(self, entry: Mapping[str, Any]) -> None:
         event = {
             "id": "e",
             "account": "123456789012",
@@ -122,17 +122,17 @@ class FakeRegion:
         }
         self._take_report(parse_envelope(event).report)
 
-    def take_by_url(self, detail: Mapping[str, Any]) -> None:
+    def receive_via_function_url(self, detail: Mapping[str, Any]) -> None:
         report = parse_report(detail)
-        self.by_url.append(report)
+        self.function_url_reports.append(report)
         self._take_report(report)
 
     def _take_report(self, report: NodeReport) -> None:
-        if not self.takes_in:
+        if not self.processes_reports:
             return
         with self.lock:
             self.reports.append(report)
-            if self.grants and report.awaiting and self.holder != report.instance_id:
+            if self.grants_claims and report.awaiting and self.holder != report.instance_id:
                 self.holder, self.term = report.instance_id, self.term + 1
                 self.public_ips = [PUBLIC_IP] if self.phase == "settled" else []
 
@@ -151,37 +151,43 @@ class _Handler(BaseHTTPRequestHandler):
         """Keeps quiet."""
 
     def date_time_string(self, timestamp: float | None = None) -> str:
-        dates = self.region.aws_dates if self.command == "POST" else self.region.metadata_dates
+        dates = (
+            self.region.aws_sends_date
+            if self.command == "POST"
+            else self.region.metadata_sends_date
+        )
         if not dates:
             return ""
         at = time.time() if timestamp is None else timestamp
-        return super().date_time_string(at + self.region.ahead_seconds)
+        return super().date_time_string(at + self.region.clock_offset_seconds)
 
     def do_POST(self) -> None:
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         region, target = self.region, self.headers.get("X-Amz-Target", "")
         service = {"AWSEvents": "events", "": "url"}.get(target.partition(".")[0], "dynamodb")
-        if region.answer == "drop" or service in region.dead:
+        if region.behavior == "drop" or service in region.unreachable_services:
             self.close_connection = True
-        elif region.answer == "hang":
+        elif region.behavior == "hang":
             time.sleep(3)
-        elif region.answer == "throttle":
+        elif region.behavior == "throttle":
             self._send(400, json.dumps({"__type": "x#ThrottlingException", "message": "slow"}))
         elif service == "url":
-            region.take_by_url(request)
-            self._send(200, json.dumps({"Item": region.item()}))
+            region.receive_via_function_url(request)
+            self._send(200, json.dumps({"Item": region.build_item()}))
         elif target.endswith("GetItem") and request["Key"]["sk"]["S"] == CHECK_SORT_KEY:
-            item = {"Item": {FINDINGS: {"S": region.found}}} if region.found else {}
+            item = {"Item": {FINDINGS: {"S": region.findings_json}}} if region.findings_json else {}
             self._send(200, json.dumps(item))
         elif target.endswith("GetItem"):
             region.reads.append(request["ConsistentRead"])
-            self._send(200, json.dumps({"Item": region.item()} if region.known else {}))
-        elif region.answer == "reject":
+            self._send(
+                200, json.dumps({"Item": region.build_item()} if region.cluster_exists else {})
+            )
+        elif region.behavior == "reject":
             failed = {"ErrorCode": "InternalFailure", "ErrorMessage": "no"}
             self._send(200, json.dumps({"FailedEntryCount": 1, "Entries": [failed]}))
         else:
             for entry in request["Entries"]:
-                region.take(entry)
+                region.receive_event(entry)
             self._send(200, json.dumps({"FailedEntryCount": 0, "Entries": [{"EventId": "e"}]}))
 
     def do_PUT(self) -> None:
@@ -196,7 +202,11 @@ class _Handler(BaseHTTPRequestHandler):
         base = "/latest/meta-data/"
         asked = self.path.endswith("public-ipv4s")
         self.region.metadata_reads += asked
-        first = self.region.told_first.pop(0) if asked and self.region.told_first else None
+        first = (
+            self.region.queued_public_ips.pop(0)
+            if asked and self.region.queued_public_ips
+            else None
+        )
         ips = "\n".join(self.region.public_ips if first is None else first)
         document = {
             "instanceId": ME,
@@ -232,10 +242,10 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _send(self, status: int, text: str) -> None:
         body = text.encode()
-        if self.region.mangle is not None:
+        if self.region.rewrite_response is not None:
             self.close_connection = True
             with contextlib.suppress(OSError):  # it may well hang up on us
-                for part in self.region.mangle(status, body):
+                for part in self.region.rewrite_response(status, body):
                     self.wfile.write(part)
             return
         self.send_response(status)
@@ -250,7 +260,7 @@ class FakeNode:
     def __init__(self, folder: Path) -> None:
         self.folder, self.region = folder, FakeRegion()
         self.python = sys.executable
-        self.more_environment: dict[str, str] = {}
+        self.extra_environment: dict[str, str] = {}
         handler = type("Handler", (_Handler,), {"region": self.region})
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
         self._server.daemon_threads = True
@@ -335,9 +345,9 @@ class FakeNode:
         (self.folder / f"{name}.new").replace(self.folder / name)
 
     def environment(self) -> dict[str, str]:
-        paths = ":".join(str(ROOT / part) for part in PARTS)
+        paths = ":".join(str(ROOT / part) for part in SOURCE_DIRS)
         command_path = f"{self.folder}{os.pathsep}{os.environ['PATH']}"
-        return {"PATH": command_path, "PYTHONPATH": paths, **self.more_environment}
+        return {"PATH": command_path, "PYTHONPATH": paths, **self.extra_environment}
 
     def start(self) -> None:
         with (self.folder / "agent.log").open("ab") as log:
@@ -349,7 +359,7 @@ class FakeNode:
             )
         before = len(self.region.reports)
         wait_until(lambda: "The agent is ready" in self.log(), "the agent is ready")
-        if self.region.answer == "ok" and "events" not in self.region.dead:
+        if self.region.behavior == "ok" and "events" not in self.region.unreachable_services:
             wait_until(lambda: len(self.region.reports) > before, "its first report arrives")
 
     def log(self) -> str:
@@ -371,7 +381,7 @@ class FakeNode:
         self._server.shutdown()
         self._server.server_close()
 
-    def act(self, action: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    def run_action(self, action: str, **environment: str) -> subprocess.CompletedProcess[str]:
         """Runs the resource agent as Pacemaker would."""
         return subprocess.run(
             [RESOURCE_AGENT, action],

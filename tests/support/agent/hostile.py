@@ -46,7 +46,7 @@ _ODD: tuple[Any, ...] = (
 )
 
 
-def whole(status: int, body: bytes, *headers: str) -> bytes:
+def build_response(status: int, body: bytes, *headers: str) -> bytes:
     """One answer as it should be, but for what is in it."""
     lines = [f"HTTP/1.1 {status} OK", f"Content-Length: {len(body)}", *headers, "", ""]
     return "\r\n".join(lines).encode("latin-1", "replace") + body
@@ -54,7 +54,7 @@ def whole(status: int, body: bytes, *headers: str) -> bytes:
 
 def dripping(status: int, body: bytes, _dice: random.Random) -> Iterator[bytes]:
     """One byte now and then: each comes in time, and the answer never."""
-    for byte in whole(status, body):
+    for byte in build_response(status, body):
         yield bytes([byte])
         time.sleep(0.2)
 
@@ -82,12 +82,14 @@ def boastful(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
 
 def nested(status: int, _body: bytes, dice: random.Random) -> Iterator[bytes]:
     """Brackets that a reader follows to the end of its stack."""
-    yield whole(status, dice.choice((b"[", b'{"a":', b'{"Item":{"M":')) * dice.choice((99, 60_000)))
+    yield build_response(
+        status, dice.choice((b"[", b'{"a":', b'{"Item":{"M":')) * dice.choice((99, 60_000))
+    )
 
 
 def broken(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
     """An honest answer with some bytes changed, or without its end."""
-    text = bytearray(whole(status, body))
+    text = bytearray(build_response(status, body))
     for _ in range(dice.randint(1, 8)):
         text[dice.randrange(len(text))] = dice.randrange(256)
     yield bytes(text[: dice.randint(0, len(text))] if dice.random() < 0.3 else text)
@@ -99,14 +101,14 @@ def confused(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
         value = json.loads(body)
     except ValueError:
         value = dice.choice(_ODD)
-    yield whole(status, json.dumps(swapped(value, dice)).encode())
+    yield build_response(status, json.dumps(swapped(value, dice)).encode())
 
 
 def misdated(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
     """An honest answer from another time, or with another status."""
     dates = ("Sat, 01 Jan 0001 00:00:00 GMT", "Fri, 31 Dec 9999 23:59:59 -9999", "?", "\xff")
     status = dice.choice((status, 100, 204, 301, 401, 418, 599))
-    yield whole(status, body, f"Date: {dice.choice(dates)}")
+    yield build_response(status, body, f"Date: {dice.choice(dates)}")
 
 
 KINDS = (dripping, endless, boastful, nested, broken, confused, misdated)
@@ -142,11 +144,11 @@ class Attack:
     def __post_init__(self) -> None:
         """Begins to lie."""
         self._dice = random.Random(self.seed)  # noqa: S311 - no secret
-        self.node.region.mangle = self._mangle
+        self.node.region.rewrite_response = self._mangle
 
     def _mangle(self, status: int, body: bytes) -> Iterator[bytes]:
         if self._dice.random() < self.honest_share:
-            yield whole(status, body)
+            yield build_response(status, body)
             return
         kind = self._dice.choice(KINDS)
         self.thrown[kind.__name__] += 1
@@ -209,7 +211,7 @@ class Attack:
                 for asked in [askers.submit(self.ask) for _ in range(_ASKERS * 10)]:
                     asked.result()
                 self.check()
-        self.node.region.mangle = None
+        self.node.region.rewrite_response = None
 
 
 def main() -> int:

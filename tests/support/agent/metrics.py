@@ -43,7 +43,7 @@ ADDRESS = AddressStatus(
 STATUS = ClusterStatus(
     version=1, addresses={"eip": ADDRESS}, nodes={ME: NodeStatus("n1"), PEER: NodeStatus("n2")}
 )
-WHOLE = NodeState(
+ACTIVE_NODE = NodeState(
     "n1",
     ME,
     100.0,
@@ -63,17 +63,19 @@ WHOLE = NodeState(
 )
 
 
-def export(folder: Path) -> str:
+def export_metrics(folder: Path) -> str:
     """The text that is scraped."""
     board = StateStore("n1", ME, RuntimeFiles(str(folder)))
-    late = board.snapshot().now - WHOLE.now
-    facts = {field.name: getattr(WHOLE, field.name) for field in dataclasses.fields(NodeState)}
+    late = board.snapshot().now - ACTIVE_NODE.now
+    facts = {
+        field.name: getattr(ACTIVE_NODE, field.name) for field in dataclasses.fields(NodeState)
+    }
     update_store(
         board,
         **facts,
-        poll__read_at=WHOLE.poll.read_at + late,
-        readiness__checked_at=WHOLE.readiness.checked_at + late,
-        arbiter__read_at=WHOLE.arbiter.read_at + late,
+        poll__read_at=ACTIVE_NODE.poll.read_at + late,
+        readiness__checked_at=ACTIVE_NODE.readiness.checked_at + late,
+        arbiter__read_at=ACTIVE_NODE.arbiter.read_at + late,
     )
     for outcome in (
         board.eventbridge_calls,
@@ -96,7 +98,7 @@ def free_port() -> int:
     return port
 
 
-def scraped(port: int) -> str:
+def scrape(port: int) -> str:
     """What `/metrics` has there; empty while nobody answers."""
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20) as answer:

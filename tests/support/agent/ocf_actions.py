@@ -8,9 +8,9 @@ from pathlib import Path
 from support.agent.fake_node import FakeNode, wait_until
 
 
-def started(node: FakeNode) -> FakeNode:
+def start_agent_and_resource(node: FakeNode) -> FakeNode:
     node.start()
-    assert node.act("start").returncode == 0
+    assert node.run_action("start").returncode == 0
     node.write_cluster(resource_state="Started")
     wait_until(
         lambda: node.region.reports[-1].resources["eip"].state == "started", "it is reported"
@@ -18,7 +18,7 @@ def started(node: FakeNode) -> FakeNode:
     return node
 
 
-def in_background(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.Popen[str]:
+def start_in_background(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.Popen[str]:
     environment = node.ocf_environment() | {"OCF_RESKEY_CRM_meta_timeout": str(timeout_ms)}
     agent = Path(__file__).parents[3] / "node_agent/ocf/eip"
     return subprocess.Popen([agent, "start"], env=environment, stderr=subprocess.PIPE, text=True)

@@ -9,7 +9,7 @@ import pytest
 from eip_agent.log import CallStatus
 from eip_agent.metrics import METRICS, exposition, of_calls, of_cluster, of_record, of_resources
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, Placement
-from support.agent.metrics import ADDRESS, PEER, STATUS, WHOLE
+from support.agent.metrics import ACTIVE_NODE, ADDRESS, PEER, STATUS
 from support.agent.records import with_fields
 
 
@@ -24,7 +24,7 @@ def said(s: NodeState) -> dict[str, int]:
 
 
 def test_the_active_node_of_a_whole_cluster() -> None:
-    assert said(WHOLE) == {
+    assert said(ACTIVE_NODE) == {
         "registered": 1,
         "pacemaker_state online": 1,
         "pacemaker_state standby": 0,
@@ -52,7 +52,7 @@ def test_a_node_that_knows_nothing_says_nothing() -> None:
 
 
 def test_without_pacemaker_the_rest_is_still_said() -> None:
-    s = with_fields(WHOLE, pacemaker=ClusterView(), corosync__links=None)
+    s = with_fields(ACTIVE_NODE, pacemaker=ClusterView(), corosync__links=None)
     assert said(s) == {
         "registered": 1,
         "address_held": 1,
@@ -63,24 +63,24 @@ def test_without_pacemaker_the_rest_is_still_said() -> None:
 
 def test_a_state_that_cannot_be_read_is_soon_no_evidence_of_who_holds_the_address() -> None:
     for age, known in ((59.0, True), (61.0, False)):
-        s = with_fields(WHOLE, errors__status_read="no answer", arbiter__read_at=100.0 - age)
+        s = with_fields(ACTIVE_NODE, errors__status_read="no answer", arbiter__read_at=100.0 - age)
         assert ("address_held" in said(s), "registered" in said(s)) == (known, known)
         assert said(s)["address_associated"] == 1, "the metadata service says that"
 
 
 def test_what_an_earlier_agent_left_on_disk_is_not_how_it_is_now() -> None:
-    assert "address_held" not in said(with_fields(WHOLE, arbiter__read_at=NEVER))
+    assert "address_held" not in said(with_fields(ACTIVE_NODE, arbiter__read_at=NEVER))
 
 
 def test_a_peer_that_left_cleanly_is_neither_seen_nor_lost() -> None:
     view = with_fields(
-        WHOLE.pacemaker, membership__members=("n1",), membership__shut_down=frozenset({"n2"})
+        ACTIVE_NODE.pacemaker, membership__members=("n1",), membership__shut_down=frozenset({"n2"})
     )
-    assert "peer_reachable n2" not in said(dataclasses.replace(WHOLE, pacemaker=view))
+    assert "peer_reachable n2" not in said(dataclasses.replace(ACTIVE_NODE, pacemaker=view))
     view = with_fields(
-        WHOLE.pacemaker, membership__members=("n1",), membership__lost=frozenset({"n2"})
+        ACTIVE_NODE.pacemaker, membership__members=("n1",), membership__lost=frozenset({"n2"})
     )
-    assert said(dataclasses.replace(WHOLE, pacemaker=view))["peer_reachable n2"] == 0
+    assert said(dataclasses.replace(ACTIVE_NODE, pacemaker=view))["peer_reachable n2"] == 0
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_a_peer_that_left_cleanly_is_neither_seen_nor_lost() -> None:
 def test_readiness_is_unknown_unless_pacemaker_could_be_asked(
     chance: Placement, shown: int | None
 ) -> None:
-    s = with_fields(WHOLE, readiness__placements={"eip": chance})
+    s = with_fields(ACTIVE_NODE, readiness__placements={"eip": chance})
     assert said(s).get("failover_possible") == shown
 
 
@@ -99,7 +99,7 @@ def test_a_start_that_waits_and_an_instance_that_the_control_plane_does_not_have
     status = dataclasses.replace(STATUS, addresses={"eip": other})
     words = {"eip": LastAction("starting", 90.0)}
     s = with_fields(
-        WHOLE, arbiter__status=status, last_actions=words, arbiter__unregistered_since=80.0
+        ACTIVE_NODE, arbiter__status=status, last_actions=words, arbiter__unregistered_since=80.0
     )
     assert (said(s)["address_pending"], said(s)["address_held"], said(s)["registered"]) == (1, 0, 0)
 

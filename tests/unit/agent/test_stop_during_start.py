@@ -10,7 +10,7 @@ import pytest
 from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
-from support.agent.builders import clean_up_in, operations_of
+from support.agent.builders import build_failure_cleanup, build_request_handler
 from support.agent.records import update_store
 from unit.agent.test_report_fields import ME, status
 
@@ -30,8 +30,8 @@ class StoppedMeanwhile(ResourceStateMachine):
 def test_a_grant_that_a_stop_overtook_starts_nothing(tmp_path: Path, overtaken: bool) -> None:
     board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
     update_store(board, arbiter__status=status(ME), arbiter__read_at=time.monotonic() + 1.0)
-    clean_up = clean_up_in(tmp_path, lambda _: "")
-    operations = operations_of(
+    clean_up = build_failure_cleanup(tmp_path, lambda _: "")
+    operations = build_request_handler(
         board, clean_up, StoppedMeanwhile if overtaken else ResourceStateMachine
     )
     start = {"op": "start", "resource": "eip", "timeout_ms": 2_000}

@@ -13,7 +13,7 @@ AHEAD_SECONDS, STANDS_SECONDS = 121.0, 60.0
 @pytest.fixture
 def node(node: FakeNode) -> FakeNode:
     """A node whose clock is two minutes ahead of AWS's."""
-    node.region.ahead_seconds = -AHEAD_SECONDS
+    node.region.clock_offset_seconds = -AHEAD_SECONDS
     return node
 
 
@@ -24,9 +24,9 @@ def order(target: str) -> dict[str, object]:
 
 
 def test_a_switchover_to_a_node_whose_clock_is_ahead_is_followed(node: FakeNode) -> None:
-    node.region.grants = False
+    node.region.grants_claims = False
     node.region.grant(PEER)
-    node.region.order = order(ME)
+    node.region.failover_request = order(ME)
     node.replace_command("crm_simulate", "exit 1")
     node.start()
     wait_until(lambda: len(node.calls()) >= 2, "Pacemaker is asked")

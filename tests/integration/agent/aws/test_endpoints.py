@@ -321,7 +321,7 @@ def test_a_kept_connection_whose_packets_are_lost_costs_one_short_time_out(
 
 
 def test_a_server_that_is_only_slow_is_given_its_time(node: FakeNode) -> None:
-    node.region.answer = "hang"
+    node.region.behavior = "hang"
     channel = HttpConnection(node.url, 0.2, 0.6)
     began = time.monotonic()
     with pytest.raises(AwsError, match="timeout"):

@@ -143,7 +143,7 @@ def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) ->
             Problem("web", PEER, "node", "warning", "n2 is off.", cause=down.key)
         ),
     }
-    node.region.found = json.dumps(asdict(CheckResult(alerts=episodes)))
+    node.region.findings_json = json.dumps(asdict(CheckResult(alerts=episodes)))
     lines = [" ".join(line.split()) for line in examined(node).stdout.splitlines()]
     notes = [line for line in lines if line.startswith("note ")]
     assert notes[0] == "note Cluster DOWN: web. n2 is?[2J off."
@@ -152,7 +152,7 @@ def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) ->
 
 
 def test_a_list_of_problems_that_cannot_be_read_breaks_no_failover(node: FakeNode) -> None:
-    node.region.found = '{"alerts": {"key": 1}}'
+    node.region.findings_json = '{"alerts": {"key": 1}}'
     found = levels(examined(node, "--json"))
     assert (found["Cluster"], found["Table"], found["Address"]) == ("note", "ok", "ok")
 

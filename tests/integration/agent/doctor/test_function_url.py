@@ -13,14 +13,16 @@ from eip_arbiter.arbitration.handler import build_error_response
 from eip_contract.report import ReportRejected
 from integration.agent.aws.test_client import KEYS
 from support.agent.fake_node import FakeNode
-from support.agent.hostile import whole
+from support.agent.hostile import build_response
 from unit.agent.test_report_fields import report
 
 
 def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, CredentialCache]:
     """Make the fake function URL return the arbiter's real response for a rejected report."""
     response = build_error_response(ReportRejected(reason, message))
-    node.region.mangle = lambda *_: iter([whole(response["statusCode"], response["body"].encode())])
+    node.region.rewrite_response = lambda *_: iter(
+        [build_response(response["statusCode"], response["body"].encode())]
+    )
     settings = Settings(region="eu-central-1", function_url=node.url)
     return settings, CredentialCache(ImdsClient(node.url), KEYS)
 

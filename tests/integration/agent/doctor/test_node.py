@@ -352,7 +352,7 @@ def test_without_a_region_in_the_settings_the_instances_own_is_asked(
 def test_the_second_way_is_tried_with_the_last_report(
     node: FakeNode, url: str, dead: tuple[str, ...], *, reports: bool, level: str, says: str
 ) -> None:
-    node.region.dead = dead
+    node.region.unreachable_services = dead
     given = Settings(region="eu-central-1", function_url="" if url else f"{node.url}/")
     answer = {"report": report().to_detail()} if reports else {}
     keys: Any = SimpleNamespace(current=lambda: KEYS)

@@ -25,7 +25,7 @@ from integration.agent.aws.test_client import KEYS
 from integration.agent.doctor.test_node import agent_says
 from support.agent.doctor_samples import SETTINGS, bad
 from support.agent.fake_node import FakeNode
-from support.agent.hostile import whole
+from support.agent.hostile import build_response
 from unit.agent.test_report_fields import report
 
 COMMON = {
@@ -158,28 +158,28 @@ def test_remediation_uses_the_aws_message_only_if_the_aws_code_is_ambiguous(
     node: FakeNode, aws_code: str, message: str, says: str
 ) -> None:
     body = json.dumps({"__type": f"com.amazon#{aws_code}", "message": message}).encode()
-    node.region.mangle = lambda *_: iter([whole(400, body)])
+    node.region.rewrite_response = lambda *_: iter([build_response(400, body)])
     assert says in remedy_for(lambda: read_state(node), DYNAMODB)
 
 
 @pytest.mark.parametrize(
     ("response", "says"),
     [
-        (whole(429, b""), "quota"),
-        (whole(200, b'{"Item": {}}'), "same version"),
-        (whole(200, b"<html>"), "something else than AWS"),
+        (build_response(429, b""), "quota"),
+        (build_response(200, b'{"Item": {}}'), "same version"),
+        (build_response(200, b"<html>"), "something else than AWS"),
         (b"", "end before the answer"),
     ],
 )
 def test_remediation_matches_a_response_without_an_aws_code(
     node: FakeNode, response: bytes, says: str
 ) -> None:
-    node.region.mangle = lambda *_: iter([response])
+    node.region.rewrite_response = lambda *_: iter([response])
     assert says in remedy_for(lambda: read_state(node), DYNAMODB)
 
 
 def test_remediation_matches_the_error_of_a_rejected_eventbridge_entry(node: FakeNode) -> None:
-    node.region.answer = "reject"
+    node.region.behavior = "reject"
     settings = dataclasses.replace(SETTINGS, region="eu-central-1", endpoint_url=node.url)
     exchange = AwsArbiterClient(settings, CredentialCache(ImdsClient(node.url), KEYS), AwsClock())
     assert "AWS Health" in remedy_for(lambda: exchange.put_report("source", report()), EVENTS)

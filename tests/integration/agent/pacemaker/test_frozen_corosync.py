@@ -90,7 +90,7 @@ corosync.is_corosync_stopped = lambda: False
 @pytest.mark.long
 def test_agent_starts_reports_and_stops_while_corosync_is_frozen(node: FakeNode) -> None:
     (node.folder / "sitecustomize.py").write_text(FROZEN_LIBCFG)
-    node.more_environment["PYTHONPATH"] = f"{node.folder}:{node.environment()['PYTHONPATH']}"
+    node.extra_environment["PYTHONPATH"] = f"{node.folder}:{node.environment()['PYTHONPATH']}"
     node.write_config(corosync_cfgtool="")
     node.start()
     assert "Corosync did not respond" in node.log()

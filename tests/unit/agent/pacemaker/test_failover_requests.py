@@ -14,7 +14,7 @@ import pytest
 from eip_agent.pacemaker.actions import FailoverRequests
 from eip_agent.state import NodeState, Placement
 from needs import needed
-from support.agent.builders import Pacemaker
+from support.agent.builders import FakeCrmResource
 from support.agent.records import with_fields
 from unit.agent.test_report_fields import ME, PEER, sight, status, with_view
 
@@ -62,13 +62,13 @@ def ordered(now: float = 0.0, *, force: bool = False, **changes: Any) -> NodeSta
 
 def followed(*sights: NodeState, error: str = "") -> tuple[list[str], str]:
     """What Pacemaker is asked, and the last progress."""
-    pacemaker = Pacemaker()
+    pacemaker = FakeCrmResource()
     pacemaker.error = error
     orders = FailoverRequests(pacemaker.run, pacemaker.run)
     for each in sights:
         orders.step(each, 1_000)
     progress = orders.progress
-    return pacemaker.asked, f"{progress.state}: {progress.detail}" if progress else ""
+    return pacemaker.calls, f"{progress.state}: {progress.detail}" if progress else ""
 
 
 def test_the_outermost_resource_is_moved_and_nothing_is_left_when_the_order_is_over() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker.actions import Reprobe
 from eip_agent.state import ClusterView, LastAction, NodeState
-from support.agent.builders import Pacemaker, at
+from support.agent.builders import FakeCrmResource, failed_start_state
 from support.agent.records import with_fields
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
@@ -17,20 +17,22 @@ def lost(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
     """n1 runs what was granted to n2, which is behind a cut."""
     started = {"eip": LastAction("started", 1.0, term=2, public_ip="203.0.113.7")}
     changes = {"corosync__links": {2: False}, **changes}
-    return at(20.0, last_actions=started, arbiter__status=status(holder, term=term), **changes)
+    return failed_start_state(
+        20.0, last_actions=started, arbiter__status=status(holder, term=term), **changes
+    )
 
 
-def losses() -> tuple[Pacemaker, Reprobe]:
-    pacemaker = Pacemaker()
+def losses() -> tuple[FakeCrmResource, Reprobe]:
+    pacemaker = FakeCrmResource()
     return pacemaker, Reprobe(pacemaker.run)
 
 
 def test_behind_a_cut_the_copys_monitor_has_time_to_tell_that_it_lost_its_address() -> None:
     pacemaker, watch = losses()
     for now in range(20, 51):
-        assert bool(pacemaker.asked) == (now > 40)
+        assert bool(pacemaker.calls) == (now > 40)
         watch.step(with_fields(lost(), now=float(now), arbiter__read_at=float(now)))
-    assert pacemaker.asked == ["--refresh --resource eip --node n1"] * 2
+    assert pacemaker.calls == ["--refresh --resource eip --node n1"] * 2
 
 
 TWICE = with_view(
@@ -49,15 +51,15 @@ def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
     pacemaker, watch = losses()
     s = lost(corosync__links={2: True}, pacemaker=view)
     for now in range(20, 32):
-        assert bool(pacemaker.asked) == (now > 21), "one read of the state is not enough"
+        assert bool(pacemaker.calls) == (now > 21), "one read of the state is not enough"
         watch.step(with_fields(s, now=float(now), arbiter__read_at=float(now)))
-    assert pacemaker.asked == ["--refresh --resource eip --node n1"] * 2
-    pacemaker.asked.clear()
+    assert pacemaker.calls == ["--refresh --resource eip --node n1"] * 2
+    pacemaker.calls.clear()
     for change in ({"arbiter__status": status(ME, term=3)}, {"pacemaker": with_view()}):
         for now in range(40, 60):
             alone = with_fields(s, now=float(now), arbiter__read_at=float(now), **change)
             watch.step(alone)
-    assert not pacemaker.asked
+    assert not pacemaker.calls
 
 
 @pytest.mark.parametrize(
@@ -89,11 +91,11 @@ def test_nothing_less_than_a_later_grant_to_another_node_is_a_loss(s: NodeState)
     watch.step(
         with_fields(s, arbiter__read_at=s.arbiter.read_at + 30.0 * (s.arbiter.read_at > 1.0))
     )
-    assert not pacemaker.asked
+    assert not pacemaker.calls
 
 
 def test_an_address_that_came_back_between_two_reads_was_not_lost() -> None:
     pacemaker, watch = losses()
     for read_at, s in ((20.0, lost()), (41.0, lost(holder=ME, term=4)), (42.0, lost(term=5))):
         watch.step(with_fields(s, arbiter__read_at=read_at))
-    assert not pacemaker.asked
+    assert not pacemaker.calls
