@@ -68,7 +68,7 @@ def test_the_runbooks_page_is_enough(place: Place) -> None:
     steps = [(step["where"], step["command"]) for step in _STEP.finditer(told)]
     assert len(steps) == 2, told
     for where, typed in steps:
-        if where.startswith("here, as root"):
+        if where.startswith("On this node, as root"):
             cluster.run(standby, shlex.split(typed))
         else:
             type_at_ec2(aws, typed)

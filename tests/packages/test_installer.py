@@ -117,7 +117,7 @@ def test_it_installs_and_starts_the_agent_and_a_repeat_changes_nothing(machine: 
     assert machine.asked_of_systemd()[-2:] == ["enable eip-agent.service", RESTART]
     assert "/usr/lib/ocf/resource.d/eip-arbiter/eip" in machine.path("/run/labeled").read_text()
     status = machine.run("runuser", "-u", "eip-agent", "eip-agent", "status", check=False)
-    assert "no agent answers" in status.stderr, "its user can read the code and the settings"
+    assert "cannot query the agent" in status.stderr, "its user can read the code and the settings"
     assert machine.run("id", "-Gn", "eip-agent").stdout.split() == ["eip-agent", "haclient"]
     assert "eip-agent" in machine.run("zcat", "/usr/share/man/man8/eip-agent.8.gz").stdout
     before = stamps(machine)

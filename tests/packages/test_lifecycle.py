@@ -54,7 +54,7 @@ def test_an_installed_agent_runs_by_the_distributions_python(
     machine.run("sed", "-i", *fill_in, "/etc/eip-agent/eip-agent.conf")
     said = machine.run("eip-agent", "status", check=False)
     assert said.returncode == 69, said.stderr
-    assert "no agent answers on /run/eip-agent/agent.sock" in said.stderr
+    assert "cannot query the agent on /run/eip-agent/agent.sock" in said.stderr
     assert (
         "-> systemctl enable --now eip-agent"
         in machine.run("eip-agent", "doctor", check=False).stdout

@@ -188,7 +188,7 @@ def test_each_line_has_its_priority_in_the_journal(node: FakeNode) -> None:
 def test_whoever_asks_for_the_status_waits_for_no_answer_without_an_end(
     tmp_path: Path, parts: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("eip_agent.tools.status._ANSWER_SECONDS", 1.0)
+    monkeypatch.setattr("eip_agent.tools.status._RESPONSE_TIMEOUT_SECONDS", 1.0)
     with (
         planted(tmp_path / "s", parts()),
         pytest.raises(AgentUnavailableError),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from eip_agent.tools.doctor.node import check_agent
-from eip_agent.tools.status import status_page
+from eip_agent.tools.status import format_status
 from eip_contract.state import NodeStatus
 from eip_contract.validation import MAX_COUNTER
 from support.agent.fake_node import FakeNode, wait_until
@@ -60,7 +60,7 @@ def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -
     answer = node.status()
     passed = f"{mine + 50}.7"
     assert answer["conflicting_report"] == passed
-    assert passed in status_page(answer, 0)
+    assert passed in format_status(answer, 0)
     (told,) = [f for f in check_agent(answer) if passed in f.found]
     assert told.level == "warning"
     assert "a newer report for this node" in node.log()

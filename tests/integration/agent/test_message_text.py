@@ -138,7 +138,7 @@ def test_client_detects_missing_permissions_by_the_error_code(
     monkeypatch: pytest.MonkeyPatch, code: str, message: str, is_refused: bool
 ) -> None:
     response = json.dumps({"outcome": "error", "error_code": code, "reason": message}).encode()
-    monkeypatch.setattr(client, "_ask", lambda *_: response)
+    monkeypatch.setattr(client, "_send_request", lambda *_: response)
     with (
         pytest.raises(client.AgentUnavailableError) as caught,
         client.query_agent("status", "agent.sock"),

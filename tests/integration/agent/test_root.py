@@ -1,4 +1,4 @@
-"""Root trusts nothing that another user can write, the agent's files and socket included."""
+"""Programs that run as root must not trust files or sockets that another user can write."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import re
 import select
 import socket
 import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -23,63 +22,64 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(30)]
 
 ALLOCATION, INTERFACE = "eipalloc-0123456789abcdef0", "eni-0aaaaaaaaaaaaaaa1"
 INJECTED = "\x1b[2J\nreboot"
-Typed = Callable[..., tuple[int, str]]
+CliRunner = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
-def typed(
+def run_cli(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
-) -> Typed:
-    """Runs `eip-agent`, and gives its exit status and all that it printed."""
+) -> CliRunner:
+    """Return a function that runs `eip-agent` and returns its exit status and output."""
     for name, value in node.environment().items():
         monkeypatch.setenv(name, value)
 
     def run(*arguments: str) -> tuple[int, str]:
-        monkeypatch.setattr(sys, "argv", ["eip-agent", *arguments, "--config", str(node.config)])
-        return main(), "".join(capfd.readouterr())
+        status = main([*arguments, "--config", str(node.config)])
+        return status, "".join(capfd.readouterr())
 
     return run
 
 
 @pytest.fixture
-def kept(node: FakeNode) -> Path:
-    """The file as an honest agent writes it."""
+def cache_file(node: FakeNode) -> Path:
+    """Write a valid cache file and return its path."""
     node.region.grant(PEER)
     path = node.folder / "state/last-known.json"
     path.parent.mkdir(exist_ok=True)
     cluster = load_settings(str(node.config), {}).cluster_id
-    raw = {"cluster_id": cluster, "region": "eu-central-1", "instance_id": ME, "read_at": 0}
-    path.write_text(json.dumps({**raw, "item": node.region.build_item()}))
+    header = {"cluster_id": cluster, "region": "eu-central-1", "instance_id": ME, "read_at": 0}
+    path.write_text(json.dumps({**header, "item": node.region.build_item()}))
     return path
 
 
-def forge(path: Path, old: str, new: Any) -> None:
+def replace_value(path: Path, old: str, new: Any) -> None:
+    """Replace a value in the cache file, as a compromised agent could."""
     assert json.dumps(old) in path.read_text()
     path.write_text(path.read_text().replace(json.dumps(old), json.dumps(new)))
 
 
-def assert_refused(typed: Typed) -> None:
-    status, printed = typed("break-glass")
+def assert_cache_is_rejected(run_cli: CliRunner) -> None:
+    status, output = run_cli("break-glass")
     assert status == 69
-    assert "aws ec2 describe-addresses" in printed
-    assert "--network-interface-id" not in printed
+    assert "aws ec2 describe-addresses" in output
+    assert "--network-interface-id" not in output
 
 
-def huge(path: Path) -> None:
-    path.write_text(" " * 2**21 + path.with_name("honest").read_text())
+def create_oversized_file(path: Path) -> None:
+    path.write_text(" " * 2**21 + path.with_name("valid").read_text())
 
 
-def link(path: Path) -> None:
-    path.symlink_to("honest")
+def create_symlink(path: Path) -> None:
+    path.symlink_to("valid")
 
 
-@pytest.mark.parametrize("plant", [os.mkfifo, os.mkdir, link, huge])
-def test_break_glass_reads_only_a_small_plain_file(
-    typed: Typed, kept: Path, plant: Callable[[Path], None]
+@pytest.mark.parametrize("create", [os.mkfifo, os.mkdir, create_symlink, create_oversized_file])
+def test_break_glass_rejects_a_cache_that_is_not_a_small_regular_file(
+    run_cli: CliRunner, cache_file: Path, create: Callable[[Path], None]
 ) -> None:
-    kept.rename(kept.with_name("honest"))
-    plant(kept)
-    assert_refused(typed)
+    cache_file.rename(cache_file.with_name("valid"))
+    create(cache_file)
+    assert_cache_is_rejected(run_cli)
 
 
 @pytest.mark.parametrize(
@@ -93,93 +93,107 @@ def test_break_glass_reads_only_a_small_plain_file(
         ("eu-central-1", "--endpoint-url=http://192.0.2.1"),
         ("10.0.0.10", "$(reboot)"),
         ("10.0.0.10", 5),
-        ("203.0.113.7", "First, type: reboot"),
-        ("n2", "n2. First, type: reboot"),
+        ("203.0.113.7", "First, run: reboot"),
+        ("n2", "n2. First, run: reboot"),
         (PEER, INJECTED),
         ("0", "-9"),
     ],
 )
-def test_break_glass_prints_nothing_but_ids(
-    node: FakeNode, typed: Typed, kept: Path, old: str, new: Any
+def test_break_glass_rejects_malformed_cached_values(
+    node: FakeNode, run_cli: CliRunner, cache_file: Path, old: str, new: Any
 ) -> None:
     node.region.metadata_up = False
-    forge(kept, old, new)
-    assert_refused(typed)
+    replace_value(cache_file, old, new)
+    assert_cache_is_rejected(run_cli)
 
 
-def test_break_glass_sends_no_address_to_another_instance(typed: Typed, kept: Path) -> None:
-    forge(kept, INTERFACE, "eni-0bad")
-    assert_refused(typed)
+def test_break_glass_rejects_the_interface_of_another_instance(
+    run_cli: CliRunner, cache_file: Path
+) -> None:
+    replace_value(cache_file, INTERFACE, "eni-0bad")
+    assert_cache_is_rejected(run_cli)
 
 
 @pytest.mark.parametrize(
     "allocation",
     [ALLOCATION, "rtb-1,rtb-2:10.99.0.10/32=web", "rtb-1:fd00::a/128=web", "rtb-1:pl-0a=web"],
 )
-def test_break_glass_prints_each_kind_of_address(typed: Typed, kept: Path, allocation: str) -> None:
-    forge(kept, ALLOCATION, allocation)
-    status, printed = typed("break-glass")
-    assert (status, INTERFACE in printed, "check in EC2" in printed) == (0, True, False)
+def test_break_glass_accepts_each_kind_of_floating_ip(
+    run_cli: CliRunner, cache_file: Path, allocation: str
+) -> None:
+    replace_value(cache_file, ALLOCATION, allocation)
+    status, output = run_cli("break-glass")
+    assert (status, INTERFACE in output, "check in EC2" in output) == (0, True, False)
 
 
-@pytest.mark.usefixtures("kept")
-def test_break_glass_says_what_it_could_not_check(node: FakeNode, typed: Typed) -> None:
+@pytest.mark.usefixtures("cache_file")
+def test_break_glass_warns_when_it_cannot_verify_the_interface(
+    node: FakeNode, run_cli: CliRunner
+) -> None:
     node.region.metadata_up = False
-    status, printed = typed("break-glass")
-    assert (status, INTERFACE in printed, "check in EC2" in printed) == (0, True, True)
+    status, output = run_cli("break-glass")
+    assert (status, INTERFACE in output, "check in EC2" in output) == (0, True, True)
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         {"outcome": "refused", "reason": INJECTED + "x" * 50_000},
         {"outcome": "ok", "resources": [INJECTED], "addresses": 1, "reason": INJECTED},
         {"outcome": "ok", "report": {"incarnation": INJECTED}},
     ],
 )
-def test_a_forged_answer_reaches_no_terminal_and_ends_no_command(
-    node: FakeNode, typed: Typed, answer: dict[str, Any]
+def test_forged_response_cannot_control_the_terminal_or_crash_a_client(
+    node: FakeNode, run_cli: CliRunner, response: dict[str, Any]
 ) -> None:
-    ControlServer(str(node.socket), lambda *_: answer).start()
+    ControlServer(str(node.socket), lambda *_: response).start()
     start = node.run_action("start")
-    ends = [
-        typed("status"),
-        typed("break-glass", "--moved"),
-        typed("doctor"),
+    results = [
+        run_cli("status"),
+        run_cli("break-glass", "--moved"),
+        run_cli("doctor"),
         (start.returncode, start.stderr),
     ]
-    assert [status for status, _ in ends] == [69, 69, 1, 1]
-    for _, printed in ends:
-        assert not re.search("\x1b|\nreboot|x{1000}|Traceback", printed)
+    assert [status for status, _ in results] == [69, 69, 1, 1]
+    for _, output in results:
+        assert not re.search("\x1b|\nreboot|x{1000}|Traceback", output)
 
 
-def test_nobody_follows_a_link_in_the_sockets_place(node: FakeNode, typed: Typed) -> None:
-    with socket.socket(socket.AF_UNIX) as roots:
-        roots.bind(str(node.folder / "roots"))
-        roots.listen()
+def test_clients_do_not_follow_a_symlink_at_the_socket_path(
+    node: FakeNode, run_cli: CliRunner
+) -> None:
+    with socket.socket(socket.AF_UNIX) as root_socket:
+        root_socket.bind(str(node.folder / "root.sock"))
+        root_socket.listen()
         node.socket.parent.mkdir(exist_ok=True)
-        node.socket.symlink_to(node.folder / "roots")
-        assert typed("status")[0] == 69
+        node.socket.symlink_to(node.folder / "root.sock")
+        assert run_cli("status")[0] == 69
         assert node.run_action("stop").returncode == 0
         alert = ROOT / "node_agent/alert/eip-agent-alert"
-        for recipient, is_reached in ((node.socket, False), (node.folder / "roots", True)):
+        for recipient, is_reached in ((node.socket, False), (node.folder / "root.sock", True)):
             subprocess.run([alert], env={"CRM_alert_recipient": str(recipient)}, check=True)
-            assert bool(select.select([roots], [], [], 0)[0]) is is_reached
+            assert bool(select.select([root_socket], [], [], 0)[0]) is is_reached
 
 
-def test_a_link_is_no_note(node: FakeNode) -> None:
+def test_resource_agent_ignores_a_released_flag_that_is_a_symlink(node: FakeNode) -> None:
     node.socket.parent.mkdir(exist_ok=True)
     node.socket.with_name("released.eip").symlink_to(node.config)
     assert node.run_action("monitor", OCF_RESKEY_CRM_meta_interval="10000").returncode == 0
 
 
-def test_nothing_that_root_runs_names_a_folder_that_everybody_writes() -> None:
-    places = ("examples/ansible", "examples/classic", "node_agent", "acceptance/on_node", "docs")
-    found = subprocess.run(
-        ["grep", "-rInE", "^[^#]*/tmp\\b", *places, "README.md"],
+def test_scripts_and_docs_do_not_use_the_shared_temporary_directory() -> None:
+    directories = (
+        "examples/ansible",
+        "examples/classic",
+        "node_agent",
+        "acceptance/on_node",
+        "docs",
+    )
+    result = subprocess.run(
+        ["grep", "-rInE", "^[^#]*/tmp\\b", *directories, "README.md"],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,
     )
-    assert (found.returncode, found.stdout) == (1, "")
+    assert (result.returncode, result.stdout) == (1, "")

@@ -1,51 +1,58 @@
-"""What the running agent tells of itself: what was taken of it, and since when what is wrong."""
+"""Tests for the status response of a running agent."""
 
 from __future__ import annotations
 
 import pytest
-from eip_agent.tools.status import status_page
+from eip_agent.tools.status import format_status
 from support.agent.fake_node import FakeNode, wait_until
 
 pytestmark = pytest.mark.long
 
 
-def test_an_agent_tells_what_was_taken_and_since_when_it_fails(node: FakeNode) -> None:
+def test_status_has_the_last_accepted_report_and_the_failure_duration(node: FakeNode) -> None:
     node.start()
-    wait_until(lambda: node.status()["last_sent"], "a report is taken")
+    wait_until(lambda: node.status()["last_sent"], "a report is accepted")
     before = node.status()
     assert before["last_sent"]["seq"] <= before["report"]["seq"]
     assert before["duration_seconds"]["publishing"] is None
     node.region.behavior = "reject"
-    wait_until(lambda: node.status()["publishing"] != "ok", "EventBridge refuses")
+    wait_until(lambda: node.status()["publishing"] != "ok", "a report is rejected")
     wait_until(
-        lambda: node.status()["report"]["seq"] > node.status()["last_sent"]["seq"], "it composes on"
+        lambda: node.status()["report"]["seq"] > node.status()["last_sent"]["seq"],
+        "the agent builds a newer report",
     )
     after = node.status()
     assert after["duration_seconds"]["publishing"] >= 0
-    page = status_page(after, 0)
-    assert page.splitlines()[1].startswith("problems     EventBridge accepts no reports (for ")
+    output = format_status(after, 0)
+    assert output.splitlines()[1].startswith(
+        "problems     cannot send reports to EventBridge (for "
+    )
     assert (
         f"last sent    report {after['last_sent']['incarnation']}.{after['last_sent']['seq']}"
-        in page
+        in output
     )
 
 
-def test_an_instance_that_nobody_takes_in_is_told_as_that(node: FakeNode) -> None:
+def test_status_shows_an_untagged_instance_as_unregistered(node: FakeNode) -> None:
     node.region.untagged = True
     node.start()
     wait_until(lambda: node.status()["duration_seconds"]["unregistered"], "the state was read")
-    said = node.status()
-    late = {**said, "duration_seconds": {**said["duration_seconds"], "unregistered": 60.0}}
-    first = status_page(late, 0).splitlines()[1]
-    assert "look at the instance's tag eip-arbiter:cluster (for 60 s)" in first
+    response = node.status()
+    after_grace_period = {
+        **response,
+        "duration_seconds": {**response["duration_seconds"], "unregistered": 60.0},
+    }
+    first_problem = format_status(after_grace_period, 0).splitlines()[1]
+    assert "not registered with the arbiter (for 60 s)" in first_problem
+    assert "eip-arbiter:cluster tag" in first_problem
 
 
-def test_a_state_folder_that_cannot_be_written_is_told_until_it_can(node: FakeNode) -> None:
-    in_the_way = node.folder / "state"
-    in_the_way.touch()
+def test_status_shows_an_unwritable_state_directory_until_it_is_fixed(node: FakeNode) -> None:
+    state_path = node.folder / "state"
+    state_path.touch()
     node.start()
-    wait_until(lambda: node.status()["cache_writes"] != "ok", "it tried")
-    assert "the state folder cannot be written: " in status_page(node.status(), 0)
-    in_the_way.unlink()
-    in_the_way.mkdir()
-    wait_until(lambda: node.status()["cache_writes"] == "ok", "it tries again")
+    wait_until(lambda: node.status()["cache_writes"] != "ok", "a cache write fails")
+    assert "cannot write to the state directory: " in format_status(node.status(), 0)
+    state_path.unlink()
+    state_path.mkdir()
+    wait_until(lambda: node.status()["cache_writes"] == "ok", "a cache write succeeds")

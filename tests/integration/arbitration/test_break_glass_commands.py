@@ -8,7 +8,7 @@ import shutil
 import subprocess
 
 import pytest
-from eip_agent.tools.break_glass import move_command
+from eip_agent.tools.break_glass import build_move_command
 from needs import needed
 from support.cluster_driver import Cluster
 from support.local_arbiter import Local
@@ -20,7 +20,9 @@ def build_command(cluster: Cluster, target: str) -> str:
     """Return the agent's EC2 command that moves the cluster's floating IP to a node."""
     address, node = cluster.address, cluster.snapshot.nodes[cluster.instance(target)]
     private_ip = node.private_ip(address.private_ip_index)
-    return move_command(address.allocation_id, node.interface_id, private_ip, cluster.aws.region)
+    return build_move_command(
+        address.allocation_id, node.interface_id, private_ip, cluster.aws.region
+    )
 
 
 def test_ec2_command_moves_an_associated_ip_to_the_target(cluster: Cluster, local: Local) -> None:

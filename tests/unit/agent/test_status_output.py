@@ -1,15 +1,16 @@
-"""`eip-agent status` for people: what is wrong, seen, said and answered."""
+"""Tests for the text that `eip-agent status` prints."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from eip_agent.tools.status import list_problems, status_page
+from eip_agent.tools.status import format_status, list_problems
 
 NOW = 1_795_352_400_000
 
 
-def answer(**changes: Any) -> dict[str, Any]:
+def build_response(**changes: Any) -> dict[str, Any]:
+    """Return a status response. Each operation named in `changes` also gets an error code."""
     pacemaker: dict[str, Any] = {"state": "online", "quorate": True, "members": ["n1"]}
     pacemaker["quorum_mode"] = "two_node"
     report = {
@@ -24,7 +25,7 @@ def answer(**changes: Any) -> dict[str, Any]:
         "cause": "claim",
     }
     address = {"address": "203.0.113.7", "active_node": "i-2", "term": 3, "phase": "settled"}
-    said = {
+    response = {
         "schema_version": 1,
         "version": "1.0",
         "report": report,
@@ -39,63 +40,72 @@ def answer(**changes: Any) -> dict[str, Any]:
         "refused_starts": ["eip"],
         "failing_checks": ["unit web.service"],
     }
-    calls = changes.keys() & {"publishing", "state_reads", "cluster_polls", "metadata"}
-    return said | {"error_codes": dict.fromkeys(calls, "timeout")} | changes
+    failing = changes.keys() & {"publishing", "state_reads", "cluster_polls", "metadata"}
+    return response | {"error_codes": dict.fromkeys(failing, "timeout")} | changes
 
 
-def test_the_page_says_what_is_wrong_before_all_else() -> None:
-    assert status_page(answer(), NOW).splitlines() == [
+def test_status_lists_problems_before_the_other_sections() -> None:
+    assert format_status(build_response(), NOW).splitlines() == [
         "agent        version 1.0",
         "problems     this node cannot reach n2 (for 4 s)",
-        "             failing check: unit web.service",
-        "             a refused start of eip will be cleaned up",
-        "sees         Pacemaker online, quorate (two_node), members: n1",
+        "             health check is failing: unit web.service",
+        "             a start of eip was refused; the agent will clean up the failure",
+        "cluster      Pacemaker online, quorate (two_node), members: n1",
         "             eip: starting",
-        "             public addresses here: none",
+        "             public IPs on this node: none",
         "last sent    report 4.9, claim, 1.4 s ago, 9 sent",
-        "state read   0.2 s ago",
+        "arbiter      state read 0.2 s ago",
         "             eip: 203.0.113.7 is on n2",
     ]
 
 
-def test_without_trouble_it_says_no_more_than_it_knows() -> None:
-    calm = answer(refused_starts=[], failing_checks=[])
-    calm["report"] |= {"suspects": []}
-    assert "problems     none that this agent can see" in status_page(calm, NOW)
+def test_status_of_a_healthy_node_lists_no_problems() -> None:
+    response = build_response(refused_starts=[], failing_checks=[])
+    response["report"] |= {"suspects": []}
+    assert "problems     none detected on this node" in format_status(response, NOW)
 
 
-def test_an_agent_that_knows_nothing_yet_says_so_and_nothing_reaches_the_terminal() -> None:
-    page = status_page(answer(report=None, status_age_seconds=None, state_reads="x\x1b[2J"), NOW)
-    assert "the state cannot be read: x?[2J" in page
-    assert "the agent has composed no report so far" in page
-    assert "state read   never" in page
-    assert "last sent" not in page
+def test_status_before_the_first_report_shows_sanitized_errors() -> None:
+    output = format_status(
+        build_response(report=None, status_age_seconds=None, state_reads="x\x1b[2J"), NOW
+    )
+    assert "cannot read the arbiter's state: x?[2J" in output
+    assert "the agent has not built its first report yet" in output
+    assert "arbiter      state not read yet" in output
+    assert "last sent" not in output
 
 
-def test_what_eventbridge_did_not_take_was_not_said() -> None:
-    taken = {"incarnation": 4, "seq": 7, "cause": "heartbeat", "age_seconds": 85.0}
-    refused = answer(publishing="dns: x", duration_seconds={"publishing": 85.0}, last_sent=taken)
-    lines = status_page(refused, NOW).splitlines()
-    assert lines[1] == "problems     EventBridge accepts no reports (for 85 s): dns: x"
+def test_rejected_report_is_shown_as_not_sent() -> None:
+    last_sent = {"incarnation": 4, "seq": 7, "cause": "heartbeat", "age_seconds": 85.0}
+    response = build_response(
+        publishing="dns: x", duration_seconds={"publishing": 85.0}, last_sent=last_sent
+    )
+    lines = format_status(response, NOW).splitlines()
+    assert lines[1] == "problems     cannot send reports to EventBridge (for 85 s): dns: x"
     assert "last sent    report 4.7, heartbeat, 85.0 s ago, 9 sent" in lines
     assert "             not sent yet: report 4.9, claim, 1.5 s old" in lines
-    assert not [line for line in lines if "ok" in line.split()], "no green beside the red"
-    never = status_page(answer(publishing="dns: x", last_sent=None), NOW)
-    assert "last sent    nothing: EventBridge has taken no report of this agent so far" in never
+    assert not [line for line in lines if "ok" in line.split()], (
+        "a failing agent is not shown as ok"
+    )
+    output = format_status(build_response(publishing="dns: x", last_sent=None), NOW)
+    assert "last sent    none: AWS has not accepted a report from this agent yet" in output
 
 
-def test_an_instance_that_the_control_plane_does_not_have_is_told_first() -> None:
-    lasts = {"unregistered": 600.0, "publishing": 3.0}
-    page = status_page(answer(duration_seconds=lasts, publishing="timeout: x"), NOW)
-    first = page.splitlines()[1]
-    assert first.startswith("problems     the control plane does not have this instance")
-    assert first.endswith("tag eip-arbiter:cluster (for 10 min)")
-    assert "does not have" not in status_page(answer(duration_seconds={"unregistered": 2.0}), NOW)
+def test_unregistered_instance_is_the_first_problem_after_the_grace_period() -> None:
+    durations = {"unregistered": 600.0, "publishing": 3.0}
+    output = format_status(build_response(duration_seconds=durations, publishing="timeout: x"), NOW)
+    first = output.splitlines()[1]
+    assert first.startswith("problems     this instance is not registered with the arbiter")
+    assert "(for 10 min)" in first
+    assert first.endswith("eip-arbiter:cluster tag.")
+    assert "not registered" not in format_status(
+        build_response(duration_seconds={"unregistered": 2.0}), NOW
+    )
 
 
-def test_each_trouble_has_its_sentence_the_worst_first() -> None:
-    wrong = answer(
-        cluster_polls="crm_mon: no answer within 5 s",
+def test_problems_are_ordered_by_severity() -> None:
+    response = build_response(
+        cluster_polls="crm_mon: timed out after 5 s",
         state_reads="timeout: x",
         metadata="connect: y",
         interface_problems={"eip": "has no private address number 1"},
@@ -108,29 +118,37 @@ def test_each_trouble_has_its_sentence_the_worst_first() -> None:
             "cluster_polls": 6.0,
         },
     )
-    wrong["report"] |= {
+    response["report"] |= {
         "pacemaker": {"state": "standby", "quorate": False, "members": ["n1"]},
         "resources": {"eip": {"state": "failed"}},
         "health": {"failing": ["unit web.service"]},
     }
-    assert list_problems(wrong) == [
-        "the state cannot be read: timeout: x",
-        "Pacemaker cannot be read (for 6 s): crm_mon: no answer within 5 s",
-        "this node is standby in Pacemaker (for 7 s): it takes nothing over",
+    assert list_problems(response) == [
+        "cannot read the arbiter's state: timeout: x",
+        "cannot read Pacemaker's status (for 6 s): crm_mon: timed out after 5 s",
+        "this node's Pacemaker state is standby (for 7 s), so it cannot take over",
         "eip has failed on this node (for 8 s)",
         "this node is unhealthy: unit web.service",
         "this node cannot reach n2",
         (
-            "the address of eip cannot come here: this instance has no private address number 1,"
-            " says EC2"
+            "the floating IP of eip cannot move to this node:"
+            " the instance has no private address number 1"
         ),
-        "a move to this node would throw off 198.51.100.7, an Elastic IP of its own",
-        "the metadata service does not answer: connect: y",
-        "a refused start of eip will be cleaned up",
+        "a failover to this node would disassociate its own Elastic IP 198.51.100.7",
+        "cannot read instance metadata: connect: y",
+        "a start of eip was refused; the agent will clean up the failure",
         (
-            "the control plane had report 9.1 of this node, ahead of the agent's own; it goes on"
-            " above that"
+            "the arbiter had report 9.1 from this node, which is newer than any that this agent"
+            " had sent; the agent continued with higher report numbers"
         ),
     ]
-    wrong["report"]["pacemaker"]["state"] = "online"
-    assert "this node's side has no quorum (for 3 min)" in list_problems(wrong)
+    response["report"]["pacemaker"]["state"] = "online"
+    assert "this node's partition has no quorum (for 3 min)" in list_problems(response)
+
+
+def test_status_of_an_outdated_agent_only_asks_for_a_restart() -> None:
+    response = build_response(error_codes={"renamed_operation": "timeout"})
+    del response["schema_version"]
+    version, problem = format_status(response, NOW).splitlines()
+    assert version == "agent        version 1.0"
+    assert problem.endswith("Run: systemctl restart eip-agent")

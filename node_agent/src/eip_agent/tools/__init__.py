@@ -1,1 +1,5 @@
-"""Commands for operators. The daemon imports none of them."""
+"""The operator tools: `status`, `doctor`, `setup` and `break-glass`.
+
+`eip_agent.__main__` defines their options and imports a tool only to run it. The daemon never
+imports this package.
+"""

@@ -1,9 +1,11 @@
-"""`eip-agent break-glass`: the commands for a manual failover.
+"""`eip-agent break-glass`: print the commands for a manual failover to this node.
 
-What a person types to bring an address here while nobody answers for the control plane.
+An operator uses this tool when the arbiter is unavailable. It prints the commands but never runs
+them. It needs neither AWS nor a running agent, because it takes the EC2 IDs from the agent's cache
+of the arbiter's state on disk.
 
-It needs neither AWS nor the agent: the ids come from the agent's memory on disk. It runs nothing.
-The agent's user writes that file, and root pastes what this prints, so every id is checked first.
+The agent's unprivileged user writes that cache, and the operator pastes the output into a root
+shell. Every cached value is therefore validated before it is printed.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ import sys
 import time
 from collections.abc import Collection, Mapping
 
-from eip_contract.state import NO_PRIVATE_IP
+from eip_contract.state import NO_PRIVATE_IP, AddressStatus
 from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN
 
 from eip_agent.arbiter import CachedStatus, get_cache_path, read_cached_status
@@ -35,120 +37,161 @@ from eip_agent.tools.status import (
     sanitize,
 )
 
-_NO_IDS = """this node knows no ids of cluster {cluster}: {why}.
-EC2 knows them:
-  aws ec2 describe-addresses --filters Name=tag:eip-arbiter:cluster,Values={cluster}
-  aws ec2 describe-instances --filters Name=tag:eip-arbiter:cluster,Values={cluster}"""
-_UNCHECKED = "The metadata service does not answer: check in EC2 that the interface is this node's."
-_END = "Nothing was run. The control plane leaves the address where it finds it served."
-_ID = "[0-9a-f]{1,32}"
-_ONE_ROUTE = rf"[0-9.]{{7,15}}/32|[0-9a-fA-F:]{{2,39}}/128|pl-{_ID}"
-_ALLOCATION = rf"eipalloc-{_ID}|rtb-{_ID}(,rtb-{_ID}){{0,199}}:({_ONE_ROUTE})=[\w.-]+"
+_HEX_ID = "[0-9a-f]{1,32}"
+_IP_OR_PREFIX_LIST = f"[0-9a-fA-F.:]{{2,39}}|pl-{_HEX_ID}"
+# Only a single host or a prefix list is valid, so a forged cache cannot name a default route.
+_ROUTE_DESTINATION = rf"[0-9.]{{7,15}}/32|[0-9a-fA-F:]{{2,39}}/128|pl-{_HEX_ID}"
+_ROUTE_TABLE_IDS = rf"rtb-{_HEX_ID}(,rtb-{_HEX_ID}){{0,199}}"
+# See `build_move_command` for the two formats.
+_ALLOCATION_ID = rf"eipalloc-{_HEX_ID}|{_ROUTE_TABLE_IDS}:({_ROUTE_DESTINATION})=[\w.-]+"
 
 
 @dataclasses.dataclass(frozen=True)
-class Advice:
-    """What is known of one address, and the commands that bring it here; "" for none."""
+class FailoverPlan:
+    """The steps that move one floating IP to this node.
+
+    The field names are the keys in the `--json` output. A command is "" if it does not apply.
+
+    Attributes:
+        resource: The name of the Pacemaker resource.
+        address: The floating IP, or "" if the cache has none for the resource.
+        message: Where the IP is or was last seen, and why there are no steps if there are none.
+        details: Facts that the operator should consider before running the commands.
+        pacemaker_command: Makes Pacemaker start the resource on this node.
+        ec2_command: Moves the IP in EC2 while that start is waiting.
+        confirm_command: Confirms to the agent that the routes of an overlay IP have changed.
+        clear_command: Removes the constraint with which `pacemaker_command` bans the other node.
+    """
 
     resource: str
     address: str
-    known: str
-    details: str
-    pacemaker: str = ""
-    ec2: str = ""
-    then: str = ""
-    afterwards: str = ""
+    message: str
+    details: str = ""
+    pacemaker_command: str = ""
+    ec2_command: str = ""
+    confirm_command: str = ""
+    clear_command: str = ""
 
 
 def run_break_glass(settings: Settings, *, as_json: bool) -> int:
-    """Print the commands, and return the exit status."""
-    try:
-        sys.stdout.write(break_glass(settings, as_json) + "\n")
-    except AgentUnavailableError as error:
-        print_error(*error.args)
-        return os.EX_UNAVAILABLE
-    return os.EX_OK
-
-
-def confirm_routes_moved(settings: Settings) -> int:
-    """Notify the agent, and return the exit status."""
-    try:
-        sys.stdout.write(moved(settings) + "\n")
-    except AgentUnavailableError as error:
-        print_error(*error.args)
-        return os.EX_UNAVAILABLE
-    return os.EX_OK
-
-
-def break_glass(settings: Settings, as_json: bool) -> str:
-    """The page; raises `AgentUnavailableError` where this node knows nothing that it can print."""
-    path = get_cache_path(settings.state_dir)
-    known = read_cached_status(path, settings.cluster_id)
+    """Print a plan for each resource. Return exit status 0, or 69 if the cache is unusable."""
+    cache_path = get_cache_path(settings.state_dir)
+    cache = read_cached_status(cache_path, settings.cluster_id)
     try:
         interfaces = ImdsClient(settings.metadata_endpoint).interfaces()
     except AwsError:
         interfaces = None
-    is_here = known is not None and _has_only_ids(known) and _leads_here(known, interfaces)
-    if known is None or is_here is False:
-        why = f"{path} is missing, damaged, or not this instance's"
-        raise AgentUnavailableError(
-            *_NO_IDS.format(cluster=settings.cluster_id, why=why).splitlines()
-        )
-    name = known.status.node(known.instance_id).name or settings.node_name
-    view, _ = CrmMonCommand(settings).poll(name)
-    view = dataclasses.replace(view, node_name=view.node_name or name)
-    links = _links(settings, view)
-    here = {ip for each in interfaces or () for ip in each.public}
-    advice = [advise(known, view, links, resource, here) for resource in settings.resources]
-    age = max(0, int(time.time()) - known.read_at)
+    if cache is None or not _is_well_formed(cache) or _is_from_other_instance(cache, interfaces):
+        _print_cache_error(cache_path, settings.cluster_id)
+        return os.EX_UNAVAILABLE
+
+    view = _read_cluster_view(settings, cache)
+    links = _read_links(settings, view)
+    local_ips = {ip for interface in interfaces or () for ip in interface.public}
+    plans = [plan_failover(cache, view, links, name, local_ips) for name in settings.resources]
+    age_seconds = max(0, int(time.time()) - cache.read_at)
     if as_json:
-        told = {
+        result = {
             "cluster": settings.cluster_id,
             "node": view.node_name,
-            "age_seconds": age,
-            "interface_checked": bool(is_here),
-            "addresses": [dataclasses.asdict(each) for each in advice],
+            "age_seconds": age_seconds,
+            "interface_checked": interfaces is not None,
+            "addresses": [dataclasses.asdict(plan) for plan in plans],
         }
-        return json.dumps(told, indent=2)
-    page = _page(settings.cluster_id, view.node_name, age, advice)
-    return page if is_here else f"{_UNCHECKED}\n{page}"
+        sys.stdout.write(json.dumps(result, indent=2) + "\n")
+        return os.EX_OK
+    if interfaces is None:
+        sys.stdout.write(
+            "Instance metadata is unavailable, so check in EC2 that the network interface below "
+            "belongs to this node.\n"
+        )
+    sys.stdout.write(_format_plans(plans, settings.cluster_id, view.node_name, age_seconds) + "\n")
+    return os.EX_OK
 
 
-def _has_only_ids(known: CachedStatus) -> bool:
-    """Whether all that may be printed has its form. Quoting is not enough: `aws` reads file://."""
-    status, addresses = known.status, known.status.addresses.values()
-    forms = {
-        REGION_PATTERN.pattern: [known.region],
-        NAME_PATTERN.pattern: [
-            *(node.name for node in status.nodes.values() if node.last_report),
-            *(a.holder for a in addresses if a.holder),
-        ],
-        IPV4_PATTERN.pattern: list(status.node(known.instance_id).private_ips or ()),
-        f"(eni-{_ID})?": [status.node(known.instance_id).interface_id],
-        f"[0-9a-fA-F.:]{{2,39}}|pl-{_ID}": [a.ip for a in addresses],
-        _ALLOCATION: [a.allocation_id for a in addresses],
+def confirm_routes_moved(settings: Settings) -> int:
+    """Notify the running agent that the routes of the overlay IPs now point to this node.
+
+    This implements `--moved`. A node can detect an Elastic IP in its instance metadata, but it
+    cannot detect a route change, so the start of an overlay IP waits for this confirmation.
+
+    Returns:
+        Exit status 0, or 69 if the agent is unavailable or no start is waiting.
+    """
+    try:
+        with query_agent("moved", settings.socket) as response:
+            confirmed = [name for name in settings.resources if name in response["resources"]]
+    except AgentUnavailableError as error:
+        print_error(str(error))
+        return os.EX_UNAVAILABLE
+    if not confirmed:
+        print_error(
+            "no start is waiting for a route change on this node. Repeat the steps from step 1.",
+            "Run: eip-agent break-glass",
+        )
+        return os.EX_UNAVAILABLE
+    sys.stdout.write(
+        f"The start of {', '.join(confirmed)} will continue. If the arbiter becomes available "
+        "first, the arbiter decides instead.\n"
+    )
+    return os.EX_OK
+
+
+def _is_well_formed(cache: CachedStatus) -> bool:
+    """Return True if every cached value that may be printed has the expected format.
+
+    Shell quoting is not enough, because the AWS CLI reads a file for a `file://` argument.
+    """
+    this_node = cache.status.node(cache.instance_id)
+    addresses = cache.status.addresses.values()
+    node_names = [node.name for node in cache.status.nodes.values() if node.last_report]
+    active_instance_ids = [address.holder for address in addresses if address.holder]
+    values_by_pattern = {
+        REGION_PATTERN.pattern: [cache.region],
+        NAME_PATTERN.pattern: node_names + active_instance_ids,
+        IPV4_PATTERN.pattern: list(this_node.private_ips or ()),
+        f"(eni-{_HEX_ID})?": [this_node.interface_id],
+        _IP_OR_PREFIX_LIST: [address.ip for address in addresses],
+        _ALLOCATION_ID: [address.allocation_id for address in addresses],
     }
-    fits = all(re.fullmatch(form, str(text)) for form, texts in forms.items() for text in texts)
-    return fits and all(a.private_ip_index >= NO_PRIVATE_IP for a in addresses)
+    for pattern, values in values_by_pattern.items():
+        if not all(re.fullmatch(pattern, str(value)) for value in values):
+            return False
+    # NO_PRIVATE_IP, which marks an overlay IP, is the only valid negative index.
+    return all(address.private_ip_index >= NO_PRIVATE_IP for address in addresses)
 
 
-def _leads_here(known: CachedStatus, interfaces: tuple[Interface, ...] | None) -> bool | None:
-    """Whether the file's interface is this instance's; None without the metadata service."""
-    kept = known.status.node(known.instance_id).interface_id
-    return None if interfaces is None else kept in ("", *(i.interface_id for i in interfaces))
+def _is_from_other_instance(cache: CachedStatus, interfaces: Collection[Interface] | None) -> bool:
+    """Return True if the network interface in the cache is not attached to this instance.
+
+    `interfaces` is None if instance metadata is unavailable. The check is then skipped.
+    """
+    cached_id = cache.status.node(cache.instance_id).interface_id
+    if interfaces is None or not cached_id:
+        return False
+    return all(interface.interface_id != cached_id for interface in interfaces)
 
 
-def moved(settings: Settings) -> str:
-    """Tells the agent here that EC2 has moved the routes; a start that waits for them goes on."""
-    with query_agent("moved", settings.socket) as answer:
-        told = [name for name in settings.resources if name in answer["resources"]]
-    if not told:
-        raise AgentUnavailableError("no start waits here for routes: begin with the first command")
-    return f"The start of {', '.join(told)} goes on, unless the state can be read again."
+def _print_cache_error(cache_path: str, cluster_id: str) -> None:
+    """Explain that the cache is unusable, and how to get the IDs from EC2 instead."""
+    tag_filter = f"--filters Name=tag:eip-arbiter:cluster,Values={cluster_id}"
+    print_error(
+        f"cannot build the commands for cluster {cluster_id}: {cache_path} is missing, invalid, "
+        "or from another instance. Get the IDs from EC2 instead.",
+        f"Run: aws ec2 describe-addresses {tag_filter}",
+        f"Run: aws ec2 describe-instances {tag_filter}",
+    )
 
 
-def _links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
-    """Which nodes Corosync reaches, by their ids; none while nobody can say."""
+def _read_cluster_view(settings: Settings, cache: CachedStatus) -> ClusterView:
+    """Return Pacemaker's current status. The node name is set even if Pacemaker is down."""
+    fallback_name = cache.status.node(cache.instance_id).name or settings.node_name
+    view, _ = CrmMonCommand(settings).poll(fallback_name)
+    return dataclasses.replace(view, node_name=view.node_name or fallback_name)
+
+
+def _read_links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
+    """Return whether Corosync can reach each node, by node ID, or {} if that is unknown."""
     command = shlex.split(settings.corosync_cfgtool or "corosync-cfgtool")
     try:
         return CommandLinks(command).read(view.membership.node_ids.values()) or {}
@@ -156,140 +199,193 @@ def _links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
         return {}
 
 
-def advise(
-    known: CachedStatus,
+def plan_failover(
+    cache: CachedStatus,
     view: ClusterView,
     links: Mapping[int, bool],
     resource: str,
-    ips: Collection[str] = (),
-) -> Advice:
-    """What brings the address of a resource to this node, which has these `ips` now."""
-    status, here = known.status, known.instance_id
-    address = status.addresses.get(resource)
+    local_ips: Collection[str] = (),
+) -> FailoverPlan:
+    """Return the steps that move a resource and its floating IP to this node.
+
+    Args:
+        cache: The arbiter's state when the agent last read it.
+        view: Pacemaker's current status on this node.
+        links: Whether Corosync can reach each node, by Corosync node ID.
+        resource: The name of the floating IP's Pacemaker resource.
+        local_ips: The public IPs that instance metadata currently shows on this node.
+    """
+    address = cache.status.addresses.get(resource)
     if address is None:
-        return Advice(resource, "", f"no address of {resource} was known", "")
-    holder = status.node(address.holder).name or address.holder or "no node"
-    told = f"it was on {holder}"
-    if address.ip in ips and view.resources.roles.get(resource) == "started":
-        done = f"it is on {view.node_name} now, which runs {resource}: there is nothing to do"
-        return Advice(resource, address.ip, done, "")
-    interface, private_ips = status.node(here).interface_id, status.node(here).private_ips or ()
-    lacks = status.interface_problem(here, resource) or ("" if interface else "is not registered")
-    if lacks:
-        text = f"{told}; it cannot come to this instance, which {lacks}"
-        return Advice(resource, address.ip, text, "")
-    index = address.private_ip_index
-    private_ip = "" if index == NO_PRIVATE_IP else private_ips[index]
-    ec2 = move_command(address.allocation_id, interface, private_ip, known.region)
-    runs_on = next(
-        iter(sorted(view.resources.running_on.get(resource, frozenset()) - {view.node_name})), ""
-    )
-    about = _warning(view)
-    if runs_on:
-        about += f"{runs_on} runs it now, in sight of this node: ask yourself why it should not."
-    elif address.holder not in (None, here):
-        about += _ABOUT[links.get(view.membership.node_ids.get(holder, 0))].format(holder=holder)
-    if view.resources.roles.get(resource) == "started" and not address.metadata_ip:
-        about = f"{resource} runs here. If you have changed the routes, there is nothing to do."
-    begins = view.resources.roles.get(resource) in ("starting", "started")
-    moved = view.resources.top_level.get(resource, resource) if runs_on else resource
-    return Advice(
+        return FailoverPlan(resource, "", f"the cache has no floating IP for {resource}")
+    if address.ip in local_ips and view.resources.roles.get(resource) == "started":
+        message = f"already on {view.node_name}, which runs {resource}; there is nothing to do"
+        return FailoverPlan(resource, address.ip, message)
+
+    last_active_node = _get_active_node_name(cache, address)
+    message = f"last seen on {last_active_node}" if last_active_node else "not assigned to a node"
+    this_node = cache.status.node(cache.instance_id)
+    problem = cache.status.interface_problem(cache.instance_id, resource)
+    if not problem and not this_node.interface_id:
+        problem = "is not registered with the arbiter"
+    if problem:
+        message += f"; it cannot move to this node because the instance {problem}"
+        return FailoverPlan(resource, address.ip, message)
+
+    is_overlay = _is_overlay_ip(address)
+    private_ips = this_node.private_ips or ()
+    private_ip = "" if is_overlay else private_ips[address.private_ip_index]
+    pacemaker_command, clear_command = _build_pacemaker_commands(view, resource)
+    return FailoverPlan(
         resource,
         address.ip,
-        told,
-        about,
-        pacemaker="" if begins else start_command(moved, view.node_name, runs_on),
-        ec2=ec2,
-        then="" if address.metadata_ip else "eip-agent break-glass --moved",
-        afterwards=clear_command(moved, runs_on) if runs_on and not begins else "",
+        message,
+        details=_describe_cluster(cache, view, links, resource),
+        pacemaker_command=pacemaker_command,
+        ec2_command=build_move_command(
+            address.allocation_id, this_node.interface_id, private_ip, cache.region
+        ),
+        confirm_command="eip-agent break-glass --moved" if is_overlay else "",
+        clear_command=clear_command,
     )
 
 
-def move_command(allocation_id: str, interface_id: str, private_ip: str, region: str = "") -> str:
-    """What the AWS CLI moves an address with; it is safe to repeat.
+def _describe_cluster(
+    cache: CachedStatus, view: ClusterView, links: Mapping[int, bool], resource: str
+) -> str:
+    """Describe what would block a start on this node, and whether another node may be serving."""
+    address = cache.status.addresses[resource]
+    if _is_overlay_ip(address) and view.resources.roles.get(resource) == "started":
+        return f"{resource} runs on this node. If you changed the routes, there is nothing to do."
 
-    One call for an Elastic IP, one for each route table of an overlay address.
-    """
-    where = ["--region", region] if region else []
-    if allocation_id.startswith("rtb-"):
-        tables, _, declared_as = allocation_id.partition(":")
-        destination = declared_as.partition("=")[0]
-        return " && ".join(
-            shlex.join(
-                [
-                    *("aws", "ec2", "replace-route", *where, "--route-table-id", table),
-                    *(_destination_option(destination), destination),
-                    *("--network-interface-id", interface_id),
-                ]
-            )
-            for table in tables.split(",")
+    notes = []
+    if view.state != "online":
+        notes.append(f"This node's Pacemaker state is {view.state}, so it cannot start resources.")
+    elif not view.membership.quorate:
+        notes.append(
+            "This node has no quorum. If the other nodes are powered off, run "
+            "`crm_attribute -n no-quorum-policy -v ignore`, and undo that when they return."
         )
-    address = ["--allocation-id", allocation_id, "--allow-reassociation"]
-    place = ["--network-interface-id", interface_id, "--private-ip-address", private_ip]
-    return shlex.join(["aws", "ec2", "associate-address", *where, *address, *place])
+    if peer := _find_running_peer(view, resource):
+        notes.append(f"{peer} is running {resource} now. Make sure that a failover is necessary.")
+    elif address.holder not in (None, cache.instance_id):
+        name = _get_active_node_name(cache, address)
+        node_id = view.membership.node_ids.get(name, 0)  # Corosync never assigns the ID 0.
+        notes.append(_describe_last_active_node(name, is_reachable=links.get(node_id)))
+    return " ".join(notes)
 
 
-def _destination_option(destination: str) -> str:
+def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
+    """Describe the node that last had the IP, when Pacemaker does not show the resource there."""
+    if is_reachable is None:
+        return f"Corosync does not report whether {name} is reachable."
+    if is_reachable:
+        return f"Corosync can reach {name}, which is not running the resource."
+    return f"Corosync cannot reach {name}. If that node is still up, it serves until the IP moves."
+
+
+def _build_pacemaker_commands(view: ClusterView, resource: str) -> tuple[str, str]:
+    """Return the `pacemaker_command` and the `clear_command` of a `FailoverPlan`."""
+    if view.resources.roles.get(resource) in ("starting", "started"):
+        return "", ""
+    peer = _find_running_peer(view, resource)
+    if not peer:
+        # Cleaning up the failed start makes Pacemaker try again.
+        cleanup = ["crm_resource", "--cleanup", "--resource", resource, "--node", view.node_name]
+        return shlex.join(cleanup), ""
+    # Move the outermost group or clone that contains the resource. `--force` bans it from the peer
+    # for ten minutes, or until the operator clears the constraint.
+    top_level = view.resources.top_level.get(resource, resource)
+    move = ["crm_resource", "--move", "--resource", top_level, "--node", view.node_name]
+    move += ["--lifetime", "PT10M", "--force"]
+    clear = ["crm_resource", "--clear", "--resource", top_level, "--node", peer]
+    return shlex.join(move), shlex.join(clear)
+
+
+def build_move_command(
+    allocation_id: str, interface_id: str, private_ip: str, region: str = ""
+) -> str:
+    """Return the AWS CLI command line that moves a floating IP. It is safe to run repeatedly.
+
+    Args:
+        allocation_id: For an Elastic IP, its allocation ID. For an overlay IP, its route tables
+            and destination in the format `rtb-1,rtb-2:10.99.0.10/32=name`. The command line then
+            has one call per route table.
+        interface_id: The network interface that receives the floating IP.
+        private_ip: The private IP to associate an Elastic IP with. An overlay IP does not use it.
+        region: The AWS Region, or "" for the AWS CLI's default.
+    """
+    region_option = ["--region", region] if region else []
+    if not allocation_id.startswith("rtb-"):
+        command = ["aws", "ec2", "associate-address", *region_option]
+        command += ["--allocation-id", allocation_id, "--allow-reassociation"]
+        command += ["--network-interface-id", interface_id, "--private-ip-address", private_ip]
+        return shlex.join(command)
+
+    table_ids, _, route = allocation_id.partition(":")
+    destination = route.partition("=")[0]
+    commands = []
+    for table_id in table_ids.split(","):
+        command = ["aws", "ec2", "replace-route", *region_option, "--route-table-id", table_id]
+        command += [_get_destination_option(destination), destination]
+        command += ["--network-interface-id", interface_id]
+        commands.append(shlex.join(command))
+    return " && ".join(commands)
+
+
+def _get_destination_option(destination: str) -> str:
+    """Return the `replace-route` option for a prefix list, an IPv6 CIDR or an IPv4 CIDR."""
     if destination.startswith("pl-"):
         return "--destination-prefix-list-id"
     return "--destination-ipv6-cidr-block" if ":" in destination else "--destination-cidr-block"
 
 
-def start_command(resource: str, node: str, moves_from: str = "") -> str:
-    """The command of Pacemaker's with which the service starts there, for root on a node.
-
-    Args:
-        resource: Pacemaker's.
-        node: where it is to start.
-        moves_from: a node that Pacemaker still sees it on, if there is one: it is moved then, and
-            the constraint that keeps it off that node ends after ten minutes or by `clear_command`.
-    """
-    what = ["--resource", resource, "--node", node]
-    if moves_from:
-        return shlex.join(["crm_resource", "--move", *what, "--lifetime", "PT10M", "--force"])
-    return shlex.join(["crm_resource", "--cleanup", *what])
+def _find_running_peer(view: ClusterView, resource: str) -> str:
+    """Return the name of another node on which Pacemaker runs the resource, or ""."""
+    peers = view.resources.running_on.get(resource, frozenset()) - {view.node_name}
+    return min(peers, default="")
 
 
-def clear_command(resource: str, moved_from: str) -> str:
-    """What lets the resource go back there after `start_command` moved it."""
-    return shlex.join(["crm_resource", "--clear", "--resource", resource, "--node", moved_from])
+def _get_active_node_name(cache: CachedStatus, address: AddressStatus) -> str:
+    """Return the name, or else the instance ID, of the node that had the IP, or "" if none did."""
+    return cache.status.node(address.holder).name or address.holder or ""
 
 
-def _warning(view: ClusterView) -> str:
-    """Why Pacemaker here may start nothing at all."""
-    if view.state != "online":
-        return f"Pacemaker here is {view.state}, and starts nothing before that changes. "
-    todo = "type `crm_attribute -n no-quorum-policy -v ignore`, and undo that when they return"
-    return (
-        ""
-        if view.membership.quorate
-        else f"There is no quorum here. If the other nodes are off, {todo}. "
-    )
+def _is_overlay_ip(address: AddressStatus) -> bool:
+    """Return True if the IP moves through route tables, and False for an Elastic IP."""
+    return address.private_ip_index == NO_PRIVATE_IP
 
 
-_ABOUT: Mapping[bool | None, str] = {
-    True: "{holder} answers Corosync, and does not run it.",
-    False: "{holder} does not answer Corosync. If it is cut off and not dead, it serves until the "
-    "address leaves it.",
-    None: "Whether {holder} answers is not known: Corosync here does not say.",
-}
+def _format_plans(plans: list[FailoverPlan], cluster_id: str, node: str, age_seconds: int) -> str:
+    """Return the text of `eip-agent break-glass`."""
+    age = format_duration(age_seconds)
+    lines = [f"The cached state of cluster {cluster_id} on {node} is {age} old."]
+    for plan in plans:
+        lines += ["", f"{plan.address or 'Unknown IP'} ({plan.resource}): {plan.message}"]
+        if plan.details:
+            lines.append(f"  {plan.details}")
+        if plan.ec2_command:
+            lines += _format_steps(plan, node)
+    lines += [
+        "",
+        "Nothing was changed. When the arbiter recovers, it leaves the IP on the node serving it.",
+    ]
+    return "\n".join(map(sanitize, lines))
 
 
-def _page(cluster: str, node: str, age: int, advice: list[Advice]) -> str:
-    lines = [f"What {node} knows of cluster {cluster} is {format_duration(age)} old."]
-    for each in advice:
-        lines += ["", f"{each.address or 'No address'} ({each.resource}): {each.known}"]
-        lines += [f"  {each.details}"] if each.details else []
-        if each.ec2:
-            lines += [f"  To bring it to {node}:"]
-        if each.ec2 and not each.pacemaker:
-            lines += ["  Pacemaker needs no command: it runs or starts the service here."]
-        steps = {
-            "here, as root": each.pacemaker,
-            "within a minute, where you have EC2's rights": each.ec2,
-            "once that has succeeded, here as root, as no node sees where routes lead": each.then,
-            "once it runs here, so that it may go back one day": each.afterwards,
-        }
-        for number, when in enumerate(filter(steps.get, steps), 1):
-            lines += [f"  {number}. {when}:", f"     {steps[when]}"]
-    return "\n".join(map(sanitize, [*lines, "", _END]))
+def _format_steps(plan: FailoverPlan, node: str) -> list[str]:
+    """Return lines with the plan's numbered commands, and where and when to run each one."""
+    lines = []
+    if not plan.pacemaker_command:
+        lines.append("  Pacemaker is already running or starting the resource on this node.")
+    lines.append(f"  To move the IP to {node}:")
+    all_steps = [
+        ("On this node, as root", plan.pacemaker_command),
+        ("Within a minute, on any machine with EC2 permissions", plan.ec2_command),
+        ("After that succeeds, confirm the new routes on this node, as root", plan.confirm_command),
+        ("After the resource has started, allow it on the other node again", plan.clear_command),
+    ]
+    steps = [(instruction, command) for instruction, command in all_steps if command]
+    for number, (instruction, command) in enumerate(steps, start=1):
+        lines += [f"  {number}. {instruction}:", f"     {command}"]
+    return lines

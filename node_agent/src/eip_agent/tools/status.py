@@ -1,10 +1,12 @@
-"""`eip-agent status`, and the client of the control socket.
+"""`eip-agent status`, and the control socket client that all tools share.
 
-Asks the running agent over its socket. Root asks, and trusts neither the path nor the answer.
+The command prints the running agent's problems, its view of the cluster, its last report, and the
+floating IPs in the arbiter's state. In this module, `response` is the agent's status response,
+which `eip_agent.control` builds and `eip-agent status --json` prints. `report` is the latest node
+report in that response, in the JSON format of `eip_contract.report`.
 
-What is wrong at this node by the running agent's own status, the worst first, and since when.
-
-The running agent's status for people: what is wrong, what it sees, sent and read.
+The tools run as root, but the agent's unprivileged user owns the socket. The client therefore
+trusts neither the socket's path nor the response.
 """
 
 from __future__ import annotations
@@ -25,250 +27,309 @@ from eip_agent.control import STATUS_SCHEMA_VERSION, RequestError
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
 from eip_agent.system import read_until
 
-_ANSWER_SECONDS = 5.0
-_MOST_BYTES = 1024 * 1024
-_COUNTERS = ("incarnation", "seq", "observed_at_ms")
+_RESPONSE_TIMEOUT_SECONDS = 5.0
+_MAX_RESPONSE_BYTES = 1024 * 1024
+_REPORT_COUNTERS = ("incarnation", "seq", "observed_at_ms")
+_LABEL_WIDTH = 13
+
+# Response keys for the agent's recurring operations. While an operation is failing, its key holds
+# the error message and also appears in the response's `error_codes`.
+_FAILURE_MESSAGES = {
+    "publishing": "cannot send reports to EventBridge",
+    "state_reads": "cannot read the arbiter's state",
+    "cluster_polls": "cannot read Pacemaker's status",
+    "metadata": "cannot read instance metadata",
+    "credentials": "cannot refresh the instance role's credentials",
+    "cache_writes": "cannot write to the state directory",
+}
+# Response keys that are empty unless there is a problem. The key's value replaces the braces.
+_CONDITION_MESSAGES = {
+    "endangered_ip": "a failover to this node would disassociate its own Elastic IP {}",
+    "conflicting_report": (
+        "the arbiter had report {} from this node, which is newer than any that this agent had "
+        "sent; the agent continued with higher report numbers"
+    ),
+}
 
 
 class AgentUnavailableError(Exception):
-    """Nothing usable came from the agent; `refused` tells that we may not ask."""
+    """The agent did not return a usable response.
 
-    def __init__(self, *lines: str, refused: bool = False) -> None:
-        super().__init__(*lines)
+    Attributes:
+        refused: The current user does not have permission to query the agent.
+    """
+
+    def __init__(self, message: str, *, refused: bool = False) -> None:
+        super().__init__(message)
         self.refused = refused
 
 
+def run_status(socket_path: str, *, as_json: bool) -> int:
+    """Print the running agent's status. Return exit status 0, or 69 if the agent is unavailable."""
+    try:
+        with query_agent("status", socket_path) as response:
+            if as_json:
+                output = json.dumps(response, indent=2)
+            else:
+                output = format_status(response, time.time() * 1000)
+    except AgentUnavailableError as error:
+        print_error(str(error))
+        return os.EX_UNAVAILABLE
+    sys.stdout.write(f"{output}\n")
+    return os.EX_OK
+
+
 @contextlib.contextmanager
-def query_agent(operation: str, path: str) -> Iterator[dict[str, Any]]:
-    """The answer of the agent behind this socket, for a block that reads it.
+def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
+    """Send a request such as "status" to the agent, and yield its response.
+
+    Read the response inside the `with` block. There, a missing key or a value of the wrong type
+    becomes an `AgentUnavailableError` instead of a traceback.
 
     Raises:
-        NoAnswerError: no agent answers us there, or the block cannot read the answer.
+        AgentUnavailableError: The agent did not respond, returned an error, or returned a
+            malformed response.
     """
     try:
-        answer = parse_json_object(_ask(operation, path))
+        response = parse_json_object(_send_request(operation, socket_path))
     except (OSError, ValueError) as error:
-        refused = isinstance(error, PermissionError)
+        message = f"cannot query the agent on {socket_path} ({error})"
+        raise AgentUnavailableError(message, refused=isinstance(error, PermissionError)) from error
+    if response.get("outcome") != "ok":
+        reason = str(response.get("reason"))[:200]
         raise AgentUnavailableError(
-            f"no agent answers on {path} ({error})", refused=refused
-        ) from error
-    if answer.get("outcome") != "ok":
-        message = f"the agent on {path} says: {answer.get('reason')!s:.200}"
-        refused = answer.get("error_code") == RequestError.PERMISSION_DENIED
-        raise AgentUnavailableError(message, refused=refused)
-    unreadable = AgentUnavailableError(f"the answer on {path} cannot be read")
+            f"the agent on {socket_path} returned an error: {reason}",
+            refused=response.get("error_code") == RequestError.PERMISSION_DENIED,
+        )
+    malformed = AgentUnavailableError(f"the agent on {socket_path} returned a malformed response")
     try:
-        report = answer.get("report")
-        if report and not all(0 <= report[name] <= MAX_COUNTER for name in _COUNTERS):
-            raise unreadable
-        yield answer
+        report = response.get("report")
+        if report and not all(0 <= report[name] <= MAX_COUNTER for name in _REPORT_COUNTERS):
+            raise malformed
+        yield response
     except PARSE_ERRORS as error:
-        raise unreadable from error
+        raise malformed from error
 
 
-def _ask(operation: str, path: str) -> bytes:
-    # `connect` would follow a link to any socket that only root may reach.
-    held = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+def _send_request(operation: str, socket_path: str) -> bytes:
+    """Send one line of JSON to the socket, and return the response line."""
+    # `connect` follows symbolic links, so the agent's user could redirect this request to a socket
+    # that only root may use. Connecting through a descriptor opened with O_NOFOLLOW prevents that.
+    descriptor = os.open(socket_path, os.O_PATH | os.O_NOFOLLOW)
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as channel:
-            channel.settimeout(_ANSWER_SECONDS)
-            channel.connect(f"/proc/self/fd/{held}")
-            channel.sendall(f'{{"op":"{operation}"}}\n'.encode())
-            return read_until(b"\n", channel, _ANSWER_SECONDS, _MOST_BYTES)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+            connection.settimeout(_RESPONSE_TIMEOUT_SECONDS)
+            connection.connect(f"/proc/self/fd/{descriptor}")
+            connection.sendall(f'{{"op":"{operation}"}}\n'.encode())
+            return read_until(b"\n", connection, _RESPONSE_TIMEOUT_SECONDS, _MAX_RESPONSE_BYTES)
     finally:
-        os.close(held)
-
-
-_SENTENCES = {
-    "publishing": "EventBridge accepts no reports{since}: {}",
-    "state_reads": "the state cannot be read{since}: {}",
-    "cluster_polls": "Pacemaker cannot be read{since}: {}",
-    "metadata": "the metadata service does not answer{since}: {}",
-    "credentials": "the instance role's credentials cannot be refreshed{since}: {}",
-    "cache_writes": "the state folder cannot be written: {}",
-    "endangered_ip": "a move to this node would throw off {}, an Elastic IP of its own",
-    "conflicting_report": "the control plane had report {} of this node, ahead of the agent's own; it"
-    " goes on above that",
-}
-_FACTS = ("endangered_ip", "conflicting_report")
-"""Fields that hold a value if there is a problem. The other fields describe calls."""
+        os.close(descriptor)
 
 
 def is_outdated(response: Mapping[str, Any]) -> bool:
-    """Return True if the agent must be restarted before the tools can read its status."""
+    """Return True if the agent uses another status format and must be restarted.
+
+    This happens when the agent's files were upgraded but the old process is still running.
+    """
     return response.get("schema_version") != STATUS_SCHEMA_VERSION
 
 
-def has_error(answer: Mapping[str, Any], call: str) -> bool:
-    """Return True if the agent's status has an error code for this call."""
-    return call in answer.get("error_codes", ())
+def format_status(response: Mapping[str, Any], now_epoch_ms: float) -> str:
+    """Return the text of `eip-agent status`, with each section's label in the left column."""
+    sections = {
+        "agent": [f"version {response['version']}"],
+        "problems": list_problems(response) or ["none detected on this node"],
+    }
+    if not is_outdated(response):
+        if response["report"]:
+            sections["cluster"] = _format_cluster_view(response["report"])
+            sections["last sent"] = _format_last_sent(response, now_epoch_ms)
+        sections["arbiter"] = _format_arbiter_state(response)
+    lines = []
+    for label, (first_line, *other_lines) in sections.items():
+        lines.append(label.ljust(_LABEL_WIDTH) + first_line)
+        lines += [" " * _LABEL_WIDTH + line for line in other_lines]
+    return "\n".join(map(sanitize, lines))
 
 
-def describe_problems(answer: Mapping[str, Any], *keys: str) -> list[str]:
-    """A sentence for each of these fields that tells of a trouble; `doctor` says the same."""
-    wrong = [key for key in keys if (answer.get(key) if key in _FACTS else has_error(answer, key))]
-    return [_SENTENCES[key].format(answer[key], since=_for(answer, key)) for key in wrong]
+def _format_cluster_view(report: Mapping[str, Any]) -> list[str]:
+    """Return lines with this node's Pacemaker state, resources and public IPs."""
+    pacemaker = report["pacemaker"]
+    quorum = "quorate" if pacemaker["quorate"] else "not quorate"
+    quorum_mode = pacemaker.get("quorum_mode", "unknown")
+    members = ", ".join(pacemaker["members"]) or "none"
+    public_ips = "unknown"
+    if report["public_ips"] is not None:
+        public_ips = ", ".join(report["public_ips"]) or "none"
+    return [
+        f"Pacemaker {pacemaker['state']}, {quorum} ({quorum_mode}), members: {members}",
+        *(f"{name}: {resource['state']}" for name, resource in report["resources"].items()),
+        f"public IPs on this node: {public_ips}",
+    ]
 
 
-def list_problems(answer: Mapping[str, Any]) -> list[str]:
-    """One sentence for each: first what keeps this node from being heard, then what it would say.
+def _format_last_sent(response: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
+    """Return lines for the last report that AWS accepted, and for any newer unsent report."""
+    latest, sent = response["report"], response.get("last_sent")
+    if sent:
+        total = response["reports_sent"]
+        lines = [f"{_describe_report(sent)}, {sent['age_seconds']:.1f} s ago, {total} sent"]
+    else:
+        lines = ["none: AWS has not accepted a report from this agent yet"]
+    if not sent or _format_report_number(sent) != _format_report_number(latest):
+        age_seconds = max(0.0, (now_epoch_ms - latest["observed_at_ms"]) / 1000)
+        lines.append(f"not sent yet: {_describe_report(latest)}, {age_seconds:.1f} s old")
+    return lines
 
-    Args:
-        answer: the running agent's status. What an older agent does not tell is left out.
+
+def _describe_report(report: Mapping[str, Any]) -> str:
+    """Return a report's number and cause, such as "report 4.9, heartbeat"."""
+    return f"report {_format_report_number(report)}, {report['cause']}"
+
+
+def _format_report_number(report: Mapping[str, Any]) -> str:
+    """Return the incarnation, which increases when the agent restarts, and the sequence number."""
+    return f"{report['incarnation']}.{report['seq']}"
+
+
+def _format_arbiter_state(response: Mapping[str, Any]) -> list[str]:
+    """Return lines with the age of the arbiter's state and the active node of each floating IP."""
+    age_seconds = response["status_age_seconds"]
+    lines = ["state not read yet" if age_seconds is None else f"state read {age_seconds} s ago"]
+    for resource, address in response["addresses"].items():
+        instance_id = address["active_node"]
+        node = response["node_names"].get(instance_id, instance_id) or "no node"
+        location = f"on {node}" if address["phase"] == SETTLED else f"moving to {node}"
+        lines.append(f"{resource}: {address['address']} is {location}")
+    return lines
+
+
+def list_problems(response: Mapping[str, Any]) -> list[str]:
+    """Return a message for each problem in the response, the most serious first.
+
+    Problems in reaching the arbiter come first, because they hide all the others from the arbiter.
     """
-    if is_outdated(answer):
+    if is_outdated(response):
         return ["the running agent is too old to report errors. Run: systemctl restart eip-agent"]
-    found = list(_of_the_control_plane(answer))
-    report = answer.get("report")
-    if report is None:
-        return [*found, "the agent has composed no report so far"]
-    return [*found, *_of_pacemaker(answer, report), *_of_the_node(answer, report)]
+    problems = list(_find_arbiter_problems(response))
+    if response.get("report") is None:
+        return [*problems, "the agent has not built its first report yet"]
+    return [*problems, *_find_cluster_problems(response), *_find_node_problems(response)]
 
 
-def _of_the_control_plane(answer: Mapping[str, Any]) -> Iterator[str]:
-    if (answer.get("duration_seconds", {}).get("unregistered") or 0) >= REGISTRATION_GRACE_SECONDS:
+def _find_arbiter_problems(response: Mapping[str, Any]) -> Iterator[str]:
+    """Yield problems in the communication between the agent and the arbiter."""
+    unregistered_seconds = response.get("duration_seconds", {}).get("unregistered") or 0
+    if unregistered_seconds >= REGISTRATION_GRACE_SECONDS:
+        duration = _format_duration_suffix(response, "unregistered")
         yield (
-            "the control plane does not have this instance, so that its reports count for nothing:"
-            f" look at the instance's tag eip-arbiter:cluster{_for(answer, 'unregistered')}"
+            f"this instance is not registered with the arbiter{duration}, so its reports are "
+            "ignored. Check the instance's eip-arbiter:cluster tag."
         )
-    ways = answer.get("transports", {})
-    if has_error(answer, "eventbridge") and not has_error(answer, "publishing"):
-        yield f"EventBridge accepts no reports: {ways['eventbridge']}; the function URL does"
-    yield from describe_problems(answer, "publishing", "state_reads")
+    # Reports have two transports. "publishing" only fails if the function URL does not work either.
+    if has_error(response, "eventbridge") and not has_error(response, "publishing"):
+        error = response["transports"]["eventbridge"]
+        yield f"cannot send reports to EventBridge: {error}; using the function URL instead"
+    yield from describe_problems(response, "publishing", "state_reads")
 
 
-def _of_pacemaker(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
-    pacemaker, is_unreadable = report["pacemaker"], has_error(answer, "cluster_polls")
-    yield from describe_problems(answer, "cluster_polls")
-    if pacemaker["state"] != "online" and not (is_unreadable and pacemaker["state"] == "unknown"):
-        since = _for(answer, "pacemaker")
-        yield f"this node is {pacemaker['state']} in Pacemaker{since}: it takes nothing over"
-    yield from _of_resources(answer, report["resources"])
-    for text in report["health"]["failing"]:
-        yield f"this node is unhealthy{_for(answer, 'health')}: {text}"
-    if pacemaker["state"] == "online" and not pacemaker["quorate"]:
-        yield f"this node's side has no quorum{_for(answer, 'quorum')}"
-    for raw in report["suspects"]:
-        name = raw["node_name"]
-        yield f"this node cannot reach {name}{_for(answer, f'peer {name}')}"
+def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
+    """Yield problems with Pacemaker, its resources, node health, quorum and peers."""
+    report = response["report"]
+    state = report["pacemaker"]["state"]
+    yield from describe_problems(response, "cluster_polls")
+    is_explained_by_failed_poll = state == "unknown" and has_error(response, "cluster_polls")
+    if state != "online" and not is_explained_by_failed_poll:
+        duration = _format_duration_suffix(response, "pacemaker")
+        yield f"this node's Pacemaker state is {state}{duration}, so it cannot take over"
+    yield from _find_resource_problems(response)
+    for check in report["health"]["failing"]:
+        yield f"this node is unhealthy{_format_duration_suffix(response, 'health')}: {check}"
+    if state == "online" and not report["pacemaker"]["quorate"]:
+        yield f"this node's partition has no quorum{_format_duration_suffix(response, 'quorum')}"
+    for peer in report["suspects"]:
+        duration = _format_duration_suffix(response, f"peer {peer['node_name']}")
+        yield f"this node cannot reach {peer['node_name']}{duration}"
 
 
-def _of_resources(
-    answer: Mapping[str, Any], resources: Mapping[str, Mapping[str, Any]]
-) -> Iterator[str]:
-    """What has failed, and then what could not be taken over."""
-    for name, raw in resources.items():
-        if raw["state"] == "failed":
-            yield f"{name} has failed on this node{_for(answer, f'resource {name}')}"
-    for name, raw in resources.items():
-        if raw.get("could_run") is False:
-            yield f"Pacemaker could not run {name} on this node: {raw.get('reason', '')}"
-        elif raw.get("next_node") == "":
-            yield f"no node would take {name} over now: {raw.get('reason', '')}"
+def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
+    """Yield failed resources, then resources that Pacemaker's scheduler would not fail over."""
+    resources = response["report"]["resources"]
+    for name, resource in resources.items():
+        if resource["state"] == "failed":
+            duration = _format_duration_suffix(response, f"resource {name}")
+            yield f"{name} has failed on this node{duration}"
+    for name, resource in resources.items():
+        reason = resource.get("reason", "")
+        # For both keys, None means that there is no prediction, which is not a problem.
+        if resource.get("could_run") is False:
+            yield f"Pacemaker would not run {name} on this node in a failover: {reason}"
+        elif resource.get("next_node") == "":
+            yield f"no node would take over {name} if the active node failed: {reason}"
 
 
-def _of_the_node(answer: Mapping[str, Any], report: Mapping[str, Any]) -> Iterator[str]:
-    for name, lacks in answer.get("interface_problems", {}).items():
-        yield f"the address of {name} cannot come here: this instance {lacks}, says EC2"
-    yield from describe_problems(answer, "endangered_ip", "metadata", "credentials", "cache_writes")
-    failing = set(answer["failing_checks"]) - set(report["health"]["failing"])
-    for name in sorted(failing):
-        yield f"failing check: {name}"
-    for name in answer["refused_starts"]:
-        yield f"a refused start of {name} will be cleaned up"
-    if has_error(answer, "function_url"):
-        message = answer["transports"]["function_url"]
-        yield f"the function's URL did not take the last urgent report: {message}"
-    yield from describe_problems(answer, "conflicting_report")
+def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
+    """Yield problems with this EC2 instance and with the agent itself."""
+    for resource, problem in response.get("interface_problems", {}).items():
+        yield f"the floating IP of {resource} cannot move to this node: the instance {problem}"
+    yield from describe_problems(
+        response, "endangered_ip", "metadata", "credentials", "cache_writes"
+    )
+    # `_find_cluster_problems` lists the failing checks that are already in the report.
+    reported_checks = set(response["report"]["health"]["failing"])
+    for check in sorted(set(response["failing_checks"]) - reported_checks):
+        yield f"health check is failing: {check}"
+    for resource in response["refused_starts"]:
+        yield f"a start of {resource} was refused; the agent will clean up the failure"
+    if has_error(response, "function_url"):
+        yield f"cannot send reports to the function URL: {response['transports']['function_url']}"
+    yield from describe_problems(response, "conflicting_report")
 
 
-def _for(answer: Mapping[str, Any], key: str) -> str:
-    seconds = answer.get("duration_seconds", {}).get(key)
+def describe_problems(response: Mapping[str, Any], *keys: str) -> list[str]:
+    """Return a message for each of these response keys that indicates a problem.
+
+    Each key must be in `_FAILURE_MESSAGES` or `_CONDITION_MESSAGES`. The doctor also calls this
+    function, so that both tools print the same message for a problem.
+    """
+    messages = []
+    for key in keys:
+        if key in _CONDITION_MESSAGES:
+            if response.get(key):
+                messages.append(_CONDITION_MESSAGES[key].format(response[key]))
+        elif has_error(response, key):
+            duration = _format_duration_suffix(response, key)
+            messages.append(f"{_FAILURE_MESSAGES[key]}{duration}: {response[key]}")
+    return messages
+
+
+def has_error(response: Mapping[str, Any], operation: str) -> bool:
+    """Return True if the response has an error code for an operation such as "publishing"."""
+    return operation in response.get("error_codes", ())
+
+
+def _format_duration_suffix(response: Mapping[str, Any], condition: str) -> str:
+    """Return how long a condition has lasted, such as " (for 4 s)", or "" if that is unknown."""
+    seconds = response.get("duration_seconds", {}).get(condition)
     return "" if seconds is None else f" (for {format_duration(round(seconds))})"
 
 
 def format_duration(seconds: int) -> str:
-    """A duration, in the largest unit of which it has three."""
-    for size, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
-        if seconds >= 3 * size:
-            return f"{seconds // size} {unit}"
+    """Format a duration in the largest unit that gives at least 3, such as "179 s" or "3 min"."""
+    for unit_seconds, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
+        if seconds >= 3 * unit_seconds:
+            return f"{seconds // unit_seconds} {unit}"
     return f"{seconds} s"
 
 
-_INDENT = " " * 13
-_REPORT = "report {incarnation}.{seq}, {cause}"
-
-
-def run_status(path: str, *, as_json: bool) -> int:
-    """Print the agent's status, and return the exit status."""
-    try:
-        sys.stdout.write(status(path, as_json=as_json) + "\n")
-    except AgentUnavailableError as error:
-        print_error(*error.args)
-        return os.EX_UNAVAILABLE
-    return os.EX_OK
-
-
 def print_error(*lines: str) -> None:
-    """Print an error message to standard error."""
+    """Print an error message to standard error, prefixed with the program's name."""
     sys.stderr.write("eip-agent: " + "\n".join(map(sanitize, lines)) + "\n")
 
 
-def status(path: str, *, as_json: bool) -> str:
-    """What the agent behind this socket says of itself."""
-    with query_agent("status", path) as answer:
-        return json.dumps(answer, indent=2) if as_json else status_page(answer, time.time() * 1000)
-
-
-def status_page(answer: Mapping[str, Any], now_epoch_ms: float) -> str:
-    """The lines of `eip-agent status`; text of other machines loses what a terminal would obey."""
-    report = answer["report"]
-    worst, *others = list_problems(answer) or ["none that this agent can see"]
-    lines = [f"agent        version {answer['version']}", f"problems     {worst}"]
-    lines += [_INDENT + text for text in others]
-    if is_outdated(answer):
-        return "\n".join(map(sanitize, lines))
-    if report:
-        lines += _sees(report) + _said(report, answer, now_epoch_ms)
-    lines += _answered(answer)
-    return "\n".join(map(sanitize, lines))
-
-
-def _sees(report: Mapping[str, Any]) -> list[str]:
-    pacemaker = report["pacemaker"]
-    quorate = "quorate" if pacemaker["quorate"] else "not quorate"
-    members = ", ".join(pacemaker["members"]) or "nobody"
-    mode = pacemaker.get("quorum_mode", "unknown")
-    lines = [f"sees         Pacemaker {pacemaker['state']}, {quorate} ({mode}), members: {members}"]
-    lines += [f"{_INDENT}{name}: {raw['state']}" for name, raw in report["resources"].items()]
-    ips = report["public_ips"]
-    here = "unknown" if ips is None else ", ".join(ips) or "none"
-    return [*lines, f"{_INDENT}public addresses here: {here}"]
-
-
-def _said(report: Mapping[str, Any], answer: Mapping[str, Any], now_epoch_ms: float) -> list[str]:
-    """What EventBridge took: that alone was said."""
-    taken = answer.get("last_sent")
-    lines = ["last sent    nothing: EventBridge has taken no report of this agent so far"]
-    if taken:
-        ago = f"{taken['age_seconds']:.1f} s ago, {answer['reports_sent']} sent"
-        lines = [f"last sent    {_REPORT.format_map(taken)}, {ago}"]
-    if not taken or (report["incarnation"], report["seq"]) != (taken["incarnation"], taken["seq"]):
-        age = max(0.0, (now_epoch_ms - report["observed_at_ms"]) / 1000)
-        lines.append(f"{_INDENT}not sent yet: {_REPORT.format_map(report)}, {age:.1f} s old")
-    return lines
-
-
-def _answered(answer: Mapping[str, Any]) -> list[str]:
-    age = answer["status_age_seconds"]
-    lines = ["state read   " + ("never" if age is None else f"{age} s ago")]
-    for name, raw in answer["addresses"].items():
-        holder = answer["node_names"].get(raw["active_node"], raw["active_node"]) or "no node"
-        where = "on" if raw["phase"] == SETTLED else "moving to"
-        lines.append(f"{_INDENT}{name}: {raw['address']} is {where} {holder}")
-    return lines
-
-
 def sanitize(text: str) -> str:
-    """Text as a terminal may see it: some of it comes from other machines."""
-    return "".join(c if c.isprintable() else "?" for c in text)
+    """Replace unprintable characters, including newlines, with question marks.
+
+    Some text comes from other machines, and must not be able to control the operator's terminal.
+    """
+    return "".join(character if character.isprintable() else "?" for character in text)

@@ -152,7 +152,12 @@ def known(**changes: Any) -> ClusterStatus:
             "warning",
             "until 2100-01-01 00:00:00Z",
         ),
-        (on_n1(endangered_ip="198.51.100.4"), agent_says(), "failure", "throw off 198.51.100.4"),
+        (
+            on_n1(endangered_ip="198.51.100.4"),
+            agent_says(),
+            "failure",
+            "disassociate its own Elastic IP 198.51.100.4",
+        ),
         (on_n1(nofailover=True), agent_says(), "warning", "eip-arbiter:nofailover"),
         (on_n1(private_ips=()), agent_says(), "warning", "has no private address number 0"),
         ({"nodes": {ME: N1}}, agent_says(), "failure", "nobody could take over"),
