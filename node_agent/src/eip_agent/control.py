@@ -351,13 +351,13 @@ def _format_last_action(word: LastAction) -> dict[str, Any]:
     return {
         "address": word.public_ip,
         "state": word.state,
-        "at": word.recorded_at,
+        "recorded_at": word.recorded_at,
         "claim": word.claim,
         "term": word.term,
         "table_id": word.table_id,
         "granted_at": word.granted_at,
-        "unread": word.unconfirmed,
-        "lost": word.loss_reason,
+        "unconfirmed": word.unconfirmed,
+        "loss_reason": word.loss_reason,
     }
 
 
