@@ -262,7 +262,7 @@ def test_the_product_itself_is_asked_of_a_value(
     assert product.problems(name, taken) == []
     (problem,) = product.problems(name, refused)
     assert told in problem
-    assert product.problems("no_such_setting", 1) == ["no_such_setting: there is no such setting"]
+    assert product.problems("no_such_setting", 1) == ["no_such_setting: no such setting"]
 
 
 def test_the_defaults_are_the_products() -> None:

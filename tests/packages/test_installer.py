@@ -167,7 +167,7 @@ def test_a_wrong_or_hostile_setting_changes_nothing(machine: Throwaway) -> None:
         ({"bus": "'; touch /evil; '$(touch /evil)"}, "is not the name or the ARN"),
         ({"[other]": "x"}, "on one line"),
         ({"colour": "red"}, "no such setting"),
-        ({"table": ""}, "table: needed"),
+        ({"table": ""}, "table: required"),
     ):
         assert why in refused(machine, installer.build_installer({**WEB, **wrong}))
 

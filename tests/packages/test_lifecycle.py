@@ -49,7 +49,7 @@ def test_an_installed_agent_runs_by_the_distributions_python(
     install(machine, manager, built)
     said = machine.run("eip-agent", "status", check=False)
     assert said.returncode == 78, said.stderr
-    assert re.search("cluster_id: needed.*bus: needed.*table: needed", said.stderr)
+    assert re.search("cluster_id: required.*bus: required.*table: required", said.stderr)
     fill_in = ["-e", "s/^cluster_id =$/& web/", "-e", "s/^bus =$/& b/", "-e", "s/^table =$/& tab/"]
     machine.run("sed", "-i", *fill_in, "/etc/eip-agent/eip-agent.conf")
     said = machine.run("eip-agent", "status", check=False)

@@ -1,9 +1,10 @@
-"""The configuration file: parsed and validated once, with all errors in one message.
+"""Loads and validates the agent's settings, which eip-agent.conf(5) describes for operators.
 
-Settings of the agent: read once from one INI file and the environment, all problems at once.
+The settings are read once, from an INI file and the environment, and all errors are reported in
+one message. Other modules read only standard variables, such as those of systemd and AWS.
 
-Only reading and checking lives here; nothing else in the package reads the environment for itself,
-except for what systemd and AWS's own variables say.
+To add a setting, add a field to `Settings` and document it in the sample configuration and the
+man page. The type of the field's default determines how `_parse_value` parses it.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import math
 import os
 import re
 import shlex
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -24,6 +25,7 @@ from eip_contract.validation import NAME_PATTERN
 DEFAULT_PATH = "/etc/eip-agent/eip-agent.conf"
 SECTION = "agent"
 ENVIRONMENT_PREFIX = "EIP_AGENT_"
+
 REGION_PATTERN = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+\Z", re.ASCII)
 _DOMAIN = re.compile(r"[a-z0-9-]+(\.[a-z0-9-]+)+\Z", re.ASCII)
 _ENDPOINTS = ("auto", "ipv4", "dualstack")
@@ -37,31 +39,41 @@ _TCP = re.compile(rf"{_HOST}:{_PORT}\Z", re.ASCII)
 _URL = re.compile(rf"https?://{_HOST}(:{_PORT})?/?\Z", re.ASCII)
 _PROXY = re.compile(rf"http://{_HOST}:{_PORT}/?\Z", re.ASCII)
 _HTTP = re.compile(rf"http://{_HOST}(:{_PORT})?(/[!-~]*)?\Z", re.ASCII)
-_METRICS = re.compile(r"/.+\.prom\Z")  # node_exporter reads no others
-_AN_URL = "an http(s) URL of a host alone"
-_A_COMMAND = "a command: its quotes do not match"
-NO_URL = "none"
-"""What the stack says where it made no URL; what CloudFormation exports cannot be empty."""
+_METRICS = re.compile(r"/.+\.prom\Z")  # node_exporter ignores files with other extensions.
 
-_OF_AWS = {
+_EXPECTED_NAME = "1 to 64 letters, digits, dots, dashes and underscores with no leading dot or dash"
+_EXPECTED_URL = "an http(s) URL without a path"
+_EXPECTED_COMMAND = "a command line with balanced quotes"
+
+NO_URL = "none"
+"""The stack's FunctionUrl output if the URL is disabled. CloudFormation exports cannot be empty."""
+
+_AWS_VARIABLES = {
     "AWS_EC2_METADATA_SERVICE_ENDPOINT": "metadata_endpoint",
     "AWS_ENDPOINT_URL_EVENTS": "endpoint_url_events",
     "AWS_ENDPOINT_URL_DYNAMODB": "endpoint_url_dynamodb",
 }
-"""AWS's own variables that count where the file has no such setting."""
+"""Standard AWS environment variables, and the settings for which they provide a default."""
 
-_MAX_CHECKS = 16
-_A_NAME = "1 to 64 letters, digits, dots, dashes and underscores that begin with no dot or dash"
-_MAX_SOCKET_PATH, _LEAST_CLAIM = 107, 0.1
+_MAX_HEALTH_CHECKS = 16
+_MAX_SOCKET_PATH_BYTES = 107  # Linux allows 108 bytes, including the terminating NUL.
+_MIN_CLAIM_SECONDS = 0.1
+_MAX_DURATION_SECONDS = 300  # The longest report deadline that the report format allows.
 
 
 class SettingsError(ValueError):
-    """The settings cannot be used; the message holds every problem that was found."""
+    """The settings are invalid. The message lists every error."""
 
 
-def _checked(default: Any, fits: Callable[[str], object], what: str) -> Any:
-    """A setting of which each value has to fit, unless it is empty."""
-    return dataclasses.field(default=default, metadata={"fits": fits, "what": what})
+def _setting(default: Any, is_valid: Callable[[str], object], expected: str) -> Any:
+    """Declare a setting that is a string or a list of strings.
+
+    Args:
+        default: The default value. A tuple makes the setting a list.
+        is_valid: Validates the string, or each list item. It is not called for an empty value.
+        expected: Completes the error message "'value' is not ...".
+    """
+    return dataclasses.field(default=default, metadata={"is_valid": is_valid, "expected": expected})
 
 
 def _is_command(text: str) -> bool:
@@ -73,30 +85,60 @@ def _is_command(text: str) -> bool:
 
 @dataclass(frozen=True)
 class Settings:
-    """How one agent runs; durations in seconds, commands may carry arguments.
+    """The agent's settings.
 
-    Empty `region`, `domain`, `endpoint_url` and `node_name` mean: ask the metadata service for the
-    first two, use AWS's own endpoints, use this machine's name. `endpoint_url_events` and
-    `endpoint_url_dynamodb` come before `endpoint_url`. `node_name` counts until Pacemaker
-    answers, and says itself what this node's name is. `endpoints` says by which of AWS's
-    names, `proxy` through which proxy, never for the metadata service. An empty
-    `corosync_cfgtool` means: use Corosync's library. Without a `function_url` reports go by
-    EventBridge alone, and without a `metrics_file` and a `metrics_port` nobody gets metrics.
+    Attributes:
+        cluster_id: The cluster's name, which is the value of the tag `eip-arbiter:cluster`.
+        bus: The name or ARN of the EventBridge event bus that receives reports.
+        table: The name of the DynamoDB table with the cluster's state.
+        region: The AWS region. If empty, it is read from the instance metadata service (IMDS).
+        endpoint_url: A URL for all AWS services. If empty, AWS's standard endpoints are used.
+        endpoint_url_events: A URL for EventBridge, which overrides `endpoint_url`.
+        endpoint_url_dynamodb: A URL for DynamoDB, which overrides `endpoint_url`.
+        domain: The domain of AWS's endpoints. If empty, it is read from IMDS.
+        endpoints: Which standard endpoints to use: `auto`, `ipv4` or `dualstack`.
+        proxy: An HTTP proxy for calls to AWS. It is never used for IMDS.
+        function_url: The arbiter's function URL. If empty, reports are only sent via EventBridge.
+        resources: The Pacemaker resources to watch, one for each floating IP.
+        node_name: This node's name until Pacemaker reports one. Defaults to the host name.
+        report_seconds: The report interval in steady state.
+        fast_report_seconds: The report interval while a node is missing or an IP is contested.
+        claim_seconds: The report interval while this node waits for a floating IP.
+        status_seconds: The interval between reads of the cluster's state in steady state.
+        link_seconds: The interval between polls of Corosync's links.
+        metadata_lag_seconds: How long IMDS may take to show that an IP has moved.
+        connect_seconds: The timeout for connecting to AWS.
+        read_seconds: The timeout for a complete response from AWS.
+        socket: The path of the agent's Unix socket.
+        state_dir: The directory for state that must survive a reboot.
+        metadata_endpoint: The URL of IMDS.
+        corosync_cfgtool: A command line for polling links. If empty, Corosync's library is used.
+        health_units: The systemd units that must be active.
+        health_tcp: The `host:port` pairs that must accept a connection.
+        health_http: The URLs that must return a 2xx or 3xx status.
+        health_seconds: The interval between health checks.
+        health_timeout_seconds: The timeout of one health check.
+        health_failures: The number of consecutive failures that mark the node as unhealthy.
+        health_successes: The number of consecutive successes that mark it as healthy again.
+        unreachable_command: A command line to run when the arbiter becomes unreachable or recovers.
+        metrics_file: A file for Prometheus metrics. If empty, no file is written.
+        metrics_port: A port on 127.0.0.1 for Prometheus metrics. If empty, no port is opened.
+        log_level: The lowest level that is logged.
     """
 
-    cluster_id: str = _checked("", NAME_PATTERN.match, _A_NAME)
-    bus: str = _checked("", _BUS.match, "the name or the ARN of an event bus")
-    table: str = _checked("", _TABLE.match, "the name of a DynamoDB table")
-    region: str = _checked("", REGION_PATTERN.match, "the name of a region such as eu-central-1")
-    endpoint_url: str = _checked("", _URL.match, _AN_URL)
-    endpoint_url_events: str = _checked("", _URL.match, _AN_URL)
-    endpoint_url_dynamodb: str = _checked("", _URL.match, _AN_URL)
-    domain: str = _checked("", _DOMAIN.match, "a domain such as amazonaws.com")
-    endpoints: str = _checked("auto", _ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}")
-    proxy: str = _checked("", _PROXY.match, "an http URL of a host and a port alone")
-    function_url: str = _checked("", _URL.match, f"{_AN_URL}, nor {NO_URL}")
-    resources: tuple[str, ...] = _checked(("eip",), NAME_PATTERN.match, _A_NAME)
-    node_name: str = _checked("", NAME_PATTERN.match, _A_NAME)
+    cluster_id: str = _setting("", NAME_PATTERN.match, _EXPECTED_NAME)
+    bus: str = _setting("", _BUS.match, "the name or the ARN of an event bus")
+    table: str = _setting("", _TABLE.match, "the name of a DynamoDB table")
+    region: str = _setting("", REGION_PATTERN.match, "the name of a region such as eu-central-1")
+    endpoint_url: str = _setting("", _URL.match, _EXPECTED_URL)
+    endpoint_url_events: str = _setting("", _URL.match, _EXPECTED_URL)
+    endpoint_url_dynamodb: str = _setting("", _URL.match, _EXPECTED_URL)
+    domain: str = _setting("", _DOMAIN.match, "a domain such as amazonaws.com")
+    endpoints: str = _setting("auto", _ENDPOINTS.__contains__, f"one of {', '.join(_ENDPOINTS)}")
+    proxy: str = _setting("", _PROXY.match, "an http URL of the form http://host:port")
+    function_url: str = _setting("", _URL.match, f"{_EXPECTED_URL}, or {NO_URL!r}")
+    resources: tuple[str, ...] = _setting(("eip",), NAME_PATTERN.match, _EXPECTED_NAME)
+    node_name: str = _setting("", NAME_PATTERN.match, _EXPECTED_NAME)
     report_seconds: float = 10.0
     fast_report_seconds: float = 1.0
     claim_seconds: float = 0.25
@@ -105,59 +147,64 @@ class Settings:
     metadata_lag_seconds: float = 45.0
     connect_seconds: float = 0.5
     read_seconds: float = 1.5
-    socket: str = _checked("/run/eip-agent/agent.sock", os.path.isabs, "an absolute path")
-    state_dir: str = _checked("/var/lib/eip-agent", os.path.isabs, "an absolute path")
-    metadata_endpoint: str = _checked("http://169.254.169.254", _URL.match, _AN_URL)
-    corosync_cfgtool: str = _checked("", _is_command, _A_COMMAND)
-    health_units: tuple[str, ...] = _checked((), _UNIT.match, "the name of a unit like a.service")
-    health_tcp: tuple[str, ...] = _checked((), _TCP.match, "host:port")
-    health_http: tuple[str, ...] = _checked((), _HTTP.match, "an http URL")
+    socket: str = _setting("/run/eip-agent/agent.sock", os.path.isabs, "an absolute path")
+    state_dir: str = _setting("/var/lib/eip-agent", os.path.isabs, "an absolute path")
+    metadata_endpoint: str = _setting("http://169.254.169.254", _URL.match, _EXPECTED_URL)
+    corosync_cfgtool: str = _setting("", _is_command, _EXPECTED_COMMAND)
+    health_units: tuple[str, ...] = _setting(
+        (), _UNIT.match, "the name of a unit such as a.service"
+    )
+    health_tcp: tuple[str, ...] = _setting((), _TCP.match, "host:port")
+    health_http: tuple[str, ...] = _setting((), _HTTP.match, "an http URL")
     health_seconds: float = 5.0
     health_timeout_seconds: float = 2.0
     health_failures: int = 3
     health_successes: int = 2
-    unreachable_command: str = _checked("", _is_command, _A_COMMAND)
-    metrics_file: str = _checked("", _METRICS.match, "an absolute path that ends in .prom")
-    metrics_port: str = _checked("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
-    log_level: str = _checked("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
+    unreachable_command: str = _setting("", _is_command, _EXPECTED_COMMAND)
+    metrics_file: str = _setting("", _METRICS.match, "an absolute path that ends in .prom")
+    metrics_port: str = _setting("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
+    log_level: str = _setting("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
 
     def get_endpoint_url(self, service: str) -> str:
-        """The URL that is set for a service or for all, "" for AWS's own names."""
-        own = {
+        """Return the configured URL for an AWS service, or "" to use its standard endpoints."""
+        url_by_service = {
             "events": self.endpoint_url_events,
             "dynamodb": self.endpoint_url_dynamodb,
             "lambda": self.function_url,
         }
-        return own.get(service, "") or self.endpoint_url
+        return url_by_service.get(service, "") or self.endpoint_url
 
 
 def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
-    """Reads the file, lets `EIP_AGENT_*` override it, and checks the whole.
+    """Read and validate the settings.
+
+    In descending precedence, a value comes from the variable `EIP_AGENT_<NAME>`, from the file,
+    from a standard AWS variable, or from the default.
 
     Raises:
-        SettingsError: with every problem in one message.
+        SettingsError: The file cannot be read, or at least one setting is missing or invalid.
     """
-    raw, problems = _read_file(path)
+    file_values, errors = _read_file(path)
     fields = {field.name: field for field in dataclasses.fields(Settings)}
-    for name, value in environ.items():
-        if name.startswith(ENVIRONMENT_PREFIX):
-            raw[name.removeprefix(ENVIRONMENT_PREFIX).lower()] = value
-    raw = {**{name: environ[v] for v, name in _OF_AWS.items() if v in environ}, **raw}
-    raw.setdefault("node_name", os.uname().nodename)
-    values: dict[str, object] = {}
-    for name, text in raw.items():
+    values: dict[str, Any] = {}
+    for name, text in _merge_environment(file_values, environ).items():
         if name not in fields:
-            problems.append(f"{name}: there is no such setting")
-        elif (name, text.strip()) != ("function_url", NO_URL):
-            values[name] = _value(fields[name], text.strip(), problems)
-    settings = dataclasses.replace(Settings(), **values)  # type: ignore[arg-type]
-    problems += _missing(settings) + _unfitting(settings)
-    if problems:
-        raise SettingsError(f"{path}: " + "; ".join(problems))
+            errors.append(f"{name}: no such setting")
+        elif name == "function_url" and text.strip() == NO_URL:
+            values[name] = ""
+        else:
+            values[name] = _parse_value(fields[name], text.strip(), errors)
+    settings = Settings(**values)
+    errors += _check_required(settings)
+    errors += _check_intervals(settings)
+    errors += _check_limits(settings)
+    if errors:
+        raise SettingsError(f"{path}: " + "; ".join(errors))
     return settings
 
 
 def _read_file(path: str) -> tuple[dict[str, str], list[str]]:
+    """Return the unparsed values in the `[agent]` section by name, and a list of errors."""
     parser = configparser.ConfigParser(interpolation=None)
     try:
         with open(path, encoding="utf-8") as file:
@@ -166,71 +213,97 @@ def _read_file(path: str) -> tuple[dict[str, str], list[str]]:
         return {}, [f"the file cannot be read ({error.strerror})"]
     except (configparser.Error, UnicodeDecodeError) as error:
         return {}, [f"the file is not an INI file ({' '.join(str(error).split())})"]
-    problems = [
-        f"[{name}]: there is no such section" for name in parser.sections() if name != SECTION
-    ]
-    return (dict(parser[SECTION]) if SECTION in parser else {}), problems
+    errors = [f"[{name}]: no such section" for name in parser.sections() if name != SECTION]
+    return (dict(parser[SECTION]) if SECTION in parser else {}), errors
 
 
-def _value(field: dataclasses.Field[Any], text: str, problems: list[str]) -> object:
+def _merge_environment(
+    file_values: Mapping[str, str], environ: Mapping[str, str]
+) -> dict[str, str]:
+    """Combine the file's values with the environment variables and the host name."""
+    values = {name: environ[key] for key, name in _AWS_VARIABLES.items() if key in environ}
+    values.update(file_values)
+    for key, value in environ.items():
+        if key.startswith(ENVIRONMENT_PREFIX):
+            values[key.removeprefix(ENVIRONMENT_PREFIX).lower()] = value
+    values.setdefault("node_name", os.uname().nodename)
+    return values
+
+
+def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) -> object:
+    """Convert `text` to the type of the field's default, and append any errors to `errors`.
+
+    A float is a duration, an int is a count, and a tuple is a list separated by commas or spaces.
+    An invalid number is replaced with 1, so that validation can continue.
+    """
     if isinstance(field.default, float):
-        return _seconds(field.name, text, problems)
+        return _parse_seconds(field.name, text, errors)
     if isinstance(field.default, int):
         if re.match(r"[1-9][0-9]?\Z", text, re.ASCII):
             return int(text)
-        problems.append(f"{field.name}: {text!r} is not a whole number from 1 to 99")
+        errors.append(f"{field.name}: {text!r} is not a whole number from 1 to 99")
         return 1
-    fits, what = field.metadata["fits"], field.metadata["what"]
+    is_valid, expected = field.metadata["is_valid"], field.metadata["expected"]
     is_list = isinstance(field.default, tuple)
-    words = tuple(text.replace(",", " ").split()) if is_list else (text,)
-    problems += [f"{field.name}: {w!r} is not {what}" for w in words if w and not fits(w)]
-    return words if is_list else text
-
-
-def _seconds(name: str, text: str, problems: list[str]) -> float:
-    try:
-        value = float(text)
-    except ValueError:
-        value = math.nan
-    if not 0 < value <= 300:  # noqa: PLR2004 - the contract's longest promise
-        problems.append(f"{name}: {text!r} is not a number of seconds above 0 and up to 300")
-        return 1.0
-    return value
-
-
-def _missing(s: Settings) -> list[str]:
-    needed = {
-        "cluster_id": "the value of the tag eip-arbiter:cluster",
-        "bus": "the name or the ARN of the event bus",
-        "table": "the name of the DynamoDB table",
-    }
-    return [f"{name}: needed, {what}" for name, what in needed.items() if not getattr(s, name)]
-
-
-def _unfitting(s: Settings) -> list[str]:
-    """What values cannot be together, or by their size."""
-    calm, alert, claim = s.report_seconds, s.fast_report_seconds, s.claim_seconds
-    call = s.connect_seconds + s.read_seconds
-    checks = len(s.health_units + s.health_tcp + s.health_http)
-    watched = f"resources: it names {len(s.resources)}, and 1 to {MAX_RESOURCES} are allowed"
-    health = f"health_units, health_tcp, health_http: {checks} in all, and {_MAX_CHECKS} at most"
-    too_long = f"socket: {s.socket!r} is longer than {_MAX_SOCKET_PATH} bytes"
-    twice = sorted({name for name in s.resources if s.resources.count(name) > 1})
-    problems = [
-        (not 0 < len(s.resources) <= MAX_RESOURCES, watched),
-        *((True, f"resources: {name!r} is named twice") for name in twice),
-        (
-            alert >= calm,
-            f"fast_report_seconds: {alert:g} is not less than report_seconds, {calm:g}",
-        ),
-        (claim > alert, f"claim_seconds: {claim:g} is more than fast_report_seconds, {alert:g}"),
-        (claim < _LEAST_CLAIM, f"claim_seconds: {claim:g} is less than {_LEAST_CLAIM:g}"),
-        (
-            call >= calm,
-            f"connect_seconds + read_seconds: {call:g} is not less than report_seconds, {calm:g}",
-        ),
-        (len(os.fsencode(s.socket)) > _MAX_SOCKET_PATH, too_long),
-        (not s.log_level, f"log_level: must be one of {', '.join(_LOG_LEVELS)}"),
-        (checks > _MAX_CHECKS, health),
+    items = text.replace(",", " ").split() if is_list else [text]
+    errors += [
+        f"{field.name}: {item!r} is not {expected}" for item in items if item and not is_valid(item)
     ]
-    return [problem for is_so, problem in problems if is_so]
+    return tuple(items) if is_list else text
+
+
+def _parse_seconds(name: str, text: str, errors: list[str]) -> float:
+    try:
+        seconds = float(text)
+    except ValueError:
+        seconds = math.nan  # NaN fails the range check below.
+    if not 0 < seconds <= _MAX_DURATION_SECONDS:
+        expected = f"a number of seconds above 0 and up to {_MAX_DURATION_SECONDS}"
+        errors.append(f"{name}: {text!r} is not {expected}")
+        return 1.0
+    return seconds
+
+
+def _check_required(settings: Settings) -> Iterator[str]:
+    """Yield an error for each setting that is empty but must have a value."""
+    if not settings.cluster_id:
+        yield "cluster_id: required (the value of the tag eip-arbiter:cluster)"
+    if not settings.bus:
+        yield "bus: required (the name or the ARN of the event bus)"
+    if not settings.table:
+        yield "table: required (the name of the DynamoDB table)"
+    if not settings.log_level:
+        yield f"log_level: must be one of {', '.join(_LOG_LEVELS)}"
+
+
+def _check_intervals(settings: Settings) -> Iterator[str]:
+    """Yield an error for each report interval or timeout that is inconsistent with the others."""
+    steady = settings.report_seconds
+    fast = settings.fast_report_seconds
+    claim = settings.claim_seconds
+    call = settings.connect_seconds + settings.read_seconds
+    if fast >= steady:
+        yield f"fast_report_seconds: {fast:g} is not less than report_seconds ({steady:g})"
+    if claim > fast:
+        yield f"claim_seconds: {claim:g} is more than fast_report_seconds ({fast:g})"
+    if claim < _MIN_CLAIM_SECONDS:
+        yield f"claim_seconds: {claim:g} is less than {_MIN_CLAIM_SECONDS:g}"
+    if call >= steady:
+        names = "connect_seconds + read_seconds"
+        yield f"{names}: {call:g} is not less than report_seconds ({steady:g})"
+
+
+def _check_limits(settings: Settings) -> Iterator[str]:
+    """Yield an error for each list or path of invalid length, and for each duplicate resource."""
+    resources = settings.resources
+    if not 0 < len(resources) <= MAX_RESOURCES:
+        yield f"resources: found {len(resources)} names, expected 1 to {MAX_RESOURCES}"
+    for name in sorted(set(resources)):
+        if resources.count(name) > 1:
+            yield f"resources: {name!r} is listed more than once"
+    if len(os.fsencode(settings.socket)) > _MAX_SOCKET_PATH_BYTES:
+        yield f"socket: {settings.socket!r} is longer than {_MAX_SOCKET_PATH_BYTES} bytes"
+    check_count = len(settings.health_units + settings.health_tcp + settings.health_http)
+    if check_count > _MAX_HEALTH_CHECKS:
+        names = "health_units, health_tcp, health_http"
+        yield f"{names}: {check_count} checks exceed the limit of {_MAX_HEALTH_CHECKS}"

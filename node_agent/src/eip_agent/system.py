@@ -1,23 +1,11 @@
-"""Subprocesses and Unix sockets, with a time limit on every call.
-
-The cluster's commands, run without a shell and within a time.
-
-What a command that fails says of it is kept: whoever asks it says so, instead of "no answer".
-
-The operating system services that the agent uses: clocks, threads and commands.
+"""Operating system services: clocks, threads, commands and sockets, with time limits.
 
 The daemon's components do not call `time`, `threading` or `subprocess` directly. They use a
 `System`, so that the simulation can run them in virtual time.
 
-Who is at the other end of a socket, and reading from it within limits.
-
-Reads the head of an HTTP/1 message from a socket, within a time limit and a size limit.
-
-The parser accepts what `http.client` and curl accept: a line may end with a bare LF, the reason
-phrase is optional, and interim (1xx) responses are skipped. `http.client` itself is not used,
-because it limits the time of each read and not the time of the whole response.
-
-Puts a time limit on calls that cannot be interrupted, such as calls into a C library.
+Commands are found on PATH and run without a shell. The output of a failed command is kept, so
+that the caller can report the cause. The rest of the module identifies the peer of a Unix socket,
+reads from sockets within limits, and puts a time limit on calls into C libraries.
 """
 
 from __future__ import annotations
@@ -40,95 +28,20 @@ from eip_agent.log import Logger
 logger = Logger(__name__)
 
 ToolRunner = Callable[[list[str]], str]
-"""`System.try_command` for one command."""
+"""`System.try_command` bound to a command: takes arguments, and returns an error message or ""."""
 
 CHANGE_TIMEOUT_SECONDS = 10.0
-"""A tool that changes something waits for the answers of Pacemaker's daemons."""
+"""Longer than for a query, because a command that changes the cluster waits for its daemons."""
 QUERY_TIMEOUT_SECONDS = 5.0
-_LONGEST_TROUBLE = 200
-_LONGEST_ANSWER = 8 * 2**20  # parsed, it takes many times as much memory
-_ERROR = re.compile(r"<error>([^<]*)</error>")
+_MAX_ERROR_LENGTH = 200
+_MAX_OUTPUT_LENGTH = 8 * 2**20  # Parsed XML needs many times the memory of its text.
+_XML_ERROR = re.compile(r"<error>([^<]*)</error>")
 
+SOCKET_ADDRESS_BYTES = 108
+"""libqb, the IPC library of Corosync and Pacemaker, pads abstract socket names to this length."""
 
-class CommandError(Exception):
-    """A command gave no answer; the message says which one, and why."""
-
-
-@dataclass(frozen=True)
-class CommandResult:
-    """How a command ended.
-
-    Without a `status` it could not be run or was too slow, and `errors` says so; otherwise that is
-    what it wrote to its standard error.
-    """
-
-    command: str
-    status: int | None
-    output: str
-    errors: str = ""
-
-    @property
-    def combined_output(self) -> str:
-        """All that it wrote, errors last."""
-        return self.output + self.errors
-
-    def describe_error(self, reason: str = "") -> str:
-        """One line on why this is no answer: the command, how it ended, and what it said.
-
-        Args:
-            reason: what it said, where that is known better than by its standard error.
-        """
-        text = " ".join((reason or self.errors or self.output).split())
-        if len(text) > _LONGEST_TROUBLE:
-            text = f"{text[:_LONGEST_TROUBLE]}..."
-        if self.status is None:
-            return f"{self.command}: {text}"
-        return f"{self.command}: exit status {self.status}: {text or 'without a word'}"
-
-
-def run_command(
-    command: Sequence[str],
-    timeout_seconds: float,
-    environment: Mapping[str, str] | None = None,
-    **user: Any,
-) -> CommandResult:
-    """Runs a command to its end; `environment` is added to our own, `user` says as whom."""
-    name = os.path.basename(command[0])
-    # Arguments and output are not logged: `unreachable_command` and the CIB can contain secrets.
-    logger.debug("Running command", command=name, timeout_seconds=timeout_seconds)
-    try:
-        done = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=timeout_seconds,
-            check=False,
-            env={**os.environ, **environment} if environment else None,
-            **user,
-        )
-    except subprocess.TimeoutExpired:
-        return CommandResult(name, None, "", f"no answer within {timeout_seconds:g} s")
-    except OSError as error:
-        return CommandResult(name, None, "", f"cannot be run: {error.strerror}")
-    logger.debug("Command exited", command=name, exit_code=done.returncode)
-    texts = (text.decode("utf-8", "replace") for text in (done.stdout, done.stderr))
-    return CommandResult(name, done.returncode, *texts)
-
-
-def check_command(
-    program: str,
-    *arguments: str,
-    good: Collection[int] = (0,),
-    seconds: float = QUERY_TIMEOUT_SECONDS,
-    environment: Mapping[str, str] | None = None,
-) -> CommandResult:
-    """Runs a program from PATH; raises `CommandError` unless its status is good."""
-    done = run_command([program, *arguments], seconds, environment)
-    if done.status not in good:
-        raise CommandError(done.describe_error(" ".join(_ERROR.findall(done.output))))
-    if len(done.output) > _LONGEST_ANSWER:
-        raise CommandError(f"{done.command} printed more than {_LONGEST_ANSWER // 2**20} MiB")
-    return done
+_CONNECT_TIMEOUT_SECONDS = 1.0
+_STATUS_LINE = re.compile(rb"[ \t]*HTTP/[0-9](?:\.[0-9]+)?[ \t]+([1-9][0-9][0-9])\s")
 
 
 class System:
@@ -165,56 +78,167 @@ class System:
 
     def try_command(self, command: Sequence[str], arguments: Sequence[str]) -> str:
         """Run a Pacemaker tool that changes something; return its error, or "" on success."""
-        done = self.run([*command, *arguments], CHANGE_TIMEOUT_SECONDS)
-        return "" if done.status == 0 else done.describe_error(done.combined_output)
+        result = self.run([*command, *arguments], CHANGE_TIMEOUT_SECONDS)
+        return "" if result.status == 0 else result.describe_error(result.combined_output)
 
 
 REAL_SYSTEM = System()
 
 
-SOCKET_ADDRESS_BYTES = 108
-"""libqb fills an abstract name up to this length."""
+class CommandError(Exception):
+    """A command returned no usable result. The message names the command and the cause."""
 
-_CONNECT_SECONDS = 1.0
+
+@dataclass(frozen=True)
+class CommandResult:
+    """The result of running a command.
+
+    Attributes:
+        command: The name of the program, without its directory and arguments.
+        status: The exit status, or None if the command could not be started or timed out.
+        output: The standard output.
+        errors: The standard error. If `status` is None, a description of the failure instead.
+    """
+
+    command: str
+    status: int | None
+    output: str
+    errors: str = ""
+
+    @property
+    def combined_output(self) -> str:
+        """Return the standard output followed by the standard error."""
+        return self.output + self.errors
+
+    def describe_error(self, reason: str = "") -> str:
+        """Return one line with the command's name, its exit status and its truncated error text.
+
+        Args:
+            reason: The error text. Defaults to the standard error, or else the standard output.
+        """
+        text = " ".join((reason or self.errors or self.output).split())
+        if len(text) > _MAX_ERROR_LENGTH:
+            text = f"{text[:_MAX_ERROR_LENGTH]}..."
+        if self.status is None:
+            return f"{self.command}: {text}"
+        return f"{self.command}: exit status {self.status}: {text or 'no output'}"
+
+
+def check_command(
+    program: str,
+    *arguments: str,
+    good: Collection[int] = (0,),
+    seconds: float = QUERY_TIMEOUT_SECONDS,
+    environment: Mapping[str, str] | None = None,
+) -> CommandResult:
+    """Run a command, and return its result if it succeeded.
+
+    Args:
+        program: The name of the program.
+        *arguments: The program's arguments.
+        good: The exit statuses that count as success.
+        seconds: The time after which the command is killed.
+        environment: Variables to add to the agent's own environment.
+
+    Raises:
+        CommandError: The command failed, timed out, or printed more than 8 MiB.
+    """
+    result = run_command([program, *arguments], seconds, environment)
+    if result.status not in good:
+        # With --output-as=xml, Pacemaker's commands put their errors in the standard output.
+        xml_errors = " ".join(_XML_ERROR.findall(result.output))
+        raise CommandError(result.describe_error(xml_errors))
+    if len(result.output) > _MAX_OUTPUT_LENGTH:
+        raise CommandError(f"{result.command} printed more than {_MAX_OUTPUT_LENGTH // 2**20} MiB")
+    return result
+
+
+def run_command(
+    command: Sequence[str],
+    timeout_seconds: float,
+    environment: Mapping[str, str] | None = None,
+    **options: Any,
+) -> CommandResult:
+    """Run a command until it exits or times out. A failure is returned, not raised.
+
+    Args:
+        command: The program and its arguments.
+        timeout_seconds: The time after which the command is killed.
+        environment: Variables to add to the agent's own environment.
+        **options: Further arguments for `subprocess.run`, such as `user` or `pass_fds`.
+    """
+    name = os.path.basename(command[0])
+    # Arguments and output are not logged: `unreachable_command` and the CIB can contain secrets.
+    logger.debug("Running command", command=name, timeout_seconds=timeout_seconds)
+    try:
+        result = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=timeout_seconds,
+            check=False,
+            env={**os.environ, **environment} if environment else None,
+            **options,
+        )
+    except subprocess.TimeoutExpired:
+        return CommandResult(name, None, "", f"timed out after {timeout_seconds:g} s")
+    except OSError as error:
+        return CommandResult(name, None, "", f"cannot be run: {error.strerror}")
+    logger.debug("Command exited", command=name, exit_code=result.returncode)
+    output = result.stdout.decode("utf-8", "replace")
+    errors = result.stderr.decode("utf-8", "replace")
+    return CommandResult(name, result.returncode, output, errors)
 
 
 def identify_listener(address: bytes) -> tuple[int, int]:
-    """The process and the user who listen there.
+    """Return the process ID and the user ID of the process that listens on a Unix socket.
 
     Raises:
-        ConnectionRefusedError, FileNotFoundError: nobody does.
-        OSError: it is not known.
+        ConnectionRefusedError, FileNotFoundError: No process is listening.
+        OSError: The check failed, so it is unknown whether a process is listening.
     """
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as channel:
-        channel.settimeout(_CONNECT_SECONDS)
-        channel.connect(address)
-        return get_peer_credentials(channel)[:2]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(_CONNECT_TIMEOUT_SECONDS)
+        connection.connect(address)
+        return get_peer_credentials(connection)[:2]
 
 
 def get_peer_credentials(connection: socket.socket) -> tuple[int, int, int]:
-    """The process, user and group at the other end of a local socket, by the kernel's word."""
+    """Return the process, user and group ID of a Unix socket's peer, as reported by the kernel."""
     raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     return struct.unpack("3i", raw)
 
 
-def read_until(end: bytes, connection: socket.socket, seconds: float, most_bytes: int) -> bytes:
-    """What comes until `end` or the limit; raises `OSError` if all of it takes longer."""
-    deadline, text = time.monotonic() + seconds, b""
-    while end not in text and len(text) < most_bytes:
-        if (left := deadline - time.monotonic()) <= 0:
+def read_until(
+    delimiter: bytes, connection: socket.socket, timeout_seconds: float, max_bytes: int
+) -> bytes:
+    """Read until `delimiter` or at least `max_bytes` have arrived, or the peer closes the socket.
+
+    Return all received data, which may extend past the delimiter.
+
+    Raises:
+        OSError: The connection failed, or all reads together exceeded `timeout_seconds`.
+    """
+    deadline = time.monotonic() + timeout_seconds
+    received = b""
+    while delimiter not in received and len(received) < max_bytes:
+        remaining_seconds = deadline - time.monotonic()
+        if remaining_seconds <= 0:
             raise socket.timeout("timed out")
-        connection.settimeout(left)
-        if not (part := connection.recv(most_bytes)):
+        connection.settimeout(remaining_seconds)
+        chunk = connection.recv(max_bytes)
+        if not chunk:
             break
-        text += part
-    return text
-
-
-_STATUS_LINE = re.compile(rb"[ \t]*HTTP/[0-9](?:\.[0-9]+)?[ \t]+([1-9][0-9][0-9])\s")
+        received += chunk
+    return received
 
 
 class HttpHeadReader:
-    """Reads the head of one message.
+    """Reads the first line and the headers of one HTTP/1 message, within a time and size limit.
+
+    The parser accepts what `http.client` and curl accept: a line may end with a bare LF, the reason
+    phrase is optional, and interim (1xx) responses are skipped. `http.client` itself is not used,
+    because it limits the time of each read and not the time of the whole response.
 
     Each method raises `OSError` if the connection fails or a limit is reached.
     """
@@ -265,7 +289,9 @@ Result = TypeVar("Result")
 
 
 class Worker(Generic[Result]):
-    """Runs one call at a time in a single background thread. Use it from one thread.
+    """Puts a time limit on calls that cannot be interrupted, such as calls into a C library.
+
+    The calls run one at a time in a single background thread. Use a `Worker` from one thread.
 
     A call that times out keeps running. No other call starts until it has returned, so a library
     that hangs costs one thread and is never entered twice. The late result is discarded.
@@ -285,7 +311,7 @@ class Worker(Generic[Result]):
         """
         try:
             if self._is_overdue:
-                self._results.get_nowait()
+                self._results.get_nowait()  # Raises `Empty` if the late call is still running.
             self._requests.put(function)
             result = self._results.get(timeout=timeout_seconds)
         except queue.Empty:

@@ -1,4 +1,4 @@
-"""Settings: read once, checked as a whole, every problem in one message."""
+"""Loading and validation of the agent's settings."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from eip_agent.config import Settings, SettingsError, load_settings
 from support.agent.fake_node import ROOT, SOURCE_DIRS
 
-NEEDED = "[agent]\ncluster_id = c\nbus = b\ntable = tab\n"
+MINIMAL_CONFIG = "[agent]\ncluster_id = c\nbus = b\ntable = tab\n"
 
 
 def load(tmp_path: Path, text: str, **environ: str) -> Settings:
@@ -19,24 +19,26 @@ def load(tmp_path: Path, text: str, **environ: str) -> Settings:
     return load_settings(str(path), environ)
 
 
-def test_the_shipped_sample_is_valid_once_the_three_settings_that_it_asks_for_are_there() -> None:
+def test_sample_configuration_is_valid_with_the_three_required_settings() -> None:
     path = ROOT / "node_agent/etc/eip-agent.conf"
-    with pytest.raises(SettingsError, match=r"cluster_id: needed.*bus: needed.*table: needed"):
+    with pytest.raises(
+        SettingsError, match=r"cluster_id: required.*bus: required.*table: required"
+    ):
         load_settings(str(path), {"EIP_AGENT_NODE_NAME": "n1"})
-    own = {"NODE_NAME": "n1", "CLUSTER_ID": "web", "BUS": "eip-arbiter", "TABLE": "state"}
-    settings = load_settings(str(path), {f"EIP_AGENT_{k}": v for k, v in own.items()})
+    overrides = {"NODE_NAME": "n1", "CLUSTER_ID": "web", "BUS": "eip-arbiter", "TABLE": "state"}
+    settings = load_settings(str(path), {f"EIP_AGENT_{k}": v for k, v in overrides.items()})
     assert settings.cluster_id == "web"
-    shown = {line.lstrip("#").split(" =")[0] for line in path.read_text().splitlines()}
-    assert set(Settings.__dataclass_fields__) <= shown
+    documented = {line.lstrip("#").split(" =")[0] for line in path.read_text().splitlines()}
+    assert set(Settings.__dataclass_fields__) <= documented
 
 
-def test_every_problem_is_in_one_message(tmp_path: Path) -> None:
+def test_all_errors_are_reported_in_one_message(tmp_path: Path) -> None:
     text = (
         "[agent]\nreport_seconds = 1\nfast_report_seconds = 2\nclaim_seconds = x\nfoo = 1\n[bar]\n"
     )
     with pytest.raises(SettingsError) as caught:
         load(tmp_path, text, EIP_AGENT_SOCKET="relative")
-    for word in (
+    for name in (
         "cluster_id",
         "bus",
         "table",
@@ -45,14 +47,14 @@ def test_every_problem_is_in_one_message(tmp_path: Path) -> None:
         "foo",
         "bar",
     ):
-        assert word in str(caught.value)
+        assert name in str(caught.value)
     assert "socket: 'relative' is not an absolute path" in str(caught.value)
 
 
-def test_the_environment_overrides_the_file(tmp_path: Path) -> None:
+def test_environment_overrides_the_file(tmp_path: Path) -> None:
     settings = load(
         tmp_path,
-        NEEDED + "report_seconds = 20\n",
+        MINIMAL_CONFIG + "report_seconds = 20\n",
         EIP_AGENT_REPORT_SECONDS="30",
         EIP_AGENT_RESOURCES="eip, web",
         AWS_EC2_METADATA_SERVICE_ENDPOINT="http://127.0.0.1:9",
@@ -61,24 +63,24 @@ def test_the_environment_overrides_the_file(tmp_path: Path) -> None:
     assert settings.metadata_endpoint == "http://127.0.0.1:9"
 
 
-def test_each_service_may_have_an_endpoint_of_its_own(tmp_path: Path) -> None:
+def test_service_endpoints_come_from_the_file_or_from_aws_variables(tmp_path: Path) -> None:
     events = "https://vpce-0a.events.eu-central-1.vpce.amazonaws.com"
     dynamodb = "https://vpce-0b.dynamodb.eu-central-1.vpce.amazonaws.com"
     lines = f"endpoint_url_events = {events}\nendpoint_url_dynamodb = {dynamodb}\n"
-    settings = load(tmp_path, NEEDED + lines)
+    settings = load(tmp_path, MINIMAL_CONFIG + lines)
     assert (settings.endpoint_url_events, settings.endpoint_url_dynamodb) == (events, dynamodb)
     settings = load(
         tmp_path,
-        NEEDED + "endpoint_url_dynamodb = https://file.example\n",
+        MINIMAL_CONFIG + "endpoint_url_dynamodb = https://file.example\n",
         AWS_ENDPOINT_URL_EVENTS=events,
         AWS_ENDPOINT_URL_DYNAMODB=dynamodb,
     )
-    assert settings.endpoint_url_events == events, "as AWS's own tools have it"
-    assert settings.endpoint_url_dynamodb == "https://file.example", "the file comes first"
+    assert settings.endpoint_url_events == events, "the AWS variable provides the default"
+    assert settings.endpoint_url_dynamodb == "https://file.example", "the file overrides it"
 
 
 @pytest.mark.parametrize(
-    ("line", "says"),
+    ("line", "message"),
     [
         ("cluster_id = my cluster", "cluster_id: 'my cluster' is not 1 to 64 letters"),
         ("bus = arn:aws:events:eu-central-1:1234:event-bus/x y", "event-bus/x y' is not the name"),
@@ -90,10 +92,13 @@ def test_each_service_may_have_an_endpoint_of_its_own(tmp_path: Path) -> None:
         ("region = Frankfurt", "region: 'Frankfurt' is not the name of a region"),
         ("endpoints = ipv6", "endpoints: 'ipv6' is not one of auto, ipv4, dualstack"),
         ("metadata_endpoint = 169.254.169.254", "metadata_endpoint: '169.254.169.254' is not"),
-        ("resources = a b a", "resources: 'a' is named twice"),
-        ("resources =", "resources: it names 0, and 1 to "),
-        ("fast_report_seconds = 10", "fast_report_seconds: 10 is not less than report_seconds, 10"),
-        ("claim_seconds = 2", "claim_seconds: 2 is more than fast_report_seconds, 1"),
+        ("resources = a b a", "resources: 'a' is listed more than once"),
+        ("resources =", "resources: found 0 names, expected 1 to "),
+        (
+            "fast_report_seconds = 10",
+            "fast_report_seconds: 10 is not less than report_seconds (10)",
+        ),
+        ("claim_seconds = 2", "claim_seconds: 2 is more than fast_report_seconds (1)"),
         ("claim_seconds = 0.01", "claim_seconds: 0.01 is less than 0.1"),
         ("read_seconds = 9.9", "connect_seconds + read_seconds: 10.4 is not less than"),
         ("socket = run/x", "socket: 'run/x' is not an absolute path"),
@@ -103,24 +108,27 @@ def test_each_service_may_have_an_endpoint_of_its_own(tmp_path: Path) -> None:
         ("health_units = web.service web", "health_units: 'web' is not the name of a unit"),
         ("health_tcp = a:1 a", "health_tcp: 'a' is not host:port"),
         ("health_http = https://x", "health_http: 'https://x' is not an http URL"),
-        (f"health_units = {' '.join(f'u{n}.service' for n in range(17))}", "17 in all, and 16 at"),
+        (
+            f"health_units = {' '.join(f'u{n}.service' for n in range(17))}",
+            "17 checks exceed the limit of 16",
+        ),
         ("metrics_file = /run/eip-agent/metrics", "/metrics' is not an absolute path that ends in"),
         ("metrics_port = 0.0.0.0:80", "metrics_port: '0.0.0.0:80' is not a port"),
     ],
 )
-def test_each_problem_names_the_setting_and_its_value(tmp_path: Path, line: str, says: str) -> None:
+def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, message: str) -> None:
     name = line.partition(" =")[0]
-    lines = [given for given in NEEDED.splitlines() if given.partition(" =")[0] != name]
+    lines = [given for given in MINIMAL_CONFIG.splitlines() if given.partition(" =")[0] != name]
     with pytest.raises(SettingsError) as caught:
         load(tmp_path, "\n".join([*lines, line]))
-    assert says in str(caught.value)
-    assert "needed, " not in str(caught.value), "it is there"
+    assert message in str(caught.value)
+    assert ": required" not in str(caught.value), "an invalid setting is not also missing"
 
 
-def test_health_checks_are_read(tmp_path: Path) -> None:
+def test_health_check_settings_are_parsed(tmp_path: Path) -> None:
     settings = load(
         tmp_path,
-        NEEDED + "health_units = postgresql@15-main.service, dev-disk-by\\x2did.mount\n"
+        MINIMAL_CONFIG + "health_units = postgresql@15-main.service, dev-disk-by\\x2did.mount\n"
         "health_tcp = [::1]:5432 db.local:65535\n"
         "health_http = http://127.0.0.1:8080/healthz?full=1 http://localhost\n"
         "health_failures = 5\n",
@@ -156,21 +164,21 @@ def test_health_checks_are_read(tmp_path: Path) -> None:
         f"health_units = {' '.join(f'u{n}.service' for n in range(17))}",
     ],
 )
-def test_contradictions_and_nonsense_are_refused(tmp_path: Path, line: str) -> None:
+def test_invalid_or_conflicting_settings_are_rejected(tmp_path: Path, line: str) -> None:
     with pytest.raises(SettingsError):
-        load(tmp_path, f"{NEEDED}{line}\n")
+        load(tmp_path, f"{MINIMAL_CONFIG}{line}\n")
 
 
-def test_wrong_settings_end_the_service_for_good(tmp_path: Path) -> None:
-    done = subprocess.run(
+def test_invalid_configuration_exits_with_a_status_that_prevents_a_restart(tmp_path: Path) -> None:
+    result = subprocess.run(
         [sys.executable, "-m", "eip_agent", "run", "--config", str(tmp_path / "none")],
         env={"PYTHONPATH": ":".join(str(ROOT / part) for part in SOURCE_DIRS)},
         capture_output=True,
         check=False,
         text=True,
     )
-    assert done.returncode == 78
-    assert "cannot be read" in done.stderr
+    assert result.returncode == 78
+    assert "cannot be read" in result.stderr
     assert (
         "RestartPreventExitStatus=78" in (ROOT / "node_agent/systemd/eip-agent.service").read_text()
     )

@@ -72,5 +72,5 @@ def test_health_check_sends_http_1_1_and_does_not_keep_the_connection() -> None:
 def test_proxy_tunnel_opens_after_any_valid_success_response(name: str) -> None:
     response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
     with fake_server(SUCCESSES[name], [response]) as (url, _):
-        channel = HttpConnection("http://aws.invalid", 10.0, 10.0, proxy=url)
-        assert channel.request("GET", "/", None, {}) == (200, b"{}")
+        connection = HttpConnection("http://aws.invalid", 10.0, 10.0, proxy=url)
+        assert connection.request("GET", "/", None, {}) == (200, b"{}")

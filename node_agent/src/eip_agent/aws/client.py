@@ -1,10 +1,10 @@
-"""Signed JSON calls to one AWS service.
+"""Signed JSON calls to an AWS service or to a Lambda function URL.
 
-One AWS service, or a function's URL, spoken to in JSON and signed by hand.
+This module implements Signature Version 4 for `POST /` without a query string, and the tests
+compare the result with botocore's. The docstring of `aws.http` gives the measured reasons why the
+agent does not use botocore itself.
 
-Signature Version 4 for a POST without a query, as AWS's guide describes it; the tests compare it
-with botocore's signer. Where one way to the service is dead, or the dual-stack name refuses, the
-other way is tried; no other retry and no waiting lives here.
+A call may fall back to a second endpoint. Any further retries and backoff are up to the caller.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from typing import Any, Protocol
 
 from eip_contract.validation import parse_json_object
@@ -34,42 +35,51 @@ from eip_agent.config import Settings
 from eip_agent.system import REAL_SYSTEM, System
 
 FUNCTION_TIMEOUT_SECONDS = 9
-"""The function behind the URL answers once EC2 has moved the address; Lambda ends it after this."""
-_OK, _SERVER_ERROR = 200, 500
+"""The Lambda timeout of the arbiter's function, which responds only after EC2 has moved the IP."""
 
 
 class AwsClock:
-    """AWS's time, by the dates of its answers; this machine's own until there is one.
+    """The time on AWS, derived from the `Date` headers of responses.
 
-    Orders end by AWS's time, and a signature is taken from a machine that is minutes off.
+    The node's clock may be wrong. Failover requests expire by AWS's time, and AWS rejects a
+    signature whose timestamp is too far off. Until the first response, the node's clock is used.
     """
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
-        self._epoch_at_0: float | None = None
+        # AWS's time minus the monotonic clock, so that setting the node's clock has no effect.
+        self._offset_seconds: float | None = None
 
     @property
     def is_synchronized(self) -> bool:
-        """Whether an answer has told the time so far."""
-        return self._epoch_at_0 is not None
+        """Return True if the clock has been set from a response."""
+        return self._offset_seconds is not None
 
     def synchronize(self, date: str) -> None:
-        """Takes an answer's `Date` in; one that cannot be read changes nothing."""
+        """Set the clock from an HTTP `Date` header. Ignore a missing or invalid date."""
         try:
-            self._epoch_at_0 = parsedate_to_datetime(date).timestamp() - self._system.monotonic()
+            aws_time = parsedate_to_datetime(date).timestamp()
         except (TypeError, ValueError, IndexError, OverflowError, OSError):
             return
+        self._offset_seconds = aws_time - self._system.monotonic()
 
     def now_ms(self) -> int:
-        """Milliseconds since the epoch, to a second."""
-        if self._epoch_at_0 is None:
+        """Return the milliseconds since the epoch, accurate to about one second."""
+        if self._offset_seconds is None:
             return int(self._system.time() * 1000)
-        return int((self._epoch_at_0 + self._system.monotonic()) * 1000)
+        return int((self._offset_seconds + self._system.monotonic()) * 1000)
 
 
 @dataclass(frozen=True)
 class Credentials:
-    """Keys to sign with; `expires_at` in seconds since the epoch, None for keys that stay."""
+    """AWS credentials for signing requests.
+
+    Attributes:
+        access_key: The access key ID.
+        secret_key: The secret access key.
+        token: The session token of temporary credentials, or None.
+        expires_at: The expiration in seconds since the epoch, or None if none is known.
+    """
 
     access_key: str
     secret_key: str
@@ -78,102 +88,128 @@ class Credentials:
 
 
 class CredentialProvider(Protocol):
-    """Where the credentials come from."""
+    """A source of AWS credentials."""
 
     def current(self) -> Credentials:
-        """Credentials to sign with now."""
+        """Return the current credentials, or raise `AwsError` if there are none."""
 
 
 class ServiceClient:
-    """One AWS service in one region, spoken to in AWS's JSON protocol; for one thread.
-
-    `version` is the protocol's; "" for a function's URL, which takes any JSON.
-    """
+    """A client for one AWS service that uses AWS's JSON protocol. Use it from one thread."""
 
     def __init__(
         self,
         service: str,
         version: str,
         settings: Settings,
-        keyring: CredentialProvider,
+        credentials: CredentialProvider,
         clock: AwsClock,
     ) -> None:
-        self._ways = EndpointSelector(service, settings)
-        self._channels: dict[Endpoint, HttpConnection] = {}
-        read_seconds = settings.read_seconds + (0 if version else FUNCTION_TIMEOUT_SECONDS)
-        self._seconds = settings.connect_seconds, read_seconds
+        """Create a client. It connects on the first call.
+
+        Args:
+            service: The name in URLs and signatures, such as "events"; "lambda" for a function URL.
+            version: The JSON protocol version, "1.0" or "1.1"; "" for a function URL's plain JSON.
+            settings: The region, the endpoints and the timeouts.
+            credentials: The source of credentials, which is consulted for each call.
+            clock: The clock for signatures. Each response synchronizes it.
+        """
         self._service, self._version, self._region = service, version, settings.region
-        self._keyring, self._clock = keyring, clock
+        self._credentials, self._clock = credentials, clock
+        self._endpoints = EndpointSelector(service, settings)
+        self._connections: dict[Endpoint, HttpConnection] = {}
+        self._connect_seconds = settings.connect_seconds
+        self._read_seconds = settings.read_seconds
+        if not version:
+            self._read_seconds += FUNCTION_TIMEOUT_SECONDS
 
     def call(self, target: str, request: Mapping[str, Any]) -> dict[str, Any]:
-        """The decoded answer; a function's URL has no operation to name as `target`.
+        """Call an operation, and return the decoded JSON response.
+
+        The fallback endpoint, if there is one, is tried if the preferred endpoint is unreachable
+        or may not support the operation.
+
+        Args:
+            target: The operation, such as "AWSEvents.PutEvents". Ignored for a function URL.
+            request: The parameters of the operation.
 
         Raises:
-            ExchangeError: no answer, or AWS refused; `kind` says which.
+            AwsError: There are no credentials, no response arrived, or AWS returned an error.
         """
         body = json.dumps(request).encode()
-        keys = self._keyring.current()
-        first, *others = self._ways.order()
+        credentials = self._credentials.current()
+        preferred, *fallbacks = self._endpoints.order()
         try:
-            return self._call_by(first, keys, target, body)
+            return self._call_endpoint(preferred, credentials, target, body)
         except AwsError as error:
-            # AWS's guide says in one place that PutEvents fails by the dual-stack name.
-            is_doubted = first.family == socket.AF_INET6 and self._service == "events"
-            by_name = is_doubted and error.kind in ("refused", "http")
-            if not others or not (by_name or error.kind in UNREACHABLE_KINDS):
+            dualstack_error = error if self._may_be_unsupported(preferred, error) else None
+            should_fall_back = dualstack_error is not None or error.kind in UNREACHABLE_KINDS
+            if not fallbacks or not should_fall_back:
                 raise
-            refusal = error if by_name else None
         try:
-            answer = self._call_by(others[0], keys, target, body)
+            response = self._call_endpoint(fallbacks[0], credentials, target, body)
         except AwsError as error:
-            raise (refusal or error) from error.__cause__
-        # One error of a server is no reason to give up the way that outlives a move.
-        if refusal and refusal.kind == "refused":
-            self._ways.failed(first)
-        return answer
-
-    def _call_by(
-        self, way: Endpoint, keys: Credentials, target: str, body: bytes
-    ) -> dict[str, Any]:
-        channel = self._channel(way)
-        try:
-            status, answer = self._ask(channel, keys, target, body)
-        except AwsError:
-            self._ways.failed(way)
-            raise
-        # A refusal tells the time as well: a request that is signed minutes off is refused.
-        self._clock.synchronize(channel.server_date)
-        try:
-            decoded = parse_json_object(answer)
-        except ValueError as error:
-            if status == _OK:
-                message = f"the answer cannot be read: {error}"
-                raise AwsError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
-            decoded = {}
-        if status == _OK:
-            return decoded
-        raise _refusal(self._service, status, decoded)
+            # If AWS responded to the first attempt, that response explains the failure best.
+            raise (dualstack_error or error) from error.__cause__
+        # Prefer IPv4 from now on only if the dual-stack endpoint refused the request. One server
+        # error is no reason to give up IPv6, which keeps working when an Elastic IP moves.
+        if dualstack_error and dualstack_error.kind == "refused":
+            self._endpoints.record_failure(preferred)
+        return response
 
     def close_ipv4_connections(self) -> None:
-        """Has no kept connection over IPv4 used again; from any thread."""
-        for channel in list(self._channels.values()):
-            channel.close_ipv4_connections()
+        """Close IPv4 connections after the node's public address has changed. Thread-safe."""
+        for connection in list(self._connections.values()):
+            connection.close_ipv4_connections()
 
-    def _channel(self, way: Endpoint) -> HttpConnection:
-        if way not in self._channels:
-            self._channels[way] = HttpConnection(way.url, *self._seconds, way.family, way.proxy)
-        return self._channels[way]
+    def _may_be_unsupported(self, endpoint: Endpoint, error: AwsError) -> bool:
+        """Return True if `error` is an error response from EventBridge's dual-stack endpoint.
 
-    def _ask(
-        self, channel: HttpConnection, keys: Credentials, target: str, body: bytes
-    ) -> tuple[int, bytes]:
-        headers = {"content-type": "application/json", "host": channel.host}
+        One passage of AWS's documentation states that PutEvents fails on that endpoint.
+        """
+        is_dualstack = endpoint.family == socket.AF_INET6
+        return self._service == "events" and is_dualstack and error.kind in ("refused", "http")
+
+    def _call_endpoint(
+        self, endpoint: Endpoint, credentials: Credentials, target: str, body: bytes
+    ) -> dict[str, Any]:
+        """Send the request to one endpoint, which is ranked last if it does not respond."""
+        connection = self._get_connection(endpoint)
+        headers = self._build_headers(connection.host, credentials, target, body)
+        try:
+            status, response_body = connection.request("POST", "/", body, headers)
+        except AwsError:
+            self._endpoints.record_failure(endpoint)
+            raise
+        # Error responses also set the clock, because a wrong clock may have caused the error.
+        self._clock.synchronize(connection.server_date)
+        try:
+            response = parse_json_object(response_body)
+        except ValueError as error:
+            if status == HTTPStatus.OK:
+                message = f"the response cannot be read: {error}"
+                raise AwsError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
+            response = {}
+        if status != HTTPStatus.OK:
+            raise _build_error(self._service, status, response)
+        return response
+
+    def _get_connection(self, endpoint: Endpoint) -> HttpConnection:
+        if endpoint not in self._connections:
+            timeouts = self._connect_seconds, self._read_seconds
+            connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
+            self._connections[endpoint] = connection
+        return self._connections[endpoint]
+
+    def _build_headers(
+        self, host: str, credentials: Credentials, target: str, body: bytes
+    ) -> dict[str, str]:
+        headers = {"content-type": "application/json", "host": host}
         if self._version:
             headers["content-type"] = f"application/x-amz-json-{self._version}"
             headers["x-amz-target"] = target
         scope = (self._region, self._service)
-        headers = sign_request(keys, scope, headers, body, self._clock.now_ms() / 1000)
-        return channel.request("POST", "/", body, headers)
+        return sign_request(credentials, scope, headers, body, self._clock.now_ms() / 1000)
 
 
 def sign_request(
@@ -183,42 +219,57 @@ def sign_request(
     body: bytes,
     now: float,
 ) -> dict[str, str]:
-    """Adds Signature Version 4 to a `POST /`; `scope` is region and service, `now` epoch seconds.
+    """Return the headers of a `POST /` request with Signature Version 4 added.
 
-    All given headers are signed and must be in lower case, `host` among them.
+    See https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
+
+    Args:
+        credentials: The credentials to sign with.
+        scope: The region and the service name.
+        headers: The headers to sign, including `host`. Their names must be lowercase.
+        body: The request body.
+        now: The signing time, in seconds since the epoch.
     """
-    stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
-    signed = {**headers, "x-amz-date": stamp}
+    timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
+    signed = {**headers, "x-amz-date": timestamp}
     if credentials.token:
         signed["x-amz-security-token"] = credentials.token
     names = sorted(signed)
-    lines = [f"{name}:{signed[name]}" for name in names]
-    payload = hashlib.sha256(body).hexdigest()
-    canonical = "\n".join(["POST", "/", "", *lines, "", ";".join(names), payload])
-    credential_scope = f"{stamp[:8]}/{scope[0]}/{scope[1]}/aws4_request"
-    digest = hashlib.sha256(canonical.encode()).hexdigest()
-    to_sign = f"AWS4-HMAC-SHA256\n{stamp}\n{credential_scope}\n{digest}"
+    header_names = ";".join(names)
+    header_lines = "".join(f"{name}:{signed[name]}\n" for name in names)
+    body_hash = hashlib.sha256(body).hexdigest()
+    canonical_request = f"POST\n/\n\n{header_lines}\n{header_names}\n{body_hash}"
+
+    region, service = scope
+    date = timestamp[:8]
+    credential_scope = f"{date}/{region}/{service}/aws4_request"
+    request_hash = hashlib.sha256(canonical_request.encode()).hexdigest()
+    string_to_sign = f"AWS4-HMAC-SHA256\n{timestamp}\n{credential_scope}\n{request_hash}"
+
     key = f"AWS4{credentials.secret_key}".encode()
     for part in credential_scope.split("/"):
         key = hmac.new(key, part.encode(), hashlib.sha256).digest()
-    signature = hmac.new(key, to_sign.encode(), hashlib.sha256).hexdigest()
+    signature = hmac.new(key, string_to_sign.encode(), hashlib.sha256).hexdigest()
     signed["authorization"] = (
         f"AWS4-HMAC-SHA256 Credential={credentials.access_key}/{credential_scope}, "
-        f"SignedHeaders={';'.join(names)}, Signature={signature}"
+        f"SignedHeaders={header_names}, Signature={signature}"
     )
     return signed
 
 
-def _refusal(service: str, status: int, answer: Mapping[str, Any]) -> AwsError:
-    error_type = str(answer.get("__type", "")).rpartition("#")[2]
-    message = str(answer.get("message") or answer.get("Message") or "")
+def _build_error(service: str, status: int, response: Mapping[str, Any]) -> AwsError:
+    """Convert an error response to an `AwsError`. `response` is empty if it was not JSON."""
+    # The type may have a namespace, as in "com.amazon.coral.service#ThrottlingException".
+    error_type = str(response.get("__type", "")).rpartition("#")[2]
+    message = str(response.get("message") or response.get("Message") or "")
     classify = classify_function_error if service == "lambda" else classify_aws_error
     code = classify(status, error_type, message)
     if code is ErrorCode.THROTTLED:
         kind = "throttled"
     else:
-        kind = "http" if status >= _SERVER_ERROR else "refused"
-    return AwsError(kind, f"{error_type or f'HTTP {status}'} {message}".strip(), code)
+        kind = "http" if status >= HTTPStatus.INTERNAL_SERVER_ERROR else "refused"
+    label = error_type or f"HTTP {status}"
+    return AwsError(kind, f"{label} {message}".strip(), code)
 
 
 def read_environment_credentials() -> Credentials | None:

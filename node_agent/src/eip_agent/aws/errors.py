@@ -1,6 +1,4 @@
-"""Codes for the ways in which a call to AWS or to IMDS can fail.
-
-Codes for the ways in which a call to AWS or to IMDS can fail.
+"""Error codes for failed calls to AWS or to the instance metadata service (IMDS).
 
 A failure is classified once, where it occurs. Retries, the status socket and the doctor use the
 code. The message is only displayed.
@@ -17,7 +15,7 @@ from http import HTTPStatus
 class ErrorCode(str, Enum):
     """The cause of a failed call. The values appear in `eip-agent status --json`."""
 
-    # General causes. Each is also a `kind` of `ExchangeError`, and that kind's default code.
+    # General causes. Each is also a `kind` of `AwsError`, and that kind's default code.
     DNS = "dns"
     CONNECT = "connect"
     TLS = "tls"
@@ -168,8 +166,10 @@ _BY_VERIFY_CODE = {
 def classify_aws_error(status: int, aws_code: str, aws_message: str) -> ErrorCode:
     """Classify an error response of an AWS service. `aws_code` is empty if it has none."""
     if code := _BY_AWS_CODE.get(aws_code.removesuffix("Exception")):
-        phrases = _BY_AWS_MESSAGE.get(code, {})
-        return next((phrases[each] for each in phrases if each in aws_message.lower()), code)
+        for phrase, specific_code in _BY_AWS_MESSAGE.get(code, {}).items():
+            if phrase in aws_message.lower():
+                return specific_code
+        return code
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         return ErrorCode.THROTTLED
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:

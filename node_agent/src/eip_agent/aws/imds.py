@@ -1,9 +1,7 @@
-"""The instance metadata service (IMDSv2): identity, addresses and credentials.
+"""The EC2 instance metadata service (IMDSv2): identity, addresses, tags and credentials.
 
-The instance metadata service, version 2: who this instance is, its addresses, its credentials.
-
-The session token is kept and renewed; every question is answered within a second or given up.
-Each raises `AwsError` if the service does not answer, or with something else.
+Each HTTP request has one second to connect and one second to complete. The methods of `ImdsClient`
+raise `AwsError` if IMDS does not respond in time, or returns an error or invalid data.
 """
 
 from __future__ import annotations
@@ -12,6 +10,7 @@ import calendar
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any, Protocol
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, IPV4_PATTERN, parse_json_object
@@ -20,22 +19,30 @@ from eip_agent.aws.client import AwsClock, Credentials
 from eip_agent.aws.errors import ErrorCode, classify_imds_status
 from eip_agent.aws.http import DEFAULT_DOMAIN, AwsError, HttpConnection, get_partition_domain
 
-_TOKEN_SECONDS = 21_600
-_OK, _UNAUTHORIZED, _NOT_FOUND = 200, 401, 404
-_MACS = "meta-data/network/interfaces/macs/"
-_ROLES = "meta-data/iam/security-credentials/"
+_TOKEN_TTL_SECONDS = 21_600
+_MACS_PATH = "meta-data/network/interfaces/macs/"
+_ROLES_PATH = "meta-data/iam/security-credentials/"
 _SUCCESS = "Success"
 _ROLE_ERRORS = {
     "AssumeRoleUnauthorizedAccess": ErrorCode.ROLE_NOT_ASSUMABLE,
     "InstanceProfileNotFound": ErrorCode.NO_ROLE,
 }
-_TAGS = "meta-data/tags/instance/"
-_WORD = re.compile(r"[!-~]+\Z")
+_TAGS_PATH = "meta-data/tags/instance/"
+_SAFE_STRING = re.compile(r"[!-~]+\Z")
 
 
 @dataclass(frozen=True)
 class Identity:
-    """This instance, in AWS's words; `domain` is that of its partition's names."""
+    """The identity and location of this EC2 instance.
+
+    Attributes:
+        instance_id: The instance ID.
+        region: The region, such as "eu-central-1".
+        availability_zone: The Availability Zone, such as "eu-central-1a".
+        account: The AWS account ID.
+        partition: The AWS partition, such as "aws" or "aws-cn".
+        domain: The domain of the partition's service endpoints, such as "amazonaws.com".
+    """
 
     instance_id: str
     region: str
@@ -47,9 +54,12 @@ class Identity:
 
 @dataclass(frozen=True)
 class Interface:
-    """One network interface: its private addresses, the primary one first, and who is public.
+    """A network interface of this instance.
 
-    `public` maps a public address to the private one that it belongs to.
+    Attributes:
+        private_ips: The private IPv4 addresses, with the primary address first.
+        public: Maps each public IPv4 address to the private address that it is associated with.
+        interface_id: The ID of the interface, or "" if IMDS did not return it.
     """
 
     private_ips: tuple[str, ...]
@@ -71,45 +81,6 @@ class InstanceMetadata(Protocol):
         """Return the credentials of this instance's role."""
 
 
-class _Session:
-    """One connection to IMDS and its session token. Use it from one thread at a time."""
-
-    def __init__(self, endpoint: str) -> None:
-        self.channel = HttpConnection(endpoint, connect_seconds=1.0, read_seconds=1.0)
-        self._token = ""
-
-    def get(self, path: str, *, missing: str | None = None) -> str:
-        """Return the text at `path`. If `missing` is given, return it instead of a 404 error."""
-        if not self._token:
-            self._renew_token()
-        status, body = self._read(path)
-        if status == _UNAUTHORIZED:
-            self._renew_token()
-            status, body = self._read(path)
-        if status == _NOT_FOUND and missing is not None:
-            return missing
-        if status != _OK:
-            message = f"the metadata service answers {status} to {path}"
-            raise AwsError("http", message, classify_imds_status(status))
-        return body.decode("utf-8", "replace")
-
-    def _read(self, path: str) -> tuple[int, bytes]:
-        headers = {"X-aws-ec2-metadata-token": self._token}
-        return self.channel.request("GET", f"/latest/{path}", None, headers)
-
-    def _renew_token(self) -> None:
-        headers = {"X-aws-ec2-metadata-token-ttl-seconds": str(_TOKEN_SECONDS)}
-        status, body = self.channel.request("PUT", "/latest/api/token", None, headers)
-        if status != _OK:
-            message = f"the metadata service gives no token ({status})"
-            raise AwsError("http", message, classify_imds_status(status))
-        token = body.decode("ascii", "replace").strip()
-        # A token that cannot be sent in a header never gets the 401 that would replace it.
-        if not _WORD.match(token):
-            raise AwsError("http", "the metadata service returned an invalid token")
-        self._token = token
-
-
 class ImdsClient:
     """Reads from IMDS at one endpoint.
 
@@ -122,19 +93,19 @@ class ImdsClient:
 
     @property
     def server_date(self) -> str:
-        """The date of the last answer, empty where there was none."""
-        return self._session.channel.server_date
+        """Return the `Date` header of the last response, or "" if there was none."""
+        return self._session.connection.server_date
 
     def identity(self) -> Identity:
-        """Who this instance is."""
+        """Return this instance's identity and location."""
         try:
             document = parse_json_object(self._session.get("dynamic/instance-identity/document"))
-            region = _word(document, "region")
+            region = _get_safe_string(document, "region")
             identity = Identity(
-                instance_id=_word(document, "instanceId"),
+                instance_id=_get_safe_string(document, "instanceId"),
                 region=region,
-                availability_zone=_word(document, "availabilityZone"),
-                account=_word(document, "accountId"),
+                availability_zone=_get_safe_string(document, "availabilityZone"),
+                account=_get_safe_string(document, "accountId"),
                 partition=self._session.get("meta-data/services/partition"),
                 domain=self._session.get("meta-data/services/domain", missing="").strip()
                 or get_partition_domain(region),
@@ -142,108 +113,165 @@ class ImdsClient:
         except ValueError as error:
             raise AwsError("http", "the identity document cannot be read") from error
         if not INSTANCE_ID_PATTERN.match(identity.instance_id):
-            raise AwsError("http", f"{identity.instance_id!a} is not an instance id")
+            raise AwsError("http", f"{identity.instance_id!a} is not an instance ID")
         return identity
 
     def public_ips(self) -> tuple[str, ...]:
-        """The public addresses bound to this instance's interfaces, sorted."""
-        found: set[str] = set()
-        for mac in self._session.get(_MACS).split():
-            found.update(
-                self._session.get(f"{_MACS}{mac.rstrip('/')}/public-ipv4s", missing="").split()
-            )
-        return tuple(sorted(ip for ip in found if IPV4_PATTERN.match(ip)))
+        """Return the public IPv4 addresses of all network interfaces, sorted."""
+        ips: set[str] = set()
+        for mac in self._list_directory(_MACS_PATH):
+            ips.update(self._session.get(f"{_MACS_PATH}{mac}/public-ipv4s", missing="").split())
+        return tuple(sorted(ip for ip in ips if IPV4_PATTERN.match(ip)))
 
     def interfaces(self) -> tuple[Interface, ...]:
-        """All network interfaces of this instance."""
-        found = []
-        for mac in self._session.get(_MACS).split():
-            at = f"{_MACS}{mac.rstrip('/')}"
-            names = self._session.get(f"{at}/ipv4-associations/", missing="").split()
-            public = {
-                ip: self._session.get(f"{at}/ipv4-associations/{ip}", missing="").strip()
-                for ip in (name.rstrip("/") for name in names)
-            }
-            private = self._session.get(f"{at}/local-ipv4s", missing="").split()
-            interface_id = self._session.get(f"{at}/interface-id", missing="").strip()
-            found.append(Interface(tuple(private), public, interface_id))
-        return tuple(found)
+        """Return all network interfaces of this instance."""
+        return tuple(self._read_interface(mac) for mac in self._list_directory(_MACS_PATH))
 
     def tag(self, key: str) -> str | None:
-        """An instance tag's value, empty when it is not set; None when tags are not shown."""
-        keys = self._session.get(_TAGS, missing="").split()
+        """Return the value of an instance tag, "" if it is not set, or None if IMDS has no tags."""
+        keys = self._session.get(_TAGS_PATH, missing="").split()
         if not keys:
             return None
-        return self._session.get(f"{_TAGS}{key}", missing="") if key in keys else ""
+        return self._session.get(f"{_TAGS_PATH}{key}", missing="") if key in keys else ""
 
     def credentials(self) -> Credentials:
-        """Keys of the instance's role; it is an error that it has none."""
-        role = self._credential_session.get(_ROLES, missing="").strip()
+        """Return the credentials of the instance role. An instance without a role is an error."""
+        role = self._credential_session.get(_ROLES_PATH, missing="").strip()
         if not role:
             raise AwsError("credentials", "this instance has no IAM role", ErrorCode.NO_ROLE)
         try:
-            raw = parse_json_object(self._credential_session.get(_ROLES + role))
-            if raw.get("Code", _SUCCESS) != _SUCCESS:
-                said = f"{raw['Code']!s} {raw.get('Message', '')!s}".strip()
-                code = _ROLE_ERRORS.get(str(raw["Code"]))
-                raise AwsError("credentials", f"role {role!a} gives no keys: {said}", code)
-            expires = [int(number) for number in re.findall(r"\d+", _word(raw, "Expiration"))[:6]]
-            return Credentials(
-                access_key=_word(raw, "AccessKeyId"),
-                secret_key=_word(raw, "SecretAccessKey"),
-                token=_word(raw, "Token") if raw.get("Token") else None,
-                expires_at=calendar.timegm((*expires, 0, 0, 0)),
-            )
+            document = parse_json_object(self._credential_session.get(_ROLES_PATH + role))
+            return _parse_credentials(role, document)
         except (ValueError, TypeError, OverflowError) as error:
-            raise AwsError("credentials", f"role {role!a} has no usable keys") from error
+            raise AwsError("credentials", f"role {role!a} has no usable credentials") from error
 
+    def _read_interface(self, mac: str) -> Interface:
+        path = f"{_MACS_PATH}{mac}"
+        associations_path = f"{path}/ipv4-associations/"
+        private_by_public_ip = {
+            ip: self._session.get(associations_path + ip, missing="").strip()
+            for ip in self._list_directory(associations_path, missing="")
+        }
+        private_ips = self._session.get(f"{path}/local-ipv4s", missing="").split()
+        interface_id = self._session.get(f"{path}/interface-id", missing="").strip()
+        return Interface(tuple(private_ips), private_by_public_ip, interface_id)
 
-def _word(document: Mapping[str, Any], key: str) -> str:
-    """A value that goes into requests: text without a space or a line's end.
-
-    Raises:
-        ValueError: it is missing, or something else.
-    """
-    value = document.get(key)
-    if not isinstance(value, str) or not _WORD.match(value):
-        raise ValueError(f"{key} is {value!a:.40}")
-    return value
+    def _list_directory(self, path: str, *, missing: str | None = None) -> list[str]:
+        """Return the entries under `path`, without trailing slashes. See `_Session.get`."""
+        return [entry.rstrip("/") for entry in self._session.get(path, missing=missing).split()]
 
 
 class CredentialCache:
-    """The credentials in force; reading them never waits for the metadata service.
+    """Caches the credentials of the instance role, so that reading them never blocks.
 
     A dedicated thread calls `refresh`, which renews the credentials well before they expire, so
     that no report has to wait for IMDS.
     """
 
-    _AHEAD_SECONDS = 900
+    _REFRESH_MARGIN_SECONDS = 900
 
     def __init__(
-        self, service: InstanceMetadata, fixed: Credentials | None, clock: AwsClock | None = None
+        self, imds: InstanceMetadata, initial: Credentials | None, clock: AwsClock | None = None
     ) -> None:
-        self._service = service
-        self._credentials = fixed
-        # Keys end by AWS's time: this machine's own may be an hour behind.
+        """Start with the `initial` credentials. They are never replaced unless they expire."""
+        self._imds = imds
+        self._credentials = initial
+        # Credentials expire by AWS's time, and the node's clock may be far behind.
         self._clock = clock or AwsClock()
 
     def current(self) -> Credentials:
-        """The keys to sign with now.
+        """Return the cached credentials, even if they have expired.
 
         Raises:
-            ExchangeError: there have been none so far.
+            AwsError: No credentials have been loaded yet.
         """
         if self._credentials is None:
-            raise AwsError("credentials", "the metadata service has given none so far")
+            raise AwsError("credentials", "the metadata service has not provided credentials yet")
         return self._credentials
 
     def refresh(self) -> None:
-        """Renews the keys when they are missing or expire soon.
+        """Load credentials from IMDS if there are none, or if they expire within 15 minutes.
 
         Raises:
-            ExchangeError: they could not be renewed; the old ones stay in force.
+            AwsError: IMDS returned no credentials. The cached credentials stay in use.
         """
-        held = self._credentials
-        soon = self._clock.now_ms() / 1000 + self._AHEAD_SECONDS
-        if held is None or (held.expires_at is not None and held.expires_at < soon):
-            self._credentials = self._service.credentials()
+        if self._credentials is None or self._is_expiring(self._credentials):
+            self._credentials = self._imds.credentials()
+
+    def _is_expiring(self, credentials: Credentials) -> bool:
+        threshold = self._clock.now_ms() / 1000 + self._REFRESH_MARGIN_SECONDS
+        return credentials.expires_at is not None and credentials.expires_at < threshold
+
+
+class _Session:
+    """One connection to IMDS and its session token. Use it from one thread at a time."""
+
+    def __init__(self, endpoint: str) -> None:
+        self.connection = HttpConnection(endpoint, connect_seconds=1.0, read_seconds=1.0)
+        self._token = ""
+
+    def get(self, path: str, *, missing: str | None = None) -> str:
+        """Return the text at `path`. If `missing` is given, return it instead of a 404 error."""
+        if not self._token:
+            self._renew_token()
+        status, body = self._read(path)
+        if status == HTTPStatus.UNAUTHORIZED:  # The token has expired.
+            self._renew_token()
+            status, body = self._read(path)
+        if status == HTTPStatus.NOT_FOUND and missing is not None:
+            return missing
+        if status != HTTPStatus.OK:
+            message = f"the metadata service returned HTTP {status} for {path}"
+            raise AwsError("http", message, classify_imds_status(status))
+        return body.decode("utf-8", "replace")
+
+    def _read(self, path: str) -> tuple[int, bytes]:
+        headers = {"X-aws-ec2-metadata-token": self._token}
+        return self.connection.request("GET", f"/latest/{path}", None, headers)
+
+    def _renew_token(self) -> None:
+        headers = {"X-aws-ec2-metadata-token-ttl-seconds": str(_TOKEN_TTL_SECONDS)}
+        status, body = self.connection.request("PUT", "/latest/api/token", None, headers)
+        if status != HTTPStatus.OK:
+            message = f"the metadata service returned HTTP {status} for the token request"
+            raise AwsError("http", message, classify_imds_status(status))
+        token = body.decode("ascii", "replace").strip()
+        # A token that cannot be sent in a header never gets the 401 that would replace it.
+        if not _SAFE_STRING.match(token):
+            raise AwsError("http", "the metadata service returned an invalid token")
+        self._token = token
+
+
+def _parse_credentials(role: str, document: Mapping[str, Any]) -> Credentials:
+    """Convert the JSON document that IMDS returns for a role.
+
+    Raises:
+        AwsError: The document reports an error instead of credentials.
+        ValueError, TypeError, OverflowError: The document is malformed.
+    """
+    result = str(document.get("Code", _SUCCESS))
+    if result != _SUCCESS:
+        details = f"{result} {document.get('Message', '')}".strip()
+        message = f"role {role!a} has no credentials: {details}"
+        raise AwsError("credentials", message, _ROLE_ERRORS.get(result))
+    # The expiration is in UTC, as in "2026-11-22T13:00:00Z".
+    numbers = re.findall(r"\d+", _get_safe_string(document, "Expiration"))
+    date_and_time = [int(number) for number in numbers[:6]]
+    return Credentials(
+        access_key=_get_safe_string(document, "AccessKeyId"),
+        secret_key=_get_safe_string(document, "SecretAccessKey"),
+        token=_get_safe_string(document, "Token") if document.get("Token") else None,
+        expires_at=calendar.timegm((*date_and_time, 0, 0, 0)),
+    )
+
+
+def _get_safe_string(document: Mapping[str, Any], key: str) -> str:
+    """Return a field that is safe to put in a request: printable ASCII without whitespace.
+
+    Raises:
+        ValueError: The field is missing or is not such a string.
+    """
+    value = document.get(key)
+    if not isinstance(value, str) or not _SAFE_STRING.match(value):
+        raise ValueError(f"{key} is {value!a:.40}")
+    return value

@@ -1,4 +1,4 @@
-"""Signing as botocore signs, and failures told apart."""
+"""Request signing, the classification of connection errors, and the AWS clock."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def settings(node: FakeNode) -> Settings:
 
 
 @pytest.mark.parametrize("token", [None, "token+/="])
-def test_our_signature_is_botocores(token: str | None) -> None:
+def test_signature_matches_botocore(token: str | None) -> None:
     body = json.dumps({"a": "ü"}).encode()
     headers = {
         "content-type": "application/x-amz-json-1.1",
@@ -31,23 +31,23 @@ def test_our_signature_is_botocores(token: str | None) -> None:
         "x-amz-target": "AWSEvents.PutEvents",
     }
     now = time.time()
-    keys = Credentials(KEYS.access_key, KEYS.secret_key, token)
-    ours = sign_request(keys, ("eu-central-1", "events"), headers, body, now)
+    credentials = Credentials(KEYS.access_key, KEYS.secret_key, token)
+    signed_headers = sign_request(credentials, ("eu-central-1", "events"), headers, body, now)
     url = "https://events.eu-central-1.amazonaws.com/"
     request = AWSRequest("POST", url, headers=dict(headers), data=body)
     signer = SigV4Auth(
-        BotoCredentials("AKIDEXAMPLE", keys.secret_key, token), "events", "eu-central-1"
+        BotoCredentials("AKIDEXAMPLE", credentials.secret_key, token), "events", "eu-central-1"
     )
-    stamp = ours["x-amz-date"]
-    request.context["timestamp"] = stamp
+    timestamp = signed_headers["x-amz-date"]
+    request.context["timestamp"] = timestamp
     if token:
         request.headers["X-Amz-Security-Token"] = token
-    request.headers["X-Amz-Date"] = stamp
+    request.headers["X-Amz-Date"] = timestamp
     text = signer.string_to_sign(request, signer.canonical_request(request))
-    assert ours["authorization"].endswith(f"Signature={signer.signature(text, request)}")
+    assert signed_headers["authorization"].endswith(f"Signature={signer.signature(text, request)}")
 
 
-def test_a_name_that_does_not_resolve_and_a_port_that_refuses_are_different() -> None:
+def test_dns_failure_and_refused_connection_have_different_error_kinds() -> None:
     with pytest.raises(AwsError) as unresolved:
         HttpConnection("http://no-such-host.invalid", 0.5, 0.5).request("GET", "/", None, {})
     with socket.socket() as unused:
@@ -58,7 +58,7 @@ def test_a_name_that_does_not_resolve_and_a_port_that_refuses_are_different() ->
     assert (unresolved.value.kind, refused.value.kind) == ("dns", "connect")
 
 
-def test_the_clock_is_awss_once_it_has_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_clock_follows_the_last_valid_date_header(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = AwsClock()
     assert abs(clock.now_ms() - time.time() * 1000) < 2_000
     monkeypatch.setattr("eip_agent.aws.client.time.time", lambda: 0.0)

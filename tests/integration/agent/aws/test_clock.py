@@ -1,4 +1,4 @@
-"""Orders end by AWS's time, whatever this node's clock says."""
+"""Failover requests expire by AWS's time, regardless of the node's clock."""
 
 from __future__ import annotations
 
@@ -7,27 +7,27 @@ import time
 import pytest
 from support.agent.fake_node import ME, PEER, FakeNode, wait_until
 
-AHEAD_SECONDS, STANDS_SECONDS = 121.0, 60.0
+AHEAD_SECONDS, PENDING_SECONDS = 121.0, 60.0
 
 
 @pytest.fixture
 def node(node: FakeNode) -> FakeNode:
-    """A node whose clock is two minutes ahead of AWS's."""
+    """Return a node whose clock is two minutes ahead of AWS's."""
     node.region.clock_offset_seconds = -AHEAD_SECONDS
     return node
 
 
-def order(target: str) -> dict[str, object]:
-    """An order that stands for another minute by AWS's time, and is over by this node's."""
-    until_ms = int((time.time() - AHEAD_SECONDS + STANDS_SECONDS) * 1000)
+def build_failover_request(target: str) -> dict[str, object]:
+    """Return a request that is pending by AWS's time, but has expired by the node's clock."""
+    until_ms = int((time.time() - AHEAD_SECONDS + PENDING_SECONDS) * 1000)
     return {"id": "o1", "to": target, "u": until_ms, "f": True}
 
 
-def test_a_switchover_to_a_node_whose_clock_is_ahead_is_followed(node: FakeNode) -> None:
+def test_switchover_proceeds_when_the_target_node_clock_is_ahead(node: FakeNode) -> None:
     node.region.grants_claims = False
     node.region.grant(PEER)
-    node.region.failover_request = order(ME)
+    node.region.failover_request = build_failover_request(ME)
     node.replace_command("crm_simulate", "exit 1")
     node.start()
-    wait_until(lambda: len(node.calls()) >= 2, "Pacemaker is asked")
+    wait_until(lambda: len(node.calls()) >= 2, "the agent runs crm_resource")
     assert node.calls()[1].startswith("--move --resource eip")

@@ -1,4 +1,4 @@
-"""By which name and family AWS is reached, and that a way that died costs one short time-out."""
+"""Endpoint selection, fallback between endpoints, and recovery from broken connections."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ import pytest
 from botocore.config import Config
 from botocore.endpoint_provider import EndpointProvider
 from botocore.session import Session
-from eip_agent.aws import http as ways
+from eip_agent.aws import http as aws_http
 from eip_agent.aws.client import AwsClock, Credentials, ServiceClient
 from eip_agent.aws.http import (
     AwsError,
@@ -36,8 +36,8 @@ PARTITIONS = json.loads((Path(botocore.__file__).parent / "data/partitions.json"
 SERVICES = "events", "dynamodb"
 
 
-class Keys:
-    """A fake keyring."""
+class FixedCredentials:
+    """A credential provider with fixed credentials."""
 
     @staticmethod
     def current() -> Credentials:
@@ -46,23 +46,21 @@ class Keys:
 
 @pytest.mark.parametrize("partition", PARTITIONS["partitions"], ids=lambda p: p["id"])
 @pytest.mark.parametrize("service", SERVICES)
-def test_the_names_are_botocores_in_every_partition(
-    partition: dict[str, Any], service: str
-) -> None:
+def test_urls_match_botocore_in_every_partition(partition: dict[str, Any], service: str) -> None:
     outputs = partition["outputs"]
     region = next(name for name in partition["regions"] if "global" not in name)
     loader = Session().get_component("data_loader")
     rules = loader.load_service_model(service, "endpoint-rule-set-1")
     provider = EndpointProvider(rules, PARTITIONS)
     settings = Settings(region=region, domain=outputs["dnsSuffix"])
-    for dualstack, ours in ((False, build_ipv4_url), (True, build_dualstack_url)):
+    for dualstack, build_url in ((False, build_ipv4_url), (True, build_dualstack_url)):
         found = provider.resolve_endpoint(Region=region, UseDualStack=dualstack, UseFIPS=False)
-        assert ours(service, settings) == found.url
-    assert outputs["supportsDualStack"], "a partition without one needs no entry: say so here"
+        assert build_url(service, settings) == found.url
+    assert outputs["supportsDualStack"], "exempt partitions without dual-stack from this test"
 
 
 @pytest.mark.parametrize("partition", PARTITIONS["partitions"], ids=lambda p: p["id"])
-def test_the_domain_follows_from_the_region_where_nobody_tells_it(
+def test_domain_defaults_to_the_partition_of_the_region(
     partition: dict[str, Any],
 ) -> None:
     for region in partition["regions"]:
@@ -75,23 +73,23 @@ def test_the_domain_follows_from_the_region_where_nobody_tells_it(
         assert build_dualstack_url("events", Settings(region=region)).startswith("https://")
 
 
-def test_each_service_may_have_an_endpoint_of_its_own_and_the_other_keeps_its_names() -> None:
-    """An interface endpoint without private DNS has a name of its own."""
-    own = "https://vpce-0a.events.eu-central-1.vpce.amazonaws.com"
-    settings = Settings(region="eu-central-1", endpoint_url_events=own)
-    assert EndpointSelector("events", settings).order() == (Endpoint(own),)
+def test_service_endpoint_url_does_not_affect_other_services() -> None:
+    """An interface endpoint without private DNS needs a configured URL."""
+    custom_url = "https://vpce-0a.events.eu-central-1.vpce.amazonaws.com"
+    settings = Settings(region="eu-central-1", endpoint_url_events=custom_url)
+    assert EndpointSelector("events", settings).order() == (Endpoint(custom_url),)
     assert EndpointSelector("dynamodb", settings).order()[-1] == Endpoint(
         "https://dynamodb.eu-central-1.amazonaws.com"
     )
-    both = Settings(endpoint_url="http://127.0.0.1:1", endpoint_url_events=own)
-    assert EndpointSelector("events", both).order() == (Endpoint(own),)
+    both = Settings(endpoint_url="http://127.0.0.1:1", endpoint_url_events=custom_url)
+    assert EndpointSelector("events", both).order() == (Endpoint(custom_url),)
     assert EndpointSelector("dynamodb", both).order() == (Endpoint("http://127.0.0.1:1"),)
     assert EndpointSelector("secretsmanager", both).order() == (Endpoint("http://127.0.0.1:1"),), (
-        "of the bootstrap"
+        "the example cluster's bootstrap script uses this service"
     )
 
 
-def test_a_partition_that_is_not_known_has_its_classic_name_only() -> None:
+def test_unknown_partition_has_only_an_ipv4_endpoint() -> None:
     settings = Settings(region="xx-new-1", domain="aws.example")
     assert build_dualstack_url("events", settings) == ""
     assert EndpointSelector("events", settings).order() == (
@@ -99,29 +97,29 @@ def test_a_partition_that_is_not_known_has_its_classic_name_only() -> None:
     )
 
 
-CLASSIC = Endpoint("https://events.eu-central-1.amazonaws.com")
+IPV4 = Endpoint("https://events.eu-central-1.amazonaws.com")
 DUALSTACK = Endpoint("https://events.eu-central-1.api.aws", socket.AF_INET6)
 
 
 @pytest.mark.parametrize(
     ("endpoints", "ipv6", "private", "order"),
     [
-        ("auto", True, False, (DUALSTACK, CLASSIC)),
-        ("auto", True, True, (CLASSIC, DUALSTACK)),
-        ("auto", False, False, (CLASSIC,)),
-        ("ipv4", True, False, (CLASSIC,)),
+        ("auto", True, False, (DUALSTACK, IPV4)),
+        ("auto", True, True, (IPV4, DUALSTACK)),
+        ("auto", False, False, (IPV4,)),
+        ("ipv4", True, False, (IPV4,)),
         ("dualstack", False, False, (Endpoint(DUALSTACK.url),)),
     ],
 )
-def test_which_way_comes_first(
+def test_endpoint_ranking_depends_on_setting_ipv6_and_vpc_endpoint(
     monkeypatch: pytest.MonkeyPatch,
     endpoints: str,
     ipv6: bool,
     private: bool,
     order: tuple[Endpoint, ...],
 ) -> None:
-    monkeypatch.setattr(ways, "has_ipv6_route", lambda: ipv6)
-    monkeypatch.setattr(ways, "is_vpc_endpoint", lambda _url: private)
+    monkeypatch.setattr(aws_http, "has_ipv6_route", lambda: ipv6)
+    monkeypatch.setattr(aws_http, "is_vpc_endpoint", lambda _url: private)
     settings = Settings(region="eu-central-1", endpoints=endpoints)
     assert EndpointSelector("events", settings).order() == order
 
@@ -138,34 +136,34 @@ def test_which_way_comes_first(
         ("3.120.0.1", False),
     ],
 )
-def test_every_address_that_the_internet_does_not_carry_is_one_in_the_vpc(
+def test_every_non_public_address_counts_as_a_vpc_address(
     monkeypatch: pytest.MonkeyPatch, address: str, is_inside: bool
 ) -> None:
     found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, 0))]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_: found)
-    assert ways.is_vpc_endpoint(CLASSIC.url) is is_inside
-    assert ways.is_vpc_address(address) is is_inside
+    assert aws_http.is_vpc_endpoint(IPV4.url) is is_inside
+    assert aws_http.is_vpc_address(address) is is_inside
 
 
-def test_a_way_that_failed_comes_last_until_it_is_tried_again(
+def test_failed_endpoint_is_ranked_last_for_ten_minutes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now, has_ipv6 = [1000.0], [True]
-    monkeypatch.setattr(ways, "has_ipv6_route", lambda: has_ipv6[0])
-    monkeypatch.setattr(ways, "is_vpc_endpoint", lambda _url: False)
+    monkeypatch.setattr(aws_http, "has_ipv6_route", lambda: has_ipv6[0])
+    monkeypatch.setattr(aws_http, "is_vpc_endpoint", lambda _url: False)
     monkeypatch.setattr("eip_agent.aws.http.time.monotonic", lambda: now[0])
-    of_events = EndpointSelector("events", Settings(region="eu-central-1"))
-    of_events.failed(of_events.order()[0])
-    assert of_events.order() == (CLASSIC, DUALSTACK)
+    selector = EndpointSelector("events", Settings(region="eu-central-1"))
+    selector.record_failure(selector.order()[0])
+    assert selector.order() == (IPV4, DUALSTACK)
     now[0] += 601
-    assert of_events.order() == (DUALSTACK, CLASSIC)
+    assert selector.order() == (DUALSTACK, IPV4)
     has_ipv6[0] = False
-    assert of_events.order() == (CLASSIC,)
+    assert selector.order() == (IPV4,)
     has_ipv6[0] = True
-    assert of_events.order() == (DUALSTACK, CLASSIC), "a route that came is taken at once"
+    assert selector.order() == (DUALSTACK, IPV4), "a new IPv6 route is used immediately"
 
 
-def test_where_the_first_way_is_dead_the_next_one_is_taken_in_the_same_call(
+def test_call_falls_back_when_the_preferred_endpoint_is_unreachable(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.socket() as unused:
@@ -174,64 +172,75 @@ def test_where_the_first_way_is_dead_the_next_one_is_taken_in_the_same_call(
         order = [dead, Endpoint(node.url)]
         monkeypatch.setattr(EndpointSelector, "order", lambda _self: tuple(order))
         monkeypatch.setattr(
-            EndpointSelector, "failed", lambda _self, way: order.sort(key=lambda each: each == way)
+            EndpointSelector,
+            "record_failure",
+            lambda _self, endpoint: order.sort(key=lambda each: each == endpoint),
         )
-        endpoint = ServiceClient(
-            "dynamodb", "1.0", Settings(region="eu-central-1"), Keys(), AwsClock()
+        client = ServiceClient(
+            "dynamodb", "1.0", Settings(region="eu-central-1"), FixedCredentials(), AwsClock()
         )
-        asked = {"ConsistentRead": True, "Key": {"sk": {"S": "state"}}}
-        assert "Item" in endpoint.call("DynamoDB_20120810.GetItem", asked)
+        request = {"ConsistentRead": True, "Key": {"sk": {"S": "state"}}}
+        assert "Item" in client.call("DynamoDB_20120810.GetItem", request)
         assert order[0] == Endpoint(node.url)
 
 
-def by_names(monkeypatch: pytest.MonkeyPatch, answers: dict[Endpoint, Any]) -> list[Endpoint]:
-    """A node with IPv6, and a fake of what each name answers. Gives the ways as they are asked."""
-    asked: list[Endpoint] = []
+def fake_endpoints(
+    monkeypatch: pytest.MonkeyPatch, responses: dict[Endpoint, Any]
+) -> list[Endpoint]:
+    """Give the node IPv6 and fake each response. Return a list that records the endpoints used."""
+    called: list[Endpoint] = []
 
-    def request(channel: HttpConnection, *_sent: Any) -> Any:
-        asked.append(next(way for way in answers if way.url.endswith(channel.host)))
-        if isinstance(answers[asked[-1]], AwsError):
-            raise answers[asked[-1]]
-        return answers[asked[-1]]
+    def request(connection: HttpConnection, *_sent: Any) -> Any:
+        called.append(
+            next(endpoint for endpoint in responses if endpoint.url.endswith(connection.host))
+        )
+        if isinstance(responses[called[-1]], AwsError):
+            raise responses[called[-1]]
+        return responses[called[-1]]
 
-    monkeypatch.setattr(ways, "has_ipv6_route", lambda: True)
-    monkeypatch.setattr(ways, "is_vpc_endpoint", lambda _url: False)
+    monkeypatch.setattr(aws_http, "has_ipv6_route", lambda: True)
+    monkeypatch.setattr(aws_http, "is_vpc_endpoint", lambda _url: False)
     monkeypatch.setattr(HttpConnection, "request", request)
-    return asked
+    return called
 
 
-TAKEN, DENIED = (200, b"{}"), (400, b'{"__type": "AccessDeniedException"}')
+ACCEPTED, DENIED = (200, b"{}"), (400, b'{"__type": "AccessDeniedException"}')
 FAILURES = AwsError("dns", "no such name"), (404, b"<UnknownOperationException/>"), (503, b"")
 
 
-@pytest.mark.parametrize("answer", [TAKEN, *FAILURES], ids=["works", "no name", "404", "503"])
-def test_events_are_put_whether_or_not_the_dualstack_name_takes_them(
-    monkeypatch: pytest.MonkeyPatch, answer: Any
+@pytest.mark.parametrize("response", [ACCEPTED, *FAILURES], ids=["works", "no name", "404", "503"])
+def test_put_events_succeeds_even_if_the_dualstack_endpoint_fails(
+    monkeypatch: pytest.MonkeyPatch, response: Any
 ) -> None:
-    asked = by_names(monkeypatch, {DUALSTACK: answer, CLASSIC: TAKEN})
-    endpoint = ServiceClient("events", "1.1", Settings(region="eu-central-1"), Keys(), AwsClock())
-    assert [endpoint.call("AWSEvents.PutEvents", {}) for _ in range(2)] == [{}, {}]
-    again = [DUALSTACK] if answer == (503, b"") else []  # It may pass, and IPv6 outlives a move.
-    twice = [DUALSTACK, CLASSIC, *again, CLASSIC]
-    assert asked == ([DUALSTACK] * 2 if answer is TAKEN else twice)
+    called = fake_endpoints(monkeypatch, {DUALSTACK: response, IPV4: ACCEPTED})
+    client = ServiceClient(
+        "events", "1.1", Settings(region="eu-central-1"), FixedCredentials(), AwsClock()
+    )
+    assert [client.call("AWSEvents.PutEvents", {}) for _ in range(2)] == [{}, {}]
+    # A server error may be temporary, so the second call still prefers IPv6.
+    retried = [DUALSTACK] if response == (503, b"") else []
+    with_fallback = [DUALSTACK, IPV4, *retried, IPV4]
+    assert called == ([DUALSTACK] * 2 if response is ACCEPTED else with_fallback)
 
 
-@pytest.mark.parametrize("classic", [DENIED, AwsError("connect", "no address")], ids=str)
-def test_a_refusal_that_the_other_name_does_not_cure_is_reported_and_ipv6_stays_first(
-    monkeypatch: pytest.MonkeyPatch, classic: Any
+@pytest.mark.parametrize("ipv4_response", [DENIED, AwsError("connect", "no address")], ids=str)
+def test_refusal_is_raised_and_ipv6_stays_preferred_if_the_fallback_also_fails(
+    monkeypatch: pytest.MonkeyPatch, ipv4_response: Any
 ) -> None:
-    answers = {DUALSTACK: DENIED, CLASSIC: classic}
-    asked = by_names(monkeypatch, answers)
-    endpoint = ServiceClient("events", "1.1", Settings(region="eu-central-1"), Keys(), AwsClock())
+    responses = {DUALSTACK: DENIED, IPV4: ipv4_response}
+    called = fake_endpoints(monkeypatch, responses)
+    client = ServiceClient(
+        "events", "1.1", Settings(region="eu-central-1"), FixedCredentials(), AwsClock()
+    )
     with pytest.raises(AwsError, match="refused: AccessDeniedException"):
-        endpoint.call("AWSEvents.PutEvents", {})
-    answers[DUALSTACK] = TAKEN
-    endpoint.call("AWSEvents.PutEvents", {})
-    assert asked == [DUALSTACK, CLASSIC, DUALSTACK]
+        client.call("AWSEvents.PutEvents", {})
+    responses[DUALSTACK] = ACCEPTED
+    client.call("AWSEvents.PutEvents", {})
+    assert called == [DUALSTACK, IPV4, DUALSTACK]
 
 
-class Deaf:
-    """A server that answers, until it is told to be as silent as a network without the packets."""
+class CountingServer:
+    """An HTTP server that returns 200 for every request and counts its connections."""
 
     def __init__(self) -> None:
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -246,122 +255,124 @@ class Deaf:
             except OSError:
                 return
             self.connections += 1
-            threading.Thread(target=self._answer, args=(connection,), daemon=True).start()
+            threading.Thread(target=self._respond, args=(connection,), daemon=True).start()
 
     @staticmethod
-    def _answer(connection: socket.socket) -> None:
+    def _respond(connection: socket.socket) -> None:
         with contextlib.suppress(ConnectionResetError):
             while connection.recv(65536):
                 connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
 
 
 @pytest.fixture
-def server() -> Iterator[Deaf]:
-    deaf = Deaf()
-    yield deaf
-    deaf.listener.close()
+def server() -> Iterator[CountingServer]:
+    counting_server = CountingServer()
+    yield counting_server
+    counting_server.listener.close()
 
 
-def ask(channel: HttpConnection) -> int:
-    return channel.request("GET", "/", None, {})[0]
+def send_request(connection: HttpConnection) -> int:
+    return connection.request("GET", "/", None, {})[0]
 
 
-def test_a_connection_is_kept_until_the_node_lost_the_address_it_was_made_from(
-    server: Deaf,
+def test_connection_is_reused_until_the_public_address_changes(
+    server: CountingServer,
 ) -> None:
-    channel = HttpConnection(server.url, 0.5, 0.5)
-    assert [ask(channel), ask(channel), server.connections] == [200, 200, 1]
-    channel.close_ipv4_connections()
-    assert [ask(channel), ask(channel), server.connections] == [200, 200, 2]
+    connection = HttpConnection(server.url, 0.5, 0.5)
+    assert [send_request(connection), send_request(connection), server.connections] == [200, 200, 1]
+    connection.close_ipv4_connections()
+    assert [send_request(connection), send_request(connection), server.connections] == [200, 200, 2]
 
 
-def test_a_request_whose_answer_is_lost_with_the_public_address_is_sent_again_at_once() -> None:
+def test_waiting_request_is_resent_immediately_when_the_public_address_changes() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        channel = HttpConnection(f"http://127.0.0.1:{listener.getsockname()[1]}", 5, 20)
+        connection = HttpConnection(f"http://127.0.0.1:{listener.getsockname()[1]}", 5, 20)
 
         def serve() -> None:
             with listener.accept()[0] as first:
                 first.recv(4096)
-                channel.close_ipv4_connections()
+                connection.close_ipv4_connections()
                 with listener.accept()[0] as second:
                     second.recv(4096)
                     second.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 
         threading.Thread(target=serve, daemon=True).start()
-        assert channel.request("GET", "/", None, {}) == (200, b"")
+        assert connection.request("GET", "/", None, {}) == (200, b"")
 
 
-def test_a_connection_from_an_address_that_is_no_longer_this_machines_is_not_used(
-    server: Deaf, monkeypatch: pytest.MonkeyPatch
+def test_connection_is_replaced_when_the_local_address_changes(
+    server: CountingServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    channel = HttpConnection(server.url, 0.5, 0.5)
-    ask(channel)
+    connection = HttpConnection(server.url, 0.5, 0.5)
+    send_request(connection)
     monkeypatch.setattr("eip_agent.aws.http.find_source_address", lambda *_: "198.51.100.9")
-    assert [ask(channel), server.connections] == [200, 2]
+    assert [send_request(connection), server.connections] == [200, 2]
 
 
-def test_a_kept_connection_whose_packets_are_lost_costs_one_short_time_out(
-    server: Deaf, monkeypatch: pytest.MonkeyPatch
+def test_unacknowledged_request_is_resent_after_the_connect_timeout(
+    server: CountingServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The kernel's error is played, as it comes once nothing was acknowledged for long enough."""
-    channel = HttpConnection(server.url, 0.5, 1.5)
-    ask(channel)
-    waits, answered = [], http.client.HTTPConnection.getresponse
+    """The test injects the error that the kernel returns when TCP_USER_TIMEOUT expires."""
+    connection = HttpConnection(server.url, 0.5, 1.5)
+    send_request(connection)
+    timeouts_ms, real_getresponse = [], http.client.HTTPConnection.getresponse
 
-    def lost(connection: http.client.HTTPConnection) -> Any:
+    def time_out_once(connection: http.client.HTTPConnection) -> Any:
         option = socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT
-        waits.append(connection.sock.getsockopt(*option))
-        if len(waits) == 1:
+        timeouts_ms.append(connection.sock.getsockopt(*option))
+        if len(timeouts_ms) == 1:
             raise TimeoutError(errno.ETIMEDOUT, "Connection timed out")
-        return answered(connection)
+        return real_getresponse(connection)
 
-    monkeypatch.setattr(http.client.HTTPConnection, "getresponse", lost)
-    assert [ask(channel), server.connections] == [200, 2], "sent again over a new one"
-    assert waits == [500, 500], "milliseconds, and not the 15 minutes of the kernel's default"
+    monkeypatch.setattr(http.client.HTTPConnection, "getresponse", time_out_once)
+    assert [send_request(connection), server.connections] == [200, 2], (
+        "resent over a new connection"
+    )
+    assert timeouts_ms == [500, 500], "the kernel's default would be 15 minutes"
 
 
-def test_a_server_that_is_only_slow_is_given_its_time(node: FakeNode) -> None:
+def test_slow_server_gets_the_full_read_timeout(node: FakeNode) -> None:
     node.region.behavior = "hang"
-    channel = HttpConnection(node.url, 0.2, 0.6)
-    began = time.monotonic()
+    connection = HttpConnection(node.url, 0.2, 0.6)
+    started_at = time.monotonic()
     with pytest.raises(AwsError, match="timeout"):
-        channel.request("POST", "/", b"{}", {"Content-Length": "2", "X-Amz-Target": "x"})
-    assert 0.5 < time.monotonic() - began < 3
+        connection.request("POST", "/", b"{}", {"Content-Length": "2", "X-Amz-Target": "x"})
+    assert 0.5 < time.monotonic() - started_at < 3
 
 
 @pytest.mark.parametrize("service", SERVICES)
-def test_a_dualstack_name_is_signed_as_botocore_signs_it(
+def test_dualstack_url_and_signing_scope_match_botocore(
     monkeypatch: pytest.MonkeyPatch, service: str
 ) -> None:
     signed: dict[str, str] = {}
 
-    class Heard(Exception):
-        """Ends botocore's call before it is sent."""
+    class RequestCaptured(Exception):
+        """Aborts botocore's call before the request is sent."""
 
-    def theirs(request: Any, **_: Any) -> None:
+    def capture_botocore_request(request: Any, **_: Any) -> None:
         text = request.headers["Authorization"]
         signed["botocore"] = (text if isinstance(text, str) else text.decode()).split(
             "Credential="
         )[1]
         signed["url"] = request.url
-        raise Heard
+        raise RequestCaptured
 
     client: Any = Session().create_client(
         service, "eu-central-1", aws_access_key_id=KEYS.access_key, aws_secret_access_key="secret",
         config=Config(use_dualstack_endpoint=True),
     )  # fmt: skip
-    client.meta.events.register("before-send", theirs)
-    with pytest.raises(Heard):
+    client.meta.events.register("before-send", capture_botocore_request)
+    with pytest.raises(RequestCaptured):
         client.list_tables() if service == "dynamodb" else client.list_event_buses()
 
-    def ours(_self: HttpConnection, *sent: Any) -> tuple[int, bytes]:
+    def capture_agent_request(_self: HttpConnection, *sent: Any) -> tuple[int, bytes]:
         signed["ours"] = sent[3]["authorization"].split("Credential=")[1]
         signed["host"] = sent[3]["host"]
         return 200, b"{}"
 
-    monkeypatch.setattr(HttpConnection, "request", ours)
+    monkeypatch.setattr(HttpConnection, "request", capture_agent_request)
     settings = Settings(region="eu-central-1", endpoints="dualstack")
-    ServiceClient(service, "1.0", settings, Keys(), AwsClock()).call("x", {})
+    ServiceClient(service, "1.0", settings, FixedCredentials(), AwsClock()).call("x", {})
     assert signed["url"] == f"https://{signed['host']}/"
-    scopes = [signed[who].split("/", 2)[2].split(",")[0] for who in ("botocore", "ours")]
+    scopes = [signed[signer].split("/", 2)[2].split(",")[0] for signer in ("botocore", "ours")]
     assert scopes == [f"eu-central-1/{service}/aws4_request"] * 2

@@ -1,4 +1,4 @@
-"""The metadata service: identity, session token, credentials."""
+"""The IMDS client and the credential cache."""
 
 from __future__ import annotations
 
@@ -11,41 +11,41 @@ from eip_agent.aws.imds import CredentialCache, ImdsClient
 from support.agent.fake_node import ME, FakeNode
 
 
-def test_the_metadata_service_says_who_we_are_and_what_we_have(node: FakeNode) -> None:
-    service = ImdsClient(node.url)
-    assert service.identity().instance_id == ME
-    assert service.public_ips() == ()
+def test_imds_returns_identity_public_ips_and_credentials(node: FakeNode) -> None:
+    imds = ImdsClient(node.url)
+    assert imds.identity().instance_id == ME
+    assert imds.public_ips() == ()
     node.region.public_ips = ["203.0.113.9", "203.0.113.7"]
-    assert service.public_ips() == ("203.0.113.7", "203.0.113.9")
-    assert service.credentials().access_key == "AK"
+    assert imds.public_ips() == ("203.0.113.7", "203.0.113.9")
+    assert imds.credentials().access_key == "AK"
 
 
-def test_a_session_token_that_is_no_longer_taken_is_renewed(node: FakeNode) -> None:
-    service = ImdsClient(node.url)
+def test_rejected_session_token_is_renewed(node: FakeNode) -> None:
+    imds = ImdsClient(node.url)
     node.region.public_ips = ["203.0.113.7"]
-    service.public_ips()
+    imds.public_ips()
     node.region.token = "another"
-    assert service.public_ips() == ("203.0.113.7",)
+    assert imds.public_ips() == ("203.0.113.7",)
 
 
-def test_credentials_are_renewed_ahead_and_kept_while_they_cannot_be(node: FakeNode) -> None:
-    soon = Credentials("OLD", "x", "y", expires_at=int(time.time()) + 60)
-    keyring = CredentialCache(ImdsClient(node.url), soon)
+def test_expiring_credentials_are_kept_until_a_refresh_succeeds(node: FakeNode) -> None:
+    expiring = Credentials("OLD", "x", "y", expires_at=int(time.time()) + 60)
+    cache = CredentialCache(ImdsClient(node.url), expiring)
     node.region.metadata_up = False
     with pytest.raises(AwsError):
-        keyring.refresh()
-    assert keyring.current().access_key == "OLD"
+        cache.refresh()
+    assert cache.current().access_key == "OLD"
     node.region.metadata_up = True
-    keyring.refresh()
-    assert keyring.current().access_key == "AK"
+    cache.refresh()
+    assert cache.current().access_key == "AK"
 
 
-def test_the_interfaces_tell_which_private_address_is_public_and_how(node: FakeNode) -> None:
-    service = ImdsClient(node.url)
+def test_interfaces_map_public_to_private_addresses(node: FakeNode) -> None:
+    imds = ImdsClient(node.url)
     node.region.public_ips = ["203.0.113.7"]
-    (only,) = service.interfaces()
-    assert only.private_ips == ("10.0.0.10", "10.0.0.11")
-    assert only.public == {"203.0.113.7": "10.0.0.10"}
+    (interface,) = imds.interfaces()
+    assert interface.private_ips == ("10.0.0.10", "10.0.0.11")
+    assert interface.public == {"203.0.113.7": "10.0.0.10"}
     node.region.public_ips = []
-    assert service.interfaces()[0].public == {}
-    assert service.identity().domain == "amazonaws.com"
+    assert imds.interfaces()[0].public == {}
+    assert imds.identity().domain == "amazonaws.com"

@@ -1,4 +1,4 @@
-"""Through an HTTP proxy, where a company has no other way out."""
+"""Access to AWS through an HTTP proxy."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from support.agent.fake_node import FakeNode, wait_until
 
 
 class Proxy:
-    """An HTTP proxy that connects one client after the other, and notes where to."""
+    """An HTTP proxy that tunnels connections and records each CONNECT request."""
 
     def __init__(self) -> None:
-        self.asked: list[str] = []
-        self.answer = b"HTTP/1.1 200 Connection established\r\nVia: here\r\n\r\n"
+        self.requests: list[str] = []
+        self.response = b"HTTP/1.1 200 Connection established\r\nVia: here\r\n\r\n"
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         threading.Thread(target=self._serve, daemon=True).start()
@@ -34,62 +34,62 @@ class Proxy:
     def _connect(self, client: socket.socket) -> None:
         with suppress(OSError):
             request = client.recv(4096).decode()
-            self.asked.append(request.partition("\r\n")[0])
+            self.requests.append(request.partition("\r\n")[0])
             host, _, port = request.split()[1].rpartition(":")
-            client.sendall(self.answer)
-            if b" 200 " not in self.answer:
+            client.sendall(self.response)
+            if b" 200 " not in self.response:
                 client.close()
                 return
             server = socket.create_connection((host, int(port)))
-            threading.Thread(target=_pass_on, args=(server, client), daemon=True).start()
-            _pass_on(client, server)
+            threading.Thread(target=_forward, args=(server, client), daemon=True).start()
+            _forward(client, server)
 
     def close(self) -> None:
-        """Takes nobody any more."""
+        """Stop accepting connections."""
         self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
 
 
-def _pass_on(one: socket.socket, other: socket.socket) -> None:
+def _forward(source: socket.socket, destination: socket.socket) -> None:
     with suppress(OSError):
-        while part := one.recv(4096):
-            other.sendall(part)
-        other.shutdown(socket.SHUT_WR)
+        while chunk := source.recv(4096):
+            destination.sendall(chunk)
+        destination.shutdown(socket.SHUT_WR)
 
 
 @pytest.fixture
 def proxy() -> Iterator[Proxy]:
-    """A proxy that listens on this machine."""
-    made = Proxy()
-    yield made
-    made.close()
+    """Yield a proxy that listens on the loopback interface."""
+    server = Proxy()
+    yield server
+    server.close()
 
 
-def test_aws_is_reached_through_it_and_the_metadata_service_is_not(
-    node: FakeNode, proxy: Proxy
-) -> None:
+def test_proxy_is_used_for_aws_but_not_for_imds(node: FakeNode, proxy: Proxy) -> None:
     node.write_config(proxy=proxy.url)
     node.start()
-    wait_until(lambda: node.region.reads, "the state is read as well")
-    place = node.url.removeprefix("http://")
-    assert set(proxy.asked) == {f"CONNECT {place} HTTP/1.1"}
-    # On a busy machine an answer may come too late, and one is made anew.
-    assert len(proxy.asked) in (2, 3), "a kept connection for each service"
-
-
-@pytest.mark.parametrize("answer", [b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n", b"SSH"])
-def test_a_proxy_that_refuses_is_told_by_its_own_words(
-    node: FakeNode, proxy: Proxy, answer: bytes
-) -> None:
-    proxy.answer = answer
-    with pytest.raises(AwsError) as refused:
-        HttpConnection(node.url, 1.0, 1.0, proxy=proxy.url).request("GET", "/", None, {})
-    assert refused.value.kind == "connect"
-    assert answer.split(b"\r")[0].decode() in str(refused.value)
+    wait_until(lambda: node.region.reads, "the agent reads the state")
+    target = node.url.removeprefix("http://")
+    assert set(proxy.requests) == {f"CONNECT {target} HTTP/1.1"}
+    # On a busy machine, a response may time out, which causes one more connection.
+    assert len(proxy.requests) in (2, 3), "one persistent connection for each service"
 
 
 @pytest.mark.parametrize(
-    ("answer", "todo"),
+    "response", [b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n", b"SSH"]
+)
+def test_tunnel_error_quotes_the_proxy_response(
+    node: FakeNode, proxy: Proxy, response: bytes
+) -> None:
+    proxy.response = response
+    with pytest.raises(AwsError) as refused:
+        HttpConnection(node.url, 1.0, 1.0, proxy=proxy.url).request("GET", "/", None, {})
+    assert refused.value.kind == "connect"
+    assert response.split(b"\r")[0].decode() in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("response", "todo"),
     [
         ("407 Proxy Authentication Required", "let the proxy pass this node without a password"),
         ("403 Forbidden", "let the proxy allow CONNECT"),
@@ -98,15 +98,15 @@ def test_a_proxy_that_refuses_is_told_by_its_own_words(
         ("", "correct `proxy`, or start the proxy"),
     ],
 )
-def test_the_doctor_blames_the_proxy_and_neither_aws_nor_the_route(
-    proxy: Proxy, answer: str, todo: str
+def test_doctor_attributes_a_failed_tunnel_to_the_proxy(
+    proxy: Proxy, response: str, todo: str
 ) -> None:
-    proxy.answer = f"HTTP/1.1 {answer}\r\n\r\n".encode()
-    url = proxy.url if answer else "http://127.0.0.1:1"
+    proxy.response = f"HTTP/1.1 {response}\r\n\r\n".encode()
+    url = proxy.url if response else "http://127.0.0.1:1"
     found: list[Finding] = []
     assert not try_endpoints(found, Settings(region="eu-central-1", proxy=url))
     assert {each.check for each in found} == {"EventBridge endpoint", "DynamoDB endpoint"}
     for each in found:
         assert "through the proxy" in each.found
-        assert answer in each.found
+        assert response in each.found
         assert each.todo.startswith(todo)

@@ -95,7 +95,7 @@ def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
     ("text", "status", "reason"),
     [
         (DENIED, 4, "crm_mon: exit status 4: crm_mon says 'Insufficient privileges'; crm_mon: P"),
-        ("", 1, "crm_mon: exit status 1: without a word"),
+        ("", 1, "crm_mon: exit status 1: no output"),
         ("", 0, "crm_mon prints no XML"),
     ],
 )
