@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import dataclasses
 from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.monitor import CrmMonCommand
 from eip_agent.state import ClusterView
+from support.agent.fake_commands import FakeCommands
 from support.agent.log import capture_log
 
 HEALTHY = (Path(__file__).parents[3] / "support/agent/samples/healthy.n1.xml").read_text()
@@ -22,21 +22,20 @@ DENIED = (
 class Pacemaker:
     """Stand-ins of `crm_mon` and `crm_node`, which print what a test says."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._commands = FakeCommands(folder, monkeypatch)
         self.folder, self.said = folder, capture_log()
         self.shows(HEALTHY)
         self.calls_it("n1")
-        commands = {name: str(folder / name) for name in ("crm_mon", "crm_node")}
-        settings = dataclasses.replace(Settings(), **commands)  # type: ignore[arg-type]
-        self.cluster_polls = CrmMonCommand(settings)
+        self.cluster_polls = CrmMonCommand(Settings())
 
     def shows(self, text: str, status: int = 0) -> None:
         (self.folder / "shown").write_text(text)
-        self._write("crm_mon", f"cat {self.folder}/shown; exit {status}")
+        self._commands.install("crm_mon", f"cat {self.folder}/shown; exit {status}")
 
     def calls_it(self, name: str, status: int = 0) -> None:
         noted = f"echo asked >> {self.folder}/asked"
-        self._write("crm_node", f"{noted}; echo {name}; exit {status}")
+        self._commands.install("crm_node", f"{noted}; echo {name}; exit {status}")
 
     @property
     def asked(self) -> int:
@@ -46,14 +45,10 @@ class Pacemaker:
     def poll(self, name: str) -> ClusterView:
         return self.cluster_polls.poll(name)[0]
 
-    def _write(self, name: str, script: str) -> None:
-        (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
-        (self.folder / name).chmod(0o755)
-
 
 @pytest.fixture
-def pacemaker(tmp_path: Path) -> Pacemaker:
-    return Pacemaker(tmp_path)
+def pacemaker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pacemaker:
+    return Pacemaker(tmp_path, monkeypatch)
 
 
 def test_pacemakers_own_name_counts_where_the_machine_has_another(pacemaker: Pacemaker) -> None:
