@@ -156,8 +156,8 @@ def function_url(run: Run) -> list[Row]:
         raise NeedsError("control_stack")
     found = [f for f in _findings(run, run.holder()[1]) if _is_url(f)]
     if not found or found[0]["level"] == "note":
-        raise AcceptanceError(found[0]["found"] if found else "the agent's doctor did not try it")
-    return [Row("function_url", found[0]["found"], judge.good(found[0]["level"] == "ok"))]
+        raise AcceptanceError(found[0]["message"] if found else "the agent's doctor did not try it")
+    return [Row("function_url", found[0]["message"], judge.good(found[0]["level"] == "ok"))]
 
 
 def _findings(run: Run, node: str) -> list[Mapping[str, Any]]:
@@ -169,4 +169,6 @@ def _is_url(finding: Mapping[str, Any]) -> bool:
 
 
 def _shown(finding: Mapping[str, Any]) -> str:
-    return f"{finding['level']}: {finding['check']}: {finding['found']} -> {finding['todo']}"
+    return (
+        f"{finding['level']}: {finding['check']}: {finding['message']} -> {finding['remediation']}"
+    )

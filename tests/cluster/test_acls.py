@@ -72,8 +72,8 @@ def test_without_a_role_the_reason_is_in_the_log_the_status_and_the_doctor(place
     )
     found = doctor(place, "n1")
     assert found["Pacemaker ACLs"]["level"] == "failure"
-    assert f"pcs {ROLE}" in found["Pacemaker ACLs"]["todo"]
-    assert found["The agent's view"]["level"] == "failure"
+    assert f"pcs {ROLE}" in found["Pacemaker ACLs"]["remediation"]
+    assert found["Agent view"]["level"] == "failure"
 
 
 def test_the_agent_repairs_what_its_denied_attribute_did_to_the_cib(place: Place) -> None:
@@ -102,7 +102,7 @@ def test_with_the_documented_role_the_agent_goes_on(place: Place) -> None:
     for node in place.cluster.nodes:
         place.cluster.wait_until(partial(sees, place, node), "it sees again")
         found = doctor(place, node)
-        assert found["Pacemaker ACLs"]["level"] == found["The agent's view"]["level"] == "ok"
+        assert found["Pacemaker ACLs"]["level"] == found["Agent view"]["level"] == "ok"
     (holder,) = place.cluster.started_on("eip")
     (other,) = set(place.cluster.nodes) - {holder}
     place.cluster.pcs(holder, "node", "standby", holder)
@@ -146,9 +146,9 @@ def test_a_machine_that_is_called_otherwise_reports_under_pacemakers_name(place:
         assert status(place, node)["report"]["node_name"] == node
         found = doctor(place, node)
         assert (
-            found["Node name"]["found"] == f"Pacemaker calls this node {node}, not ip-10-0-{node}"
+            found["Node name"]["message"] == f"Pacemaker calls this node {node}, not ip-10-0-{node}"
         )
-        assert found["This node"]["level"] == found["The agent's view"]["level"] == "ok"
+        assert found["This node"]["level"] == found["Agent view"]["level"] == "ok"
     (holder,) = cluster.started_on("eip")
     (other,) = set(cluster.nodes) - {holder}
     cluster.pcs(holder, "node", "standby", holder)

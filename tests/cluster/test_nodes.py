@@ -36,7 +36,7 @@ def doctor(cluster: RealCluster, node: str) -> tuple[int, dict[str, str]]:
     """Exit status, and what is found by each check that is not well."""
     done = cluster.run(node, ["eip-agent", "doctor", "--json"], check=False)
     findings = json.loads(done.stdout)["findings"]
-    bad = {f["check"]: f["found"] for f in findings if f["level"] in ("warning", "failure")}
+    bad = {f["check"]: f["message"] for f in findings if f["level"] in ("warning", "failure")}
     return done.returncode, bad
 
 
@@ -104,7 +104,7 @@ def test_a_sick_service_makes_its_node_red_and_pacemaker_moves_the_resource_once
     checks = f"health_tcp = 127.0.0.1:{HEALTH_PORT}\nhealth_seconds = 0.2\n"
     restart_agent(cluster, sick, checks)
     cluster.wait_until(lambda: health(cluster, sick) == "green", f"{sick} is green")
-    assert "no notice" in doctor(cluster, sick)[1]["Node health"]
+    assert "Pacemaker ignores their result" in doctor(cluster, sick)[1]["Node health"]
     cluster.pcs(sick, "property", "set", "node-health-strategy=migrate-on-red")
     assert cluster.started_on("eip") == (sick,), "a restarted agent moved nothing"
     service.kill()

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from cluster.migrating import Migration
-from eip_agent.tools.doctor.cluster import UNIT
+from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
 
 from lab.real_site import install, real_cluster
 from lab.vote.site import CLONE, DB, OUTVOTED, add_services, record_of
@@ -78,7 +78,8 @@ def test_corosync_runs_as_before_until_both_nodes_cast_the_vote(web: Voting) -> 
 def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> None:
     said = web.setup("n2", "--quorum-device", "--yes")
     assert (
-        "each node that runs casts it" in web.type_on("n2", "eip-agent", "doctor", "--verbose")[1]
+        "the quorum device votes on every running node"
+        in web.type_on("n2", "eip-agent", "doctor", "--verbose")[1]
     )
     assert "\nfailure" not in said
     assert [web.flags(node) for node in web.cluster.nodes] == [{"Quorate", "Qdevice"}] * 2
@@ -89,8 +90,8 @@ def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> Non
 
 
 def test_the_doctor_misses_the_unit_that_pcs_needs(web: Voting) -> None:
-    web.cluster.run("n1", ["rm", UNIT])
-    assert UNIT in web.type_on("n1", "eip-agent", "doctor")[1]
+    web.cluster.run("n1", ["rm", QDEVICE_UNIT_PATH])
+    assert QDEVICE_UNIT_PATH in web.type_on("n1", "eip-agent", "doctor")[1]
     assert "\nfailure" not in web.setup("n1", "--quorum-device", "--yes")
 
 
@@ -101,7 +102,7 @@ def test_nobody_leaves_a_cluster_that_counts_on_the_vote(web: Voting) -> None:
 
 def test_the_doctor_warns_while_aws_is_away(web: Voting) -> None:
     web.cluster.cut_aws("n2")
-    warning = "Do not stop a node now: the third vote is away on n2 (local)\n"
+    warning = "the quorum device is unavailable on n2 (local). Do not stop either node.\n"
     web.cluster.wait_until(
         lambda: warning in web.type_on("n2", "eip-agent", "doctor")[1], "the warning", 120
     )

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 
 import pytest
 from botocore.exceptions import ClientError
-from eip_agent.tools.doctor.aws import try_second_way
+from eip_agent.tools.doctor.aws import check_function_url
 from eip_arbiter.aws.ec2 import Ec2, ElasticIpProvider
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
@@ -79,9 +79,9 @@ def assert_failover_works(cluster: Cluster) -> None:
 def get_function_url_warning(cluster: Cluster) -> str:
     """Return the warning of the agent's `doctor` about the function URL, or "" if it works."""
     report = cluster.stands_by("n2").to_detail()
-    finding = try_second_way(settings(cluster), Keys(cluster, "n2"), {"report": report})
+    finding = check_function_url(settings(cluster), Keys(cluster, "n2"), {"report": report})
     assert finding.level in ("ok", "warning")
-    return finding.found if finding.level == "warning" else ""
+    return finding.message if finding.level == "warning" else ""
 
 
 def terminate_without_event(cluster: Cluster, node: str) -> None:
@@ -161,7 +161,7 @@ def check_node_reporting(setup: Setup) -> None:
         return
     with pytest.raises(ClientError, match="AccessDenied"):
         setup.cluster.put(setup.cluster.claims("n2"))
-    assert "does not take reports: refused" in get_function_url_warning(setup.cluster)
+    assert "does not accept reports: refused" in get_function_url_warning(setup.cluster)
     assert setup.cluster.world.holder() == "n1"
 
 
@@ -202,7 +202,7 @@ SCENARIOS: dict[str, Callable[[Setup], None]] = {
     "gone_associations_are_no_error": check_stale_association_removed,
     "routes_work_late": check_overlay_ip_move,
     "credentials_name_their_instance": check_node_reporting,
-    "url_lets_nodes_in": build_function_url_check("the function's URL does not take reports"),
+    "url_lets_nodes_in": build_function_url_check("the function URL does not accept reports"),
     "url_names_the_instance": build_function_url_check("identity"),
     "widgets_carry_forms": check_dashboard_refresh,
 }

@@ -56,7 +56,7 @@ def test_an_installed_agent_runs_by_the_distributions_python(
     assert said.returncode == 69, said.stderr
     assert "cannot query the agent on /run/eip-agent/agent.sock" in said.stderr
     assert (
-        "-> systemctl enable --now eip-agent"
+        "Run: systemctl enable --now eip-agent"
         in machine.run("eip-agent", "doctor", check=False).stdout
     )
     assert machine.run("/usr/lib/ocf/resource.d/eip-arbiter/eip", "meta-data").stdout

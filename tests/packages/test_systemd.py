@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from eip_agent.tools.doctor.cluster import UNIT
+from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
 from eip_agent.tools.setup.main import PLACEHOLDER_UNIT
 from eip_arbiter_cli import installer
 from needs import needed
@@ -174,7 +174,7 @@ def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: Booted) ->
     machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
     machine.path("/etc/corosync/corosync.conf").write_text(ONE_VOTER)
     assert "corosync-qdevice" in machine.run("pcs", "cluster", "start", check=False).stderr
-    machine.path(UNIT).write_text(PLACEHOLDER_UNIT)
+    machine.path(QDEVICE_UNIT_PATH).write_text(PLACEHOLDER_UNIT)
     for verb in ("enable", "disable", "start"):
         machine.run("pcs", "cluster", verb)
     assert shown(machine, "ActiveState", "pacemaker") == "active"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_agent.tools.doctor.resources import LEAST_START_TIMEOUT_SECONDS
+from eip_agent.tools.doctor.resources import MIN_START_TIMEOUT_SECONDS
 from eip_arbiter.decision.models import Policy
 
 START_RESERVE_MS = 2_000
@@ -16,7 +16,7 @@ def start_needs_ms(policy: Policy) -> int:
     return max(with_lost_response, without_quorum) + 2 * policy.fast_report_ms + START_RESERVE_MS
 
 
-def holds(policy: Policy, start_seconds: float = LEAST_START_TIMEOUT_SECONDS) -> bool:
+def holds(policy: Policy, start_seconds: float = MIN_START_TIMEOUT_SECONDS) -> bool:
     """Return True if the timeouts are consistent.
 
     An EC2 call must end before its function times out, and the function must end before the move's

@@ -61,7 +61,7 @@ def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -
     passed = f"{mine + 50}.7"
     assert answer["conflicting_report"] == passed
     assert passed in format_status(answer, 0)
-    (told,) = [f for f in check_agent(answer) if passed in f.found]
+    (told,) = [f for f in check_agent(answer) if passed in f.message]
     assert told.level == "warning"
     assert "a newer report for this node" in node.log()
 

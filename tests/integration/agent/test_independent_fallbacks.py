@@ -105,7 +105,7 @@ def examine(node: FakeNode, **changes: str) -> dict[str, str]:
     """Run the doctor's checks of AWS, and return each check's level."""
     values: dict[str, Any] = {"endpoint_url": node.url, "function_url": node.url, **changes}
     settings = Settings(cluster_id="web", metadata_endpoint=node.url, **values)
-    findings = aws.examine(settings, None, {"report": report().to_detail()})
+    findings = aws.check_aws(settings, None, {"report": report().to_detail()})
     return {finding.check: finding.level for finding in findings}
 
 

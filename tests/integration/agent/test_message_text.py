@@ -39,7 +39,7 @@ if text := os.environ.get("REPLACEMENT_TEXT"):
     )
 """
 OCF_SUCCESS, OCF_ERR_GENERIC, OCF_NOT_RUNNING = 0, 1, 7
-CALL_CHECKS = ("Publishing", "Reading the state", "Credentials", "Table", "Function URL")
+CALL_CHECKS = ("Publishing", "State reads", "Credentials", "Table", "Function URL")
 
 
 def replace_text(node: FakeNode, text: str) -> None:
@@ -57,7 +57,7 @@ def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:
     )
     findings = json.loads(done.stdout)["findings"]
     return done.returncode, {
-        each["check"]: (each["level"], each["todo"])
+        each["check"]: (each["level"], each["remediation"])
         for each in findings
         if each["check"] in CALL_CHECKS
     }
@@ -68,8 +68,8 @@ def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:
 @pytest.mark.parametrize(
     ("fault", "remediations"),
     [
-        ("ResourceNotFoundException", {"Publishing": "correct `bus`", "Table": "correct `table`"}),
-        ("no role", {"Credentials": "attach an instance profile", "Table": "metadata service"}),
+        ("ResourceNotFoundException", {"Publishing": "Set `bus`", "Table": "Set `table`"}),
+        ("no role", {"Credentials": "Attach an instance profile", "Table": "metadata service"}),
     ],
 )
 def test_doctor_gives_the_same_findings_for_any_message_text(

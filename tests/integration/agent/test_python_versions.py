@@ -48,7 +48,7 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
             check=False,
             timeout=60,
         )
-        assert '"check": "Control plane"' in result.stdout, result.stderr
+        assert '"check": "Arbiter"' in result.stdout, result.stderr
         assert node.run_action("stop").returncode == 0
         assert "Traceback" not in node.log()
         assert node.stop() == 0

@@ -1,4 +1,4 @@
-"""CIBs of clusters as documented, but for what a test gives."""
+"""CIB builders for the doctor's tests. The defaults match the recommended configuration."""
 
 from __future__ import annotations
 
@@ -12,42 +12,45 @@ DEFAULTS = (
     "<nvpair id='rd-s' name='resource-stickiness' value='INFINITY'/></meta_attributes>"
     "</rsc_defaults>"
 )
-HERE_NOT = "<rsc_location id='{}' rsc='{}' node='n2' score='-INFINITY'/>"
+BAN_FROM_N2 = "<rsc_location id='{}' rsc='{}' node='n2' score='-INFINITY'/>"
 
 
-def meta(name: str, text: str) -> str:
-    pairs = (pair.split("=") for pair in text.split())
-    found = "".join(f"<nvpair id='{name}-{n}' name='{n}' value='{v}'/>" for n, v in pairs)
-    return f"<meta_attributes id='{name}-meta'>{found}</meta_attributes>"
+def build_meta(name: str, attributes: str) -> str:
+    """Return a `meta_attributes` element for space-separated `name=value` pairs."""
+    pairs = (pair.split("=") for pair in attributes.split())
+    nvpairs = "".join(f"<nvpair id='{name}-{n}' name='{n}' value='{v}'/>" for n, v in pairs)
+    return f"<meta_attributes id='{name}-meta'>{nvpairs}</meta_attributes>"
 
 
-def ours(more: str = "", operations: str = START + MONITOR) -> str:
+def build_eip(attributes: str = "", operations: str = START + MONITOR) -> str:
+    """Return the primitive `eip`, which uses the project's resource agent."""
     return (
         "<primitive id='eip' class='ocf' provider='eip-arbiter' type='eip'>"
-        f"{meta('eip', f'multiple-active=block {more}')}"
+        f"{build_meta('eip', f'multiple-active=block {attributes}')}"
         f"<operations>{operations.format('eip')}</operations></primitive>"
     )
 
 
-def dummy(name: str, more: str = "multiple-active=stop_unexpected") -> str:
+def build_dummy(name: str, attributes: str = "multiple-active=stop_unexpected") -> str:
     return (
-        f"<primitive id='{name}' class='ocf' provider='pacemaker' type='Dummy'>{meta(name, more)}"
+        f"<primitive id='{name}' class='ocf' provider='pacemaker' type='Dummy'>"
+        f"{build_meta(name, attributes)}"
         f"<operations>{MONITOR.format(name)}</operations></primitive>"
     )
 
 
-def whole(
-    resources: str = "", alerts: str = ALERT.format(""), defaults: str = "", **more: object
+def build_cib(
+    resources: str = "", alerts: str = ALERT.format(""), defaults: str = "", **overrides: object
 ) -> str:
-    """A cluster as documented, with `eip` on n1, but for what a test gives."""
-    text = cib(resources or ours(), **more)  # type: ignore[arg-type]
-    text = text.replace("type='Dummy' class='ocf' provider='pacemaker'", OUR_TYPE, 1)
+    """Return a CIB in which `eip` runs on n1. The arguments override the recommended setup."""
+    xml = cib(resources or build_eip(), **overrides)  # type: ignore[arg-type]
+    xml = xml.replace("type='Dummy' class='ocf' provider='pacemaker'", EIP_TYPE, 1)
     added = f"{DEFAULTS}{defaults}<alerts>{alerts}</alerts></configuration>"
-    return text.replace("</configuration>", added)
+    return xml.replace("</configuration>", added)
 
 
-OUR_TYPE = "type='eip' class='ocf' provider='eip-arbiter'"
-IN_GROUP = f"<group id='web'>{ours()}{dummy('app')}</group>"
+EIP_TYPE = "type='eip' class='ocf' provider='eip-arbiter'"
+IN_GROUP = f"<group id='web'>{build_eip()}{build_dummy('app')}</group>"
 UNMANAGED = (
     "<rsc_defaults><meta_attributes id='rd'><nvpair id='rd-s' name='resource-stickiness'"
     " value='INFINITY'/></meta_attributes><meta_attributes id='rm'><nvpair id='rm-m'"

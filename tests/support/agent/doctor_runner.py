@@ -1,4 +1,4 @@
-"""The doctor before Pacemaker's real tools, which read a CIB from a file and need no cluster."""
+"""Runs the doctor with Pacemaker's real tools, which read a CIB file and need no cluster."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from eip_agent.tools.doctor.findings import Finding
-from eip_agent.tools.doctor.main import examine
+from eip_agent.tools.doctor.main import run_checks
 from needs import needed
 
 from support.agent.doctor_samples import SAMPLES
@@ -15,29 +15,29 @@ from support.agent.fake_commands import FakeCommands
 from support.agent.offline_cluster import listed
 
 _TOOLS = ("cibadmin", "crm_mon", "crm_simulate", "crm_resource", "crm_verify", "crm_attribute")
-_ELSEWHERE = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service")
-"""What a test's machine says of itself."""
+_HOST_CHECKS = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service")
+"""Checks whose results depend on the machine that runs the tests."""
 
 
-class Doctored:
-    """One node's doctor, and the CIB that its tools read."""
+class DoctorRunner:
+    """Runs the doctor's checks against a CIB that the test supplies."""
 
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._folder, self._monkeypatch = folder, monkeypatch
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._directory, self._monkeypatch = directory, monkeypatch
         for tool in _TOOLS:
             needed(tool, there=shutil.which(tool) is not None)
-        (folder / "shadow").mkdir()
-        monkeypatch.setenv("CIB_shadow_dir", str(folder / "shadow"))
-        self.commands = FakeCommands(folder, monkeypatch)
+        (directory / "shadow").mkdir()
+        monkeypatch.setenv("CIB_shadow_dir", str(directory / "shadow"))
+        self.commands = FakeCommands(directory, monkeypatch)
         self.commands.install("crm_node", "exit 102")
         self.commands.install("corosync-quorumtool", f"cat {SAMPLES}/quorumtool.txt")
-        self.fencer("fence")
+        self.set_fence_devices("fence")
 
-    def finds(
+    def run(
         self, cib: str, node: str = "n2", resources: str = "eip", **settings: object
     ) -> list[Finding]:
-        """All that the doctor on a node says of Pacemaker."""
-        path = self._folder / "cib.xml"
+        """Run the doctor as `node`, and return all findings except those about the test host."""
+        path = self._directory / "cib.xml"
         path.write_text(cib)
         self._monkeypatch.setenv("CIB_file", str(path))
         values = {
@@ -52,19 +52,23 @@ class Doctored:
             **settings,
         }
         lines = [f"{name} = {value}" for name, value in values.items()]
-        config = self._folder / "agent.conf"
+        config = self._directory / "agent.conf"
         config.write_text("[agent]\n" + "\n".join(lines) + "\n")
-        return [f for f in examine(str(config), None) if f.check not in _ELSEWHERE]
+        return [
+            finding
+            for finding in run_checks(str(config), None)
+            if finding.check not in _HOST_CHECKS
+        ]
 
-    def fencer(self, devices: str) -> None:
-        """The devices that this node's fencer has for each node."""
+    def set_fence_devices(self, devices: str) -> None:
+        """Set the devices that the fake `stonith_admin` lists for every node."""
         self.commands.install("stonith_admin", f"cat <<'END'\n{listed(devices)}\nEND")
 
 
-def lines(findings: list[Finding]) -> str:
-    """The findings that ask for something, as a test may search them."""
+def format_problems(findings: list[Finding]) -> str:
+    """Format the warnings and failures, one per line, for substring assertions."""
     return "\n".join(
-        f"{f.level}: {f.check}: {f.found} -> {f.todo}"
-        for f in findings
-        if f.level in ("warning", "failure")
+        f"{finding.level}: {finding.check}: {finding.message} -> {finding.remediation}"
+        for finding in findings
+        if finding.level in ("warning", "failure")
     )

@@ -1,4 +1,4 @@
-"""Real outputs of the cluster's tools, and what is wrong by the doctor's findings."""
+"""Recorded output of the cluster's tools, and helpers for assertions on findings."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ QUORUM = (SAMPLES / "quorumtool.txt").read_text()
 SETTINGS = Settings(cluster_id="web", table="tab", bus="b", node_name="n1")
 
 
-def edited(text: str, old: str, new: str) -> str:
-    """A sample with one thing changed; it must be there, and only once."""
+def replace_once(text: str, old: str, new: str) -> str:
+    """Replace `old`, which must occur exactly once in `text`."""
     assert text.count(old) == 1, old
     return text.replace(old, new)
 
 
-def bad(findings: Iterable[Finding]) -> list[tuple[str, str]]:
-    """Level and text of what is not well; each of these must say what to do."""
-    found = [f for f in findings if f.level in ("warning", "failure")]
-    assert all(f.todo for f in found)
-    return [(f.level, f.found) for f in found]
+def list_problems(findings: Iterable[Finding]) -> list[tuple[str, str]]:
+    """Return (level, message) for each warning and failure. Each must have a remediation."""
+    problems = [finding for finding in findings if finding.level in ("warning", "failure")]
+    assert all(finding.remediation for finding in problems)
+    return [(finding.level, finding.message) for finding in problems]
 
 
-def only(findings: Iterable[Finding]) -> tuple[str, str]:
-    found = bad(findings)
-    assert len(found) == 1, found
-    return found[0]
+def get_only_problem(findings: Iterable[Finding]) -> tuple[str, str]:
+    problems = list_problems(findings)
+    assert len(problems) == 1, problems
+    return problems[0]

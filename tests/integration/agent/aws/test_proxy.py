@@ -10,8 +10,7 @@ from contextlib import suppress
 import pytest
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.config import Settings
-from eip_agent.tools.doctor.aws import try_endpoints
-from eip_agent.tools.doctor.findings import Finding
+from eip_agent.tools.doctor.aws import check_endpoints
 from support.agent.fake_node import FakeNode, wait_until
 
 
@@ -89,24 +88,27 @@ def test_tunnel_error_quotes_the_proxy_response(
 
 
 @pytest.mark.parametrize(
-    ("response", "todo"),
+    ("response", "remediation"),
     [
-        ("407 Proxy Authentication Required", "let the proxy pass this node without a password"),
-        ("403 Forbidden", "let the proxy allow CONNECT"),
-        ("502 Bad Gateway", "let the proxy allow CONNECT"),
-        ("503 Service Unavailable", "let the proxy allow CONNECT"),
-        ("", "correct `proxy`, or start the proxy"),
+        (
+            "407 Proxy Authentication Required",
+            "Allow this node to use the proxy without a password",
+        ),
+        ("403 Forbidden", "Allow CONNECT"),
+        ("502 Bad Gateway", "Allow CONNECT"),
+        ("503 Service Unavailable", "Allow CONNECT"),
+        ("", "Check that a proxy is running"),
     ],
 )
 def test_doctor_attributes_a_failed_tunnel_to_the_proxy(
-    proxy: Proxy, response: str, todo: str
+    proxy: Proxy, response: str, remediation: str
 ) -> None:
     proxy.response = f"HTTP/1.1 {response}\r\n\r\n".encode()
     url = proxy.url if response else "http://127.0.0.1:1"
-    found: list[Finding] = []
-    assert not try_endpoints(found, Settings(region="eu-central-1", proxy=url))
-    assert {each.check for each in found} == {"EventBridge endpoint", "DynamoDB endpoint"}
-    for each in found:
-        assert "through the proxy" in each.found
-        assert response in each.found
-        assert each.todo.startswith(todo)
+    connections, findings = check_endpoints(Settings(region="eu-central-1", proxy=url))
+    assert not connections
+    assert {finding.check for finding in findings} == {"EventBridge endpoint", "DynamoDB endpoint"}
+    for finding in findings:
+        assert "through the proxy" in finding.message
+        assert response in finding.message
+        assert finding.remediation.startswith(remediation)

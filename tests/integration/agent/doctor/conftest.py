@@ -1,13 +1,13 @@
-"""The doctor before Pacemaker's real tools, with a CIB of each test."""
+"""Fixtures for the doctor's tests."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 import pytest
-from support.agent.doctor_runner import Doctored
+from support.agent.doctor_runner import DoctorRunner
 
 
 @pytest.fixture
-def doctored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Doctored:
-    return Doctored(tmp_path, monkeypatch)
+def doctor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DoctorRunner:
+    return DoctorRunner(tmp_path, monkeypatch)

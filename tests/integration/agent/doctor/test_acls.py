@@ -1,28 +1,28 @@
-"""What ACLs let the agent read and write, and whether Pacemaker acts on the health it writes."""
+"""The doctor's checks of Pacemaker's ACLs and node health strategy."""
 
 from __future__ import annotations
 
 import pytest
-from support.agent.doctor_cibs import HERE_NOT, whole
-from support.agent.doctor_runner import Doctored, lines
+from support.agent.doctor_cibs import BAN_FROM_N2, build_cib
+from support.agent.doctor_runner import DoctorRunner, format_problems
 
 pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize(
-    ("more", "noticed"),
+    ("options", "is_effective"),
     [
         ("node-health-strategy=only-green", True),
         ("node-health-strategy=none", False),
         ("", False),
     ],
 )
-def test_health_checks_that_pacemaker_takes_notice_of(
-    doctored: Doctored, more: str, noticed: bool
+def test_health_checks_require_a_node_health_strategy(
+    doctor: DoctorRunner, options: str, is_effective: bool
 ) -> None:
-    text = whole(options=more, transient={"n2": "#health-eip-agent=green"})
-    said = lines(doctored.finds(text, health_units="nginx.service"))
-    assert ("takes no notice" not in said) == noticed
+    cib = build_cib(options=options, transient={"n2": "#health-eip-agent=green"})
+    output = format_problems(doctor.run(cib, health_units="nginx.service"))
+    assert ("Pacemaker ignores their result" not in output) == is_effective
 
 
 ACLS = (
@@ -48,17 +48,17 @@ SECTIONS = "".join(
 )
 
 
-def test_a_part_that_acls_hide_is_found_though_all_sections_are_shown(doctored: Doctored) -> None:
+def test_acl_check_fails_when_only_individual_sections_are_readable(doctor: DoctorRunner) -> None:
     acls = ACLS.format(ROLE, SECTIONS).replace("kind='read' xpath='/cib'", "kind='read' xpath='/x'")
-    text = whole(options="enable-acl=true").replace("</configuration>", acls)
-    found = [f for f in doctored.finds(text) if f.check == "Pacemaker ACLs"]
-    assert [f.level for f in found] == ["failure"]
+    cib = build_cib(options="enable-acl=true").replace("</configuration>", acls)
+    findings = [finding for finding in doctor.run(cib) if finding.check == "Pacemaker ACLs"]
+    assert [finding.level for finding in findings] == ["failure"]
 
 
 @pytest.mark.parametrize(
-    ("role", "permissions", "level", "says"),
+    ("role", "permissions", "level", "expected"),
     [
-        (ROLE, WRITES, "ok", "read and write what it has to"),
+        (ROLE, WRITES, "ok", "has the required access"),
         (ROLE, "", "failure", "but not write configuration/constraints and status"),
         (ROLE, WRITES.split("/>", 1)[0] + "/>", "failure", "but not write status"),
         (ROLE, "<acl_permission id='d' kind='deny' xpath='//nodes'/>", "failure", "hide nodes"),
@@ -66,22 +66,24 @@ def test_a_part_that_acls_hide_is_found_though_all_sections_are_shown(doctored: 
             ROLE,
             WRITES + DENY.format("//nvpair[@name='multiple-active']"),
             "failure",
-            "hide nvpair from the user eip-agent, so the agent may misjudge a failover",
+            "hide nvpair from the user eip-agent, so the agent may predict a failover incorrectly",
         ),
         (ROLE, WRITES + DENY.format("//rsc_location"), "failure", "hide rsc_location"),
         (ROLE, WRITES + DENY.format("//constraints"), "failure", "hide constraints"),
         ("", "", "failure", "hide cib from the user eip-agent"),
     ],
 )
-def test_what_acls_let_the_agent_do(
-    doctored: Doctored, role: str, permissions: str, level: str, says: str
+def test_acl_check_reports_missing_read_and_write_access(
+    doctor: DoctorRunner, role: str, permissions: str, level: str, expected: str
 ) -> None:
     acls = ACLS.format(role, permissions)
-    avoids = HERE_NOT.format("avoid", "eip")
-    text = whole(options="enable-acl=true", constraints=avoids)
-    text = text.replace("</configuration>", acls)
-    found = [f for f in doctored.finds(text) if f.check == "Pacemaker ACLs"]
-    assert [f.level for f in found] == [level]
-    assert says in found[0].found
-    off = whole().replace("</configuration>", acls)
-    assert not [f for f in doctored.finds(off) if f.check == "Pacemaker ACLs"]
+    ban = BAN_FROM_N2.format("avoid", "eip")
+    cib = build_cib(options="enable-acl=true", constraints=ban)
+    cib = cib.replace("</configuration>", acls)
+    findings = [finding for finding in doctor.run(cib) if finding.check == "Pacemaker ACLs"]
+    assert [finding.level for finding in findings] == [level]
+    assert expected in findings[0].message
+    acls_disabled = build_cib().replace("</configuration>", acls)
+    assert not [
+        finding for finding in doctor.run(acls_disabled) if finding.check == "Pacemaker ACLs"
+    ]

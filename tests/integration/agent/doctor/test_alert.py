@@ -1,42 +1,52 @@
-"""Whether Pacemaker's alerts reach the agent."""
+"""The doctor's check of the Pacemaker alert that notifies the agent."""
 
 from __future__ import annotations
 
 import pytest
-from support.agent.doctor_cibs import ALERT, whole
-from support.agent.doctor_runner import Doctored
+from support.agent.doctor_cibs import ALERT, build_cib
+from support.agent.doctor_runner import DoctorRunner
 
 pytestmark = pytest.mark.long
 
 RECIPIENT = "<recipient id='r{2}' value='{0}'>{1}</recipient>"
-OFF = "<meta_attributes id='off'><nvpair id='o' name='enabled' value='false'/></meta_attributes>"
+DISABLED = (
+    "<meta_attributes id='off'><nvpair id='o' name='enabled' value='false'/></meta_attributes>"
+)
 SOCKET = "/run/eip-agent/agent.sock"
 
 
 @pytest.mark.parametrize(
-    ("alert", "says", "todo"),
+    ("alert", "expected", "remediation"),
     [
-        ("", "no alert tells the agent", "pcs alert create"),
+        ("", "no alert notifies the agent", "pcs alert create"),
         (
             ALERT.format(RECIPIENT.format("ops@example.com", "", 1)),
-            "recipient 'ops@example.com', which is taken for the agent's socket",
+            "recipient 'ops@example.com', which is not the agent's socket",
             "pcs alert recipient remove r1",
         ),
         (ALERT.format(RECIPIENT.format("/run/x", "", 1)), "'/run/x'", "recipient remove"),
-        (ALERT.format(RECIPIENT.format(SOCKET, OFF, 2)), "switched off", "recipient update"),
-        (ALERT.format(OFF), "is switched off", "meta enabled=true"),
-        (ALERT.format("<select><select_nodes/></select>"), "alerts of resources", "cibadmin"),
+        (ALERT.format(RECIPIENT.format(SOCKET, DISABLED, 2)), "disabled", "recipient update"),
+        (ALERT.format(DISABLED), "is disabled", "meta enabled=true"),
+        (ALERT.format("<select><select_nodes/></select>"), "events for resources", "cibadmin"),
         (ALERT.format("<select><select_fencing/></select>"), "nodes and resources", "cibadmin"),
-        ("<alert id='x' path='/opt/eip-agent-alert'/>", "cannot be run", "pcs alert update x path"),
+        (
+            "<alert id='x' path='/opt/eip-agent-alert'/>",
+            "not executable",
+            "pcs alert update x path",
+        ),
     ],
 )
-def test_an_alert_that_does_not_reach_the_agent(
-    doctored: Doctored, alert: str, says: str, todo: str
+def test_alert_check_warns_when_no_alert_reaches_the_agent(
+    doctor: DoctorRunner, alert: str, expected: str, remediation: str
 ) -> None:
-    found = [f for f in doctored.finds(whole(alerts=alert)) if f.check == "Pacemaker alert"]
-    assert [f.level for f in found] == ["warning"]
-    assert says in found[0].found
-    assert todo in found[0].todo
+    findings = [
+        finding
+        for finding in doctor.run(build_cib(alerts=alert))
+        if finding.check == "Pacemaker alert"
+    ]
+    assert [finding.level for finding in findings] == ["warning"]
+    assert expected in findings[0].message
+    assert remediation in findings[0].remediation
 
 
 @pytest.mark.parametrize(
@@ -49,6 +59,8 @@ def test_an_alert_that_does_not_reach_the_agent(
         + ALERT.format("").replace("eip-agent'", "b'", 1),
     ],
 )
-def test_an_alert_that_reaches_the_agent(doctored: Doctored, alert: str) -> None:
-    found = {f.check: f.level for f in doctored.finds(whole(alerts=alert))}
-    assert found["Pacemaker alert"] == "ok"
+def test_alert_check_passes_when_one_alert_reaches_the_agent(
+    doctor: DoctorRunner, alert: str
+) -> None:
+    findings = {finding.check: finding.level for finding in doctor.run(build_cib(alerts=alert))}
+    assert findings["Pacemaker alert"] == "ok"

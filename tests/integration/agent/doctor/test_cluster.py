@@ -1,20 +1,20 @@
-"""What the doctor says of Corosync, by real outputs of its tools, and of tools that fail."""
+"""The doctor's checks of Corosync, using recorded output, and its handling of failed commands."""
 
 from __future__ import annotations
 
 import pytest
 from eip_agent.tools.doctor import cluster
-from support.agent.doctor_runner import Doctored, lines
-from support.agent.doctor_samples import CMAP, QUORUM, bad, edited, only
+from support.agent.doctor_runner import DoctorRunner, format_problems
+from support.agent.doctor_samples import CMAP, QUORUM, get_only_problem, list_problems, replace_once
 from support.agent.offline_cluster import votes
 
 
-def test_a_cluster_set_up_as_documented_has_nothing_to_do() -> None:
-    assert bad(cluster.check_corosync(CMAP, QUORUM)) == []
+def test_recommended_corosync_configuration_passes() -> None:
+    assert list_problems(cluster.check_corosync(CMAP, QUORUM)) == []
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "level", "says"),
+    ("old", "new", "level", "expected"),
     [
         (
             "config.totem.token (u32) = 1000",
@@ -33,67 +33,81 @@ def test_a_cluster_set_up_as_documented_has_nothing_to_do() -> None:
             "nodelist.node.1.nodeid (u32) = 2\n",
             "nodelist.node.1.nodeid (u32) = 2\nnodelist.node.2.nodeid (u32) = 3\n",
             "failure",
-            "there are 3 nodes: each of them alone is quorate",
+            "with 3 nodes, so each node has quorum on its own",
         ),
     ],
 )
-def test_corosyncs_settings(old: str, new: str, level: str, says: str) -> None:
-    found = only(cluster.check_corosync(edited(CMAP, old, new), QUORUM))
-    assert found[0] == level
-    assert says in found[1]
+def test_unsafe_token_or_node_count_is_reported(
+    old: str, new: str, level: str, expected: str
+) -> None:
+    finding = get_only_problem(cluster.check_corosync(replace_once(CMAP, old, new), QUORUM))
+    assert finding[0] == level
+    assert expected in finding[1]
 
 
 @pytest.mark.parametrize(
-    ("quorum", "policy", "level", "says"),
+    ("quorum", "policy", "level", "expected"),
     [
-        (votes(1, 1, quorum=2), "stop", "failure", "quorate, but not without node 1 or 2"),
-        (votes(1, 1, quorum=2), "", "failure", "not without node 1 or 2"),
+        (
+            votes(1, 1, quorum=2),
+            "stop",
+            "failure",
+            "quorate, but would lose quorum without node 1 or 2",
+        ),
+        (votes(1, 1, quorum=2), "", "failure", "would lose quorum without node 1 or 2"),
         (votes(1, 1, quorum=2), "ignore", "note", "no-quorum-policy is ignore"),
-        (votes(1, 2, quorum=2), "stop", "warning", "quorate, but not without node 2"),
-        (votes(1, 1, quorum=2, flags="Quorate AutoTieBreaker"), "stop", "note", "for Corosync"),
+        (votes(1, 2, quorum=2), "stop", "warning", "quorate, but would lose quorum without node 2"),
+        (
+            votes(1, 1, quorum=2, flags="Quorate AutoTieBreaker"),
+            "stop",
+            "note",
+            "cannot be predicted",
+        ),
         (votes(1, 1, quorum=2, flags="Quorate Qdevice", device=1), "stop", "ok", "a quorum device"),
         (
             votes(1, 1, quorum=2, flags="Quorate Qdevice", device=0),
             "stop",
             "failure",
-            "not without node 1 or 2",
+            "would lose quorum without node 1 or 2",
         ),
         (votes(1, 1, quorum=1), "stop", "ok", "quorate"),
         (votes(1, quorum=1), "stop", "ok", "quorate"),
     ],
 )
-def test_two_nodes_without_two_node_are_judged_by_their_votes(
-    quorum: str, policy: str, level: str, says: str
+def test_quorum_check_counts_votes_when_two_node_is_not_set(
+    quorum: str, policy: str, level: str, expected: str
 ) -> None:
-    text = edited(CMAP, "\nquorum.two_node (u8) = 1\n", "\n")
-    *_, found = cluster.check_corosync(text, quorum, policy)
-    assert (found.check, found.level) == ("Corosync quorum", level)
-    assert says in found.found
+    cmap = replace_once(CMAP, "\nquorum.two_node (u8) = 1\n", "\n")
+    *_, finding = cluster.check_corosync(cmap, quorum, policy)
+    assert (finding.check, finding.level) == ("Corosync quorum", level)
+    assert expected in finding.message
 
 
-def test_debians_default_token_is_only_worth_a_note() -> None:
-    text = edited(CMAP, "config.totem.token (u32) = 1000", "config.totem.token (u32) = 3000")
-    text = edited(text, "totem.consensus (u32) = 1200", "totem.consensus (u32) = 3600")
-    token = next(cluster.check_corosync(text, QUORUM))
+def test_debian_default_token_is_only_a_note() -> None:
+    cmap = replace_once(CMAP, "config.totem.token (u32) = 1000", "config.totem.token (u32) = 3000")
+    cmap = replace_once(cmap, "totem.consensus (u32) = 1200", "totem.consensus (u32) = 3600")
+    token = next(cluster.check_corosync(cmap, QUORUM))
     assert token.level == "note"
-    assert "after 6.6 to 7.6 s" in token.found
+    assert "after 6.6 to 7.6 s" in token.message
 
 
-def test_a_quorum_device_makes_two_nodes_without_two_node_well() -> None:
-    text = edited(CMAP, "\nquorum.two_node (u8) = 1\n", "\n")
+def test_quorum_check_accepts_a_quorum_device_and_warns_without_quorum() -> None:
+    cmap = replace_once(CMAP, "\nquorum.two_node (u8) = 1\n", "\n")
     quorum = votes(1, 1, quorum=2, flags="Quorate Qdevice", device=1)
-    assert bad(cluster.check_corosync(text, quorum)) == []
-    lost = edited(QUORUM, "Quorate:          Yes", "Quorate:          No")
-    assert "not quorate now" in only(cluster.check_corosync(CMAP, lost))[1]
+    assert list_problems(cluster.check_corosync(cmap, quorum)) == []
+    inquorate = replace_once(QUORUM, "Quorate:          Yes", "Quorate:          No")
+    assert "has no quorum" in get_only_problem(cluster.check_corosync(CMAP, inquorate))[1]
 
 
-@pytest.mark.parametrize("text", ["", "Failed to initialize the cmap API. Error CS_ERR_LIBRARY"])
-def test_tools_that_say_nothing_are_a_failure(text: str) -> None:
-    assert only(cluster.check_corosync(text, ""))[0] == "failure"
+@pytest.mark.parametrize("cmap", ["", "Failed to initialize the cmap API. Error CS_ERR_LIBRARY"])
+def test_corosync_check_fails_when_cmapctl_prints_no_settings(cmap: str) -> None:
+    assert get_only_problem(cluster.check_corosync(cmap, ""))[0] == "failure"
 
 
 @pytest.mark.parametrize("cibadmin", ["true", "false"])
-def test_a_cib_that_cannot_be_read_is_a_failure(doctored: Doctored, cibadmin: str) -> None:
-    doctored.commands.install("cibadmin", cibadmin)
-    said = lines(doctored.finds(""))
-    assert "failure: Pacemaker: its configuration cannot be read" in said
+def test_pacemaker_check_fails_when_the_cib_is_unreadable(
+    doctor: DoctorRunner, cibadmin: str
+) -> None:
+    doctor.commands.install("cibadmin", cibadmin)
+    output = format_problems(doctor.run(""))
+    assert "failure: Pacemaker: cannot read the CIB" in output

@@ -1,4 +1,4 @@
-"""What the doctor says of this node in Pacemaker's eyes, and of what the agent itself sees."""
+"""The doctor's checks of this node's state, its name, the agent's view and the placement."""
 
 from __future__ import annotations
 
@@ -7,28 +7,30 @@ from typing import Any
 import pytest
 from eip_agent.state import ClusterView, Membership, Placement
 from eip_agent.tools.doctor import node
-from eip_agent.tools.doctor.resources import judge_chance
-from support.agent.doctor_samples import bad, only
+from eip_agent.tools.doctor.resources import check_placement
+from support.agent.doctor_samples import get_only_problem, list_problems
 
 
-def here(state: str, **more: Any) -> list[tuple[str, str]]:
-    return bad(node.check_here(ClusterView(state, "n1", **more)))
+def check_state(state: str, **fields: Any) -> list[tuple[str, str]]:
+    return list_problems(node.check_node_state(ClusterView(state, "n1", **fields)))
 
 
-def test_this_node_in_pacemakers_eyes() -> None:
-    assert here("online") == []
-    assert here("offline")[0][0] == "failure"
-    assert here("standby")[0][0] == "warning"
-    assert "red" in here("online", health_failures=("x",))[0][1]
-    unknown = here("unknown", error="crm_mon: exit status 4: Permission denied")
+def test_node_state_check_passes_only_for_a_healthy_online_node() -> None:
+    assert check_state("online") == []
+    assert check_state("offline")[0][0] == "failure"
+    assert check_state("standby")[0][0] == "warning"
+    assert "red" in check_state("online", health_failures=("x",))[0][1]
+    unknown = check_state("unknown", error="crm_mon: exit status 4: Permission denied")
     assert unknown[0] == ("failure", unknown[0][1])
     assert "exit status 4: Permission denied" in unknown[0][1]
 
 
-def sees(state: str = "online", looking: str = "", name: str = "n1") -> dict[str, Any]:
-    codes = {"cluster_polls": "unreadable"} if looking else {}
+def build_agent_status(
+    state: str = "online", poll_error: str = "", name: str = "n1"
+) -> dict[str, Any]:
+    codes = {"cluster_polls": "unreadable"} if poll_error else {}
     return {
-        "cluster_polls": looking or "ok",
+        "cluster_polls": poll_error or "ok",
         "schema_version": 1,
         "error_codes": codes,
         "report": {"node_name": name, "pacemaker": {"state": state}},
@@ -36,58 +38,74 @@ def sees(state: str = "online", looking: str = "", name: str = "n1") -> dict[str
 
 
 @pytest.mark.parametrize(
-    ("answer", "says"),
+    ("agent_status", "expected"),
     [
-        (sees(looking="crm_mon: exit status 4: Permission denied"), "Permission denied"),
-        (sees("unknown"), "you see this node online, but the agent sees it unknown"),
-        (sees("offline"), "the agent sees it offline"),
-        (sees(name="ip-10-0-1-11"), "reports as ip-10-0-1-11, but Pacemaker calls this node n1"),
+        (
+            build_agent_status(poll_error="crm_mon: exit status 4: Permission denied"),
+            "Permission denied",
+        ),
+        (build_agent_status("unknown"), "state is online, but the agent reports unknown"),
+        (build_agent_status("offline"), "the agent reports offline"),
+        (
+            build_agent_status(name="ip-10-0-1-11"),
+            "reports as ip-10-0-1-11, but Pacemaker calls this node n1",
+        ),
     ],
 )
-def test_the_agent_must_see_what_the_doctor_sees(answer: dict[str, Any], says: str) -> None:
-    level, said = only(node.judge_agents_sight(answer, ClusterView("online", "n1")))
+def test_agent_view_check_fails_when_agent_and_doctor_disagree(
+    agent_status: dict[str, Any], expected: str
+) -> None:
+    level, message = get_only_problem(
+        node.check_agent_view(agent_status, ClusterView("online", "n1"))
+    )
     assert level == "failure"
-    assert says in said
-    assert bad(node.judge_agents_sight(sees(), ClusterView("online", "n1"))) == []
-    assert bad(node.judge_agents_sight(sees("offline"), ClusterView("offline"))) == []
-    no_report = sees() | {"report": None}
-    assert list(node.judge_agents_sight(no_report, ClusterView("online", "n1"))) == []
+    assert expected in message
+    assert (
+        list_problems(node.check_agent_view(build_agent_status(), ClusterView("online", "n1")))
+        == []
+    )
+    assert (
+        list_problems(node.check_agent_view(build_agent_status("offline"), ClusterView("offline")))
+        == []
+    )
+    no_report = build_agent_status() | {"report": None}
+    assert list(node.check_agent_view(no_report, ClusterView("online", "n1"))) == []
 
 
-def test_names_are_told_as_pacemaker_says_them() -> None:
-    assert not list(node.judge_names(ClusterView("online", "HANA01"), "", "hana01"))
-    (other,) = node.judge_names(ClusterView("online", "n1"), "", "ip-1")
-    (silent,) = node.judge_names(ClusterView(), "no", "ip-1")
-    assert other.found == "Pacemaker calls this node n1, not ip-1"
-    assert "no; taken for ip-1" in silent.found
-    strange = ClusterView("online", "n1", membership=Membership(invalid_names=("n 3",)))
-    assert "'n 3'" in only(node.judge_names(strange, "", "n1"))[1]
+def test_name_check_reports_different_unknown_and_invalid_names() -> None:
+    assert not list(node.check_node_names(ClusterView("online", "HANA01"), "", "hana01"))
+    (mismatch,) = node.check_node_names(ClusterView("online", "n1"), "", "ip-1")
+    (lookup_failure,) = node.check_node_names(ClusterView(), "no", "ip-1")
+    assert mismatch.message == "Pacemaker calls this node n1, not ip-1"
+    assert "no; using ip-1" in lookup_failure.message
+    view = ClusterView("online", "n1", membership=Membership(invalid_names=("n 3",)))
+    assert "'n 3'" in get_only_problem(node.check_node_names(view, "", "n1"))[1]
 
 
-def test_a_failover_to_a_remote_node_is_none() -> None:
-    found = judge_chance("eip", Placement(True, "r1"), "n1", ("n1", "n2"))
-    assert (found.level, "a remote node" in found.found) == ("failure", True)
-    assert judge_chance("eip", Placement(True, "n2"), "n1", ("n1", "n2")).level == "ok"
+def test_placement_check_fails_when_the_target_is_a_remote_node() -> None:
+    finding = check_placement("eip", Placement(True, "r1"), "n1", ("n1", "n2"))
+    assert (finding.level, "a remote node" in finding.message) == ("failure", True)
+    assert check_placement("eip", Placement(True, "n2"), "n1", ("n1", "n2")).level == "ok"
 
 
 @pytest.mark.parametrize(
-    ("chance", "level", "says"),
+    ("placement", "level", "expected"),
     [
-        (Placement(True, "n2"), "ok", "now it would go to n2"),
-        (Placement(False, "n3", "banned"), "failure", "n1 cannot take eip over: banned"),
-        (Placement(True, "", "banned"), "failure", "no node would take eip over now: banned"),
-        (Placement(True, None, "votes"), "warning", "where it would go now is not known: votes"),
+        (Placement(True, "n2"), "ok", "the failover target is n2"),
+        (Placement(False, "n3", "banned"), "failure", "n1 cannot take over eip: banned"),
+        (Placement(True, "", "banned"), "failure", "no node would take over eip: banned"),
+        (Placement(True, None, "votes"), "warning", "the failover target is unknown: votes"),
         (
-            Placement(None, "n2", "why"),
+            Placement(None, "n2", "timeout"),
             "warning",
-            "nobody knows whether n1 could take eip over: why",
+            "cannot determine whether n1 could take over eip: timeout",
         ),
-        (Placement(), "warning", "nobody knows"),
+        (Placement(), "warning", "cannot determine"),
     ],
 )
-def test_the_schedulers_word_and_what_it_does_not_say(
-    chance: Placement, level: str, says: str
+def test_placement_check_passes_only_for_a_definite_prediction(
+    placement: Placement, level: str, expected: str
 ) -> None:
-    found = judge_chance("eip", chance, "n1", ("n1", "n2"))
-    assert found.level == level
-    assert says in found.found
+    finding = check_placement("eip", placement, "n1", ("n1", "n2"))
+    assert finding.level == level
+    assert expected in finding.message

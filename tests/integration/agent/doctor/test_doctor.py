@@ -1,4 +1,4 @@
-"""The doctor as a command: its page, its exit status, and a run beside a real agent."""
+"""The `eip-agent doctor` command: its output, its exit status, and runs with a real agent."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 import pytest
-from eip_agent.tools.doctor.findings import exit_status, failure, note, ok, warning
+from eip_agent.tools.doctor.findings import failure, get_exit_status, note, ok, warning
 from eip_agent.tools.doctor.main import format_report
 from eip_arbiter.health.models import AlertState, CheckResult, Problem
 from needs import needed
@@ -21,12 +21,12 @@ from support.agent.fake_node import PEER, FakeNode
 pytestmark = pytest.mark.long
 
 
-def test_the_exit_status_is_that_of_the_worst_finding() -> None:
-    good, worth = ok("a", "b"), note("a", "b")
+def test_exit_status_follows_the_most_severe_finding() -> None:
+    passed, noted = ok("a", "b"), note("a", "b")
     warned, failed = warning("a", "b", "c"), failure("a", "b", "c")
-    assert exit_status([]) == exit_status([good, worth]) == 0
-    assert exit_status([good, warned]) == 2
-    assert exit_status([warned, failed, good]) == 1
+    assert get_exit_status([]) == get_exit_status([passed, noted]) == 0
+    assert get_exit_status([passed, warned]) == 2
+    assert get_exit_status([warned, failed, passed]) == 1
 
 
 def test_report_lists_failures_first_and_hides_passed_checks() -> None:
@@ -65,14 +65,16 @@ def test_report_colors_the_level_and_replaces_other_control_characters() -> None
 
 
 def test_passed_checks_are_printed_only_with_verbose(node: FakeNode) -> None:
-    assert "\nok  " not in examined(node).stdout
-    assert "\nok  " in examined(node, "--verbose").stdout
+    assert "\nok  " not in run_doctor(node).stdout
+    assert "\nok  " in run_doctor(node, "--verbose").stdout
 
 
-def examined(node: FakeNode, *options: str, **more: object) -> subprocess.CompletedProcess[str]:
-    """Runs the doctor with this folder's programs in front of the machine's own.
+def run_doctor(
+    node: FakeNode, *options: str, **settings: object
+) -> subprocess.CompletedProcess[str]:
+    """Run `eip-agent doctor` as a subprocess.
 
-    Pacemaker's tools are the real ones, and read a CIB from a file.
+    Pacemaker's tools are real and read a sample CIB. Corosync's tools and systemctl are fakes.
     """
     needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
     commands = node.folder / "doctor-bin"  # The running agent keeps its own fake commands.
@@ -81,16 +83,16 @@ def examined(node: FakeNode, *options: str, **more: object) -> subprocess.Comple
         ("corosync-cmapctl", "cmapctl.txt"),
         ("corosync", "corosync_version.txt"),
     ):
-        program(commands / name, f"cat {SAMPLES / sample}")
-    program(commands / "systemctl", "echo enabled")
-    program(
+        write_script(commands / name, f"cat {SAMPLES / sample}")
+    write_script(commands / "systemctl", "echo enabled")
+    write_script(
         commands / "crm_mon",
         f'case "$1" in --version) exec cat {SAMPLES}/crm_mon_version.txt;; esac\n'
         f'exec {shutil.which("crm_mon")} "$@"',
     )
-    program(commands / "crm_node", "echo n1")
-    program(commands / "corosync-quorumtool", f"cat {SAMPLES}/quorumtool.txt")
-    node.write_config(**more)
+    write_script(commands / "crm_node", "echo n1")
+    write_script(commands / "corosync-quorumtool", f"cat {SAMPLES}/quorumtool.txt")
+    node.write_config(**settings)
     path = f"{commands}{os.pathsep}{os.environ['PATH']}"
     return subprocess.run(
         [sys.executable, "-m", "eip_agent", "doctor", "--config", node.config, *options],
@@ -102,88 +104,90 @@ def examined(node: FakeNode, *options: str, **more: object) -> subprocess.Comple
     )
 
 
-def program(path: Path, text: str) -> None:
+def write_script(path: Path, text: str) -> None:
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
 
 
-def levels(done: subprocess.CompletedProcess[str]) -> dict[str, str]:
-    """Level by check, the worst where a check has several findings."""
+def parse_levels(result: subprocess.CompletedProcess[str]) -> dict[str, str]:
+    """Return the most severe level of each check in the JSON output."""
     order = ("ok", "note", "warning", "failure")
-    found: dict[str, str] = {}
-    for finding in json.loads(done.stdout)["findings"]:
-        before = found.get(finding["check"], "ok")
-        found[finding["check"]] = max(before, finding["level"], key=order.index)
-    return found
+    levels: dict[str, str] = {}
+    for finding in json.loads(result.stdout)["findings"]:
+        before = levels.get(finding["check"], "ok")
+        levels[finding["check"]] = max(before, finding["level"], key=order.index)
+    return levels
 
 
-def test_the_doctor_with_an_agent_that_runs(node: FakeNode) -> None:
+def test_all_checks_pass_on_a_healthy_node(node: FakeNode) -> None:
     node.region.holder = PEER
     node.start()
-    done = examined(node, "--json")
-    found = levels(done)
-    # The socket of a test's agent belongs to the group of whoever runs the tests.
-    found.pop("Socket", None)
-    assert {check: level for check, level in found.items() if level not in ("ok", "note")} == {}
-    assert done.returncode == (2 if json.loads(done.stdout)["verdict"] == "warning" else 0)
-    for check in ("Clock", "Table", "Control plane", "Address", "Way to AWS", "Publishing"):
-        assert check in found, check
+    result = run_doctor(node, "--json")
+    levels = parse_levels(result)
+    # In tests, the agent's socket has the test user's group instead of haclient.
+    levels.pop("Socket", None)
+    assert {check: level for check, level in levels.items() if level not in ("ok", "note")} == {}
+    assert result.returncode == (2 if json.loads(result.stdout)["result"] == "warning" else 0)
+    for check in ("Clock", "Table", "Arbiter", "Address", "Route to AWS", "Publishing"):
+        assert check in levels, check
 
 
-def test_the_doctor_begins_with_the_arbiters_list_of_problems(node: FakeNode) -> None:
-    """Without what is over, and without what only follows from another problem."""
+def test_open_cluster_problems_are_the_first_notes(node: FakeNode) -> None:
+    """Cleared problems and consequences of another problem are omitted."""
     command = "eip-arbiter failover web --force"
     down = Problem(
         "web", "eip", "down", "critical", "DOWN: web.", "n2 is\x1b[2J off.", command=command
     )
-    episodes = {
-        "now": AlertState(down),
-        "over": AlertState(Problem("web", "", "paused", "info", "It is paused."), cleared_at_ms=1),
-        "follows": AlertState(
+    alerts = {
+        "open": AlertState(down),
+        "cleared": AlertState(
+            Problem("web", "", "paused", "info", "It is paused."), cleared_at_ms=1
+        ),
+        "consequence": AlertState(
             Problem("web", PEER, "node", "warning", "n2 is off.", cause=down.key)
         ),
     }
-    node.region.findings_json = json.dumps(asdict(CheckResult(alerts=episodes)))
-    lines = [" ".join(line.split()) for line in examined(node).stdout.splitlines()]
+    node.region.findings_json = json.dumps(asdict(CheckResult(alerts=alerts)))
+    lines = [" ".join(line.split()) for line in run_doctor(node).stdout.splitlines()]
     notes = [line for line in lines if line.startswith("note ")]
     assert notes[0] == "note Cluster DOWN: web. n2 is?[2J off."
-    assert lines[lines.index(notes[0]) + 1] == command
+    assert lines[lines.index(notes[0]) + 1] == f"Run: {command}"
     assert not any(line.startswith("note Cluster") for line in notes[1:])
 
 
-def test_a_list_of_problems_that_cannot_be_read_breaks_no_failover(node: FakeNode) -> None:
+def test_unreadable_problem_list_is_only_a_note(node: FakeNode) -> None:
     node.region.findings_json = '{"alerts": {"key": 1}}'
-    found = levels(examined(node, "--json"))
-    assert (found["Cluster"], found["Table"], found["Address"]) == ("note", "ok", "ok")
+    levels = parse_levels(run_doctor(node, "--json"))
+    assert (levels["Cluster"], levels["Table"], levels["Address"]) == ("note", "ok", "ok")
 
 
-def test_the_doctor_without_an_agent_says_so_on_a_page(node: FakeNode) -> None:
-    done = examined(node)
-    assert done.returncode == 1
-    assert "failure  Agent" in done.stdout
-    assert "systemctl enable --now eip-agent" in done.stdout
-    assert "\x1b" not in done.stdout, "no colours but on a terminal"
+def test_doctor_fails_when_the_agent_is_not_running(node: FakeNode) -> None:
+    result = run_doctor(node)
+    assert result.returncode == 1
+    assert "failure  Agent" in result.stdout
+    assert "Run: systemctl enable --now eip-agent" in result.stdout
+    assert "\x1b" not in result.stdout, "colors are used only on a terminal"
 
 
-def test_the_doctor_says_where_the_way_to_aws_ends(node: FakeNode) -> None:
-    done = examined(node, "--json", endpoint_url="http://127.0.0.1:1")
-    assert levels(done)["EventBridge endpoint"] == "failure"
-    assert levels(done)["DynamoDB endpoint"] == "failure"
+def test_doctor_names_each_unreachable_endpoint(node: FakeNode) -> None:
+    result = run_doctor(node, "--json", endpoint_url="http://127.0.0.1:1")
+    assert parse_levels(result)["EventBridge endpoint"] == "failure"
+    assert parse_levels(result)["DynamoDB endpoint"] == "failure"
     node.region.metadata_up = False
-    assert levels(examined(node, "--json"))["Metadata service"] == "failure"
+    assert parse_levels(run_doctor(node, "--json"))["Metadata service"] == "failure"
 
 
-def test_the_doctor_reads_wrong_settings_as_a_finding(node: FakeNode) -> None:
-    done = examined(node, "--json", report_seconds="x")
-    assert done.returncode == 1
-    assert levels(done)["Settings"] == "failure"
-    assert levels(done)["Corosync token"] == "ok"
+def test_invalid_settings_are_a_failure_and_local_checks_still_run(node: FakeNode) -> None:
+    result = run_doctor(node, "--json", report_seconds="x")
+    assert result.returncode == 1
+    assert parse_levels(result)["Settings"] == "failure"
+    assert parse_levels(result)["Corosync token"] == "ok"
 
 
-def test_a_running_agent_carries_no_doctor_along() -> None:
+def test_entry_point_does_not_import_the_tools() -> None:
     code = "import sys, eip_agent.__main__; print('eip_agent.tools' in sys.modules)"
     environment = {"PYTHONPATH": os.pathsep.join(sys.path)}
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", code], env=environment, capture_output=True, check=True, text=True
     )
-    assert done.stdout == "False\n"
+    assert result.stdout == "False\n"

@@ -1,183 +1,229 @@
-"""Whether another node could take over, as Pacemaker's real scheduler has it, not the CIB."""
+"""The doctor's failover prediction, using Pacemaker's real scheduler."""
 
 from __future__ import annotations
 
 import pytest
 from support.agent.cibs import ran
-from support.agent.doctor_cibs import DEFAULTS, HERE_NOT, IN_GROUP, UNMANAGED, dummy, ours, whole
-from support.agent.doctor_runner import Doctored, lines
+from support.agent.doctor_cibs import (
+    BAN_FROM_N2,
+    DEFAULTS,
+    IN_GROUP,
+    UNMANAGED,
+    build_cib,
+    build_dummy,
+    build_eip,
+)
+from support.agent.doctor_runner import DoctorRunner, format_problems
 
 pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])
-def test_a_cluster_as_documented_has_nothing_to_do(doctored: Doctored, node: str) -> None:
-    found = doctored.finds(whole(options="no-quorum-policy=ignore"), node)
-    assert "Pacemaker" not in lines(found)
-    assert "eip" not in lines(found).replace("eip-arbiter", "")
-    levels = {f.check: f.level for f in found}
+def test_recommended_pacemaker_configuration_passes(doctor: DoctorRunner, node: str) -> None:
+    findings = doctor.run(build_cib(options="no-quorum-policy=ignore"), node)
+    assert "Pacemaker" not in format_problems(findings)
+    assert "eip" not in format_problems(findings).replace("eip-arbiter", "")
+    levels = {finding.check: finding.level for finding in findings}
     assert (levels["Failover of eip"], levels["Resource eip"]) == ("ok", "ok")
     assert levels["Pacemaker fencing"] == "note"
 
 
-BY_TIME = (
+TIMED_BAN = (
     "<rsc_location id='by-rule' rsc='eip'><rule id='r' score='-INFINITY' boolean-op='and'>"
     "<expression id='e' attribute='#uname' operation='eq' value='n2'/>"
     "<date_expression id='d' operation='{}' {}='2001-01-01'/></rule></rsc_location>"
 )
 WITH_DB = "<rsc_colocation id='co' rsc='eip' with-rsc='db' score='INFINITY'/>"
 
-CANNOT = {
-    "a ban by hand": (whole(constraints=HERE_NOT.format("cli-ban-eip-on-n2", "eip")), "cli-ban"),
-    "a location that avoids it": (whole(constraints=HERE_NOT.format("avoid", "eip")), "avoid"),
-    "a ban by a rule in force": (whole(constraints=BY_TIME.format("gt", "start")), "constraint r "),
+BLOCKED_CASES = {
+    "manual ban": (
+        build_cib(constraints=BAN_FROM_N2.format("cli-ban-eip-on-n2", "eip")),
+        "cli-ban",
+    ),
+    "negative location score": (build_cib(constraints=BAN_FROM_N2.format("avoid", "eip")), "avoid"),
+    "active rule-based ban": (
+        build_cib(constraints=TIMED_BAN.format("gt", "start")),
+        "constraint r ",
+    ),
     "a ban of another member": (
-        whole(
+        build_cib(
             IN_GROUP,
-            constraints=HERE_NOT.format("cli-ban-app-on-n2", "app"),
+            constraints=BAN_FROM_N2.format("cli-ban-app-on-n2", "app"),
             nodes={"n1": ran("eip") + ran("app"), "n2": ""},
         ),
         "cli-ban-app",
     ),
-    "a ban of what it goes with": (
-        whole(ours() + dummy("db"), constraints=HERE_NOT.format("no-db", "db") + WITH_DB),
+    "ban of a colocated resource": (
+        build_cib(
+            build_eip() + build_dummy("db"), constraints=BAN_FROM_N2.format("no-db", "db") + WITH_DB
+        ),
         "",
     ),
     "an opt-in cluster": (
-        whole(
+        build_cib(
             options="symmetric-cluster=false",
             constraints="<rsc_location id='l' rsc='eip' node='n1' score='100'/>",
         ),
         "",
     ),
     "a failed start": (
-        whole(
+        build_cib(
             nodes={"n1": ran("eip"), "n2": ran("eip", task="stop")},
             transient={"n2": "fail-count-eip#start_0=INFINITY"},
         ),
         "has failed",
     ),
     "a failed member": (
-        whole(
-            f"<group id='web'>{ours()}{dummy('app', 'migration-threshold=1')}</group>",
+        build_cib(
+            f"<group id='web'>{build_eip()}{build_dummy('app', 'migration-threshold=1')}</group>",
             nodes={"n1": ran("eip") + ran("app"), "n2": ran("app", task="stop")},
             transient={"n2": "fail-count-app#start_0=INFINITY"},
         ),
         "app has failed",
     ),
-    "standby": (whole(attributes={"n2": "standby=on"}), "standby"),
+    "standby": (build_cib(attributes={"n2": "standby=on"}), "standby"),
     "a red node": (
-        whole(options="node-health-strategy=migrate-on-red", transient={"n2": "#health-disk=red"}),
+        build_cib(
+            options="node-health-strategy=migrate-on-red", transient={"n2": "#health-disk=red"}
+        ),
         "health is red",
     ),
 }
 
 
-@pytest.mark.parametrize("case", CANNOT)
-def test_what_pacemakers_scheduler_would_not_run_here_is_a_failure(
-    doctored: Doctored, case: str
+@pytest.mark.parametrize("case", BLOCKED_CASES)
+def test_failover_check_fails_when_the_scheduler_excludes_this_node(
+    doctor: DoctorRunner, case: str
 ) -> None:
-    text, reason = CANNOT[case]
-    said = [f for f in doctored.finds(text) if f.level == "failure"]
-    assert "n2 cannot take eip over" in "".join(f.found for f in said)
-    assert reason in "".join(f.found for f in said)
-    if "member" not in case:  # the first of a group would start there, without the rest
-        holders = lines(doctored.finds(text, "n1"))
-        assert "failure: Failover of eip: no node would take eip over now" in holders
+    cib, reason = BLOCKED_CASES[case]
+    failures = [finding for finding in doctor.run(cib) if finding.level == "failure"]
+    assert "n2 cannot take over eip" in "".join(finding.message for finding in failures)
+    assert reason in "".join(finding.message for finding in failures)
+    if "member" not in case:  # A group's first member would start on n2 without the others.
+        active_node_output = format_problems(doctor.run(cib, "n1"))
+        assert "failure: Failover of eip: no node would take over eip" in active_node_output
 
 
-CAN = {
-    "a ban that is over": whole(constraints=BY_TIME.format("lt", "end")),
-    "a ban of another resource": whole(
-        ours() + dummy("eip2"), constraints=HERE_NOT.format("cli-ban-eip2-on-n2", "eip2")
+ALLOWED_CASES = {
+    "expired ban": build_cib(constraints=TIMED_BAN.format("lt", "end")),
+    "a ban of another resource": build_cib(
+        build_eip() + build_dummy("eip2"),
+        constraints=BAN_FROM_N2.format("cli-ban-eip2-on-n2", "eip2"),
     ),
-    "a failed start of a name that begins alike": whole(
-        ours() + dummy("eip_app"), nodes={"n1": ran("eip"), "n2": ran("eip_app", rc=1)}
+    "failed start of a resource with the same prefix": build_cib(
+        build_eip() + build_dummy("eip_app"), nodes={"n1": ran("eip"), "n2": ran("eip_app", rc=1)}
     ),
-    "a red node without a strategy": whole(transient={"n2": "#health-disk=red"}),
-    "a mere preference": whole(
+    "a red node without a strategy": build_cib(transient={"n2": "#health-disk=red"}),
+    "location preference": build_cib(
         constraints="<rsc_location id='likes' rsc='eip' node='n1' score='100'/>"
     ),
 }
 
 
-@pytest.mark.parametrize("case", CAN)
-def test_what_pacemakers_scheduler_would_run_here_is_well(doctored: Doctored, case: str) -> None:
-    found = {f.check: f.level for f in doctored.finds(CAN[case])}
-    assert found["Failover of eip"] == "ok"
-    assert "Pacemaker constraints" not in found or case == "a mere preference"
+@pytest.mark.parametrize("case", ALLOWED_CASES)
+def test_failover_check_passes_when_the_scheduler_allows_this_node(
+    doctor: DoctorRunner, case: str
+) -> None:
+    findings = {finding.check: finding.level for finding in doctor.run(ALLOWED_CASES[case])}
+    assert findings["Failover of eip"] == "ok"
+    assert "Pacemaker constraints" not in findings or case == "location preference"
 
 
 @pytest.mark.parametrize("watched", ["eip", "web"])
 @pytest.mark.parametrize(("count", "level"), [(1, "ok"), (2, "failure")])
-def test_an_old_failure_is_a_note_and_the_scheduler_says_whether_it_counts(
-    doctored: Doctored, watched: str, count: int, level: str
+def test_past_failure_is_a_note_and_blocks_failover_only_at_the_threshold(
+    doctor: DoctorRunner, watched: str, count: int, level: str
 ) -> None:
-    text = whole(
-        f"<group id='web'>{ours()}{dummy('app', 'migration-threshold=2')}</group>{dummy('db')}",
+    cib = build_cib(
+        f"<group id='web'>{build_eip()}{build_dummy('app', 'migration-threshold=2')}</group>"
+        + build_dummy("db"),
         nodes={
             "n1": ran("eip") + ran("app"),
             "n2": ran("app", rc=1, task="monitor") + ran("db", rc=1, task="monitor"),
         },
         transient={"n2": f"fail-count-app#monitor_0={count}"},
     )
-    found = doctored.finds(text, resources=watched)
-    (failed,) = [f for f in found if "has failed on this node" in f.found]
-    assert (failed.level, failed.todo.endswith("--cleanup --resource app")) == ("note", True)
-    assert [f.level for f in found if f.check == f"Failover of {watched}"] == [level]
+    findings = doctor.run(cib, resources=watched)
+    (failed,) = [finding for finding in findings if "has failed on this node" in finding.message]
+    assert (failed.level, failed.remediation.endswith("--cleanup --resource app")) == ("note", True)
+    assert [finding.level for finding in findings if finding.check == f"Failover of {watched}"] == [
+        level
+    ]
 
 
-def test_where_the_scheduler_cannot_be_asked_nothing_is_called_well(doctored: Doctored) -> None:
-    doctored.commands.hide("crm_simulate")
-    found = doctored.finds(whole())
-    said = lines(found)
-    assert "warning: Failover of eip: nobody knows whether n2 could take eip over" in said
-    assert "warning: Resource eip: not all of it could be checked: crm_simulate: cannot" in said
+def test_checks_warn_when_crm_simulate_is_missing(doctor: DoctorRunner) -> None:
+    doctor.commands.hide("crm_simulate")
+    findings = doctor.run(build_cib())
+    output = format_problems(findings)
+    assert "warning: Failover of eip: cannot determine whether n2 could take over eip" in output
+    assert "warning: Resource eip: the check is incomplete: crm_simulate: cannot" in output
 
 
-NODE_OFF = {"n1": "maintenance=true"}
+N1_IN_MAINTENANCE = {"n1": "maintenance=true"}
 META = "<meta_attributes id='of-web'><nvpair id='of-web-1' name='{}' value='{}'/></meta_attributes>"
 
 
 @pytest.mark.parametrize(
-    ("text", "says", "todo"),
+    ("cib", "expected", "remediation"),
     [
-        (whole(ours("maintenance=true")), "does not manage it", "--delete-parameter maintenance"),
-        (whole(ours("is-managed=false")), "does not manage it", "--delete-parameter is-managed"),
         (
-            whole().replace(DEFAULTS, UNMANAGED),
-            "does not manage it",
+            build_cib(build_eip("maintenance=true")),
+            "does not manage eip",
+            "--delete-parameter maintenance",
+        ),
+        (
+            build_cib(build_eip("is-managed=false")),
+            "does not manage eip",
+            "--delete-parameter is-managed",
+        ),
+        (
+            build_cib().replace(DEFAULTS, UNMANAGED),
+            "does not manage eip",
             "pcs resource defaults update maintenance=",
         ),
-        (whole(attributes=NODE_OFF), "does not manage it", "end the maintenance"),
+        (build_cib(attributes=N1_IN_MAINTENANCE), "does not manage eip", "End maintenance mode"),
         (
-            whole(options="maintenance-mode=true"),
-            "maintenance-mode is on",
+            build_cib(options="maintenance-mode=true"),
+            "maintenance-mode is enabled",
             "maintenance-mode=false",
         ),
-        (whole(options="stop-all-resources=true"), "runs nothing", "stop-all-resources=false"),
-        (whole(ours("target-role=Stopped")), "target-role is Stopped", "pcs resource enable eip"),
         (
-            whole(f"<group id='web'>{META.format('target-role', 'Stopped')}{ours()}</group>"),
+            build_cib(options="stop-all-resources=true"),
+            "runs no resources",
+            "stop-all-resources=false",
+        ),
+        (
+            build_cib(build_eip("target-role=Stopped")),
+            "target-role is Stopped",
+            "pcs resource enable eip",
+        ),
+        (
+            build_cib(
+                f"<group id='web'>{META.format('target-role', 'Stopped')}{build_eip()}</group>"
+            ),
             "target-role is Stopped",
             "pcs resource enable web",
         ),
     ],
 )
-def test_what_pacemaker_is_told_to_leave_alone(
-    doctored: Doctored, text: str, says: str, todo: str
+def test_unmanaged_or_disabled_resource_is_a_failure(
+    doctor: DoctorRunner, cib: str, expected: str, remediation: str
 ) -> None:
-    found = [f for f in doctored.finds(text) if says in f.found]
-    assert found
-    assert found[0].level == "failure"
-    assert todo in found[0].todo
+    findings = [finding for finding in doctor.run(cib) if expected in finding.message]
+    assert findings
+    assert findings[0].level == "failure"
+    assert remediation in findings[0].remediation
 
 
-def test_of_a_cluster_that_is_too_large_it_says_what_was_not_looked_at(doctored: Doctored) -> None:
-    members = "".join(dummy(f"d{number}") for number in range(400))
-    text = whole(f"<group id='web'>{ours()}{members}</group>")
-    said = lines(doctored.finds(text))
-    why = "the cluster is too large to ask Pacemaker's scheduler: 401 resources bear on each other"
-    assert f"nobody knows whether n2 could take eip over: {why}, 150 may -> prove it" in said
-    assert f"warning: Resource eip: not all of it could be checked: {why}" in said
-    assert "as root" not in "".join(line for line in said.splitlines() if why in line)
+def test_checks_warn_when_the_cluster_is_too_large_to_simulate(doctor: DoctorRunner) -> None:
+    members = "".join(build_dummy(f"d{number}") for number in range(400))
+    cib = build_cib(f"<group id='web'>{build_eip()}{members}</group>")
+    output = format_problems(doctor.run(cib))
+    reason = (
+        "the cluster is too large to ask Pacemaker's scheduler: 401 resources bear on each other"
+    )
+    assert (
+        f"cannot determine whether n2 could take over eip: {reason}, 150 may -> Test the" in output
+    )
+    assert f"warning: Resource eip: the check is incomplete: {reason}" in output
+    assert "as root" not in "".join(line for line in output.splitlines() if reason in line)

@@ -1,28 +1,28 @@
-"""Fencing and quorum policy as Pacemaker's real tools resolve them."""
+"""The doctor's checks of fencing and the quorum policy, using Pacemaker's real tools."""
 
 from __future__ import annotations
 
 import shutil
 
 import pytest
-from eip_agent.tools.doctor.findings import worst
-from support.agent.doctor_cibs import ours, whole
-from support.agent.doctor_runner import Doctored, lines
+from eip_agent.tools.doctor.findings import get_worst_level
+from support.agent.doctor_cibs import build_cib, build_eip
+from support.agent.doctor_runner import DoctorRunner, format_problems
 
 pytestmark = pytest.mark.long
 
 
-def options(text: str, *sets: str) -> str:
-    """The cluster with more property sets; each is its id, score and options."""
-    more = ""
+def add_property_sets(cib: str, *sets: str) -> str:
+    """Add property sets to a CIB. Each set has the form "ID SCORE NAME=VALUE..."."""
+    xml = ""
     for line in sets:
         name, score, *pairs = line.split()
         inner = "".join(
             f"<nvpair id='{name}-{i}' name='{p.split('=')[0]}' value='{p.split('=')[1]}'/>"
             for i, p in enumerate(pairs)
         )
-        more += f"<cluster_property_set id='{name}' score='{score}'>{inner}</cluster_property_set>"
-    return text.replace("<crm_config>", f"<crm_config>{more}")
+        xml += f"<cluster_property_set id='{name}' score='{score}'>{inner}</cluster_property_set>"
+    return cib.replace("<crm_config>", f"<crm_config>{xml}")
 
 
 DEVICE = "<primitive id='fence' template='ft'/>"
@@ -33,78 +33,92 @@ DISABLED = (
 DEVICES = "<template id='ft' class='stonith' type='fence_dummy'/>" + DEVICE
 
 FENCING = {
-    "none": (whole(), "note"),
-    "a set of another's before": (options(whole(), "repl 0 db_REPL_INFO=n1"), "note"),
-    "a set that ranks lower": (options(whole(), "low -1 stonith-enabled=true"), "note"),
-    "no device": (whole(options="stonith-enabled=true"), "failure"),
+    "none": (build_cib(), "note"),
+    "unrelated property set comes first": (
+        add_property_sets(build_cib(), "repl 0 db_REPL_INFO=n1"),
+        "note",
+    ),
+    "enabled in a lower-ranked set": (
+        add_property_sets(build_cib(), "low -1 stonith-enabled=true"),
+        "note",
+    ),
+    "no device": (build_cib(options="stonith-enabled=true"), "failure"),
     "by default, no device": (
-        whole().replace("name='stonith-enabled' value='false'", "name='x' value='y'"),
+        build_cib().replace("name='stonith-enabled' value='false'", "name='x' value='y'"),
         "failure",
     ),
-    "the newer name on a Pacemaker that does not know it": (
-        whole(options="stonith-enabled=true fencing-enabled=false"),
+    "fencing-enabled on an older Pacemaker": (
+        build_cib(options="stonith-enabled=true fencing-enabled=false"),
         "failure",
     ),
-    "the watchdog alone": (
-        whole(options="stonith-enabled=true have-watchdog=true stonith-watchdog-timeout=10"),
+    "watchdog only": (
+        build_cib(options="stonith-enabled=true have-watchdog=true stonith-watchdog-timeout=10"),
         "ok",
     ),
-    "a device by a template": (whole(ours() + DEVICES, options="stonith-enabled=true"), "ok"),
+    "device from a template": (
+        build_cib(build_eip() + DEVICES, options="stonith-enabled=true"),
+        "ok",
+    ),
     "a device that is disabled": (
-        whole(ours() + DISABLED, options="stonith-enabled=true"),
+        build_cib(build_eip() + DISABLED, options="stonith-enabled=true"),
         "failure",
     ),
 }
 
 
 @pytest.mark.parametrize("case", FENCING)
-def test_fencing_is_what_pacemaker_takes_for_it(doctored: Doctored, case: str) -> None:
-    text, level = FENCING[case]
-    found = [f for f in doctored.finds(text) if f.check == "Pacemaker fencing"]
-    assert [f.level for f in found] == [level]
+def test_fencing_check_uses_the_effective_configuration(doctor: DoctorRunner, case: str) -> None:
+    cib, level = FENCING[case]
+    findings = [finding for finding in doctor.run(cib) if finding.check == "Pacemaker fencing"]
+    assert [finding.level for finding in findings] == [level]
     if case == "a device that is disabled":
-        assert found[0].found.startswith("nothing could fence n1: no fencing device would run")
+        assert findings[0].message.startswith("nothing could fence n1: no fencing device would run")
     elif level == "failure":
-        assert "Pacemaker starts nothing" in found[0].found
+        assert "Pacemaker will not start resources" in findings[0].message
 
 
-FENCES = ("Pacemaker fencing", "Failover of eip")
+AFFECTED_CHECKS = ("Pacemaker fencing", "Failover of eip")
 
 
 @pytest.mark.parametrize(
-    ("fencer", "level", "failover"), [("fence", "ok", "ok"), ("", "failure", "failure")]
+    ("devices", "level", "failover"), [("fence", "ok", "ok"), ("", "failure", "failure")]
 )
-def test_a_device_that_fences_nobody_is_no_fencing(
-    doctored: Doctored, fencer: str, level: str, failover: str
+def test_checks_fail_when_no_device_can_fence_a_node(
+    doctor: DoctorRunner, devices: str, level: str, failover: str
 ) -> None:
-    """Pacemaker has no complaint; the other node's loss would be waited for, for ever."""
-    doctored.fencer(fencer)
-    text = whole(ours() + DEVICES, options="stonith-enabled=true")
-    found = doctored.finds(text)
-    worst_of = {check: worst(f for f in found if f.check == check) for check in FENCES}
-    assert worst_of == {FENCES[0]: level, FENCES[1]: failover}
+    """Pacemaker accepts such a device, but would wait indefinitely for a lost node's fencing."""
+    doctor.set_fence_devices(devices)
+    cib = build_cib(build_eip() + DEVICES, options="stonith-enabled=true")
+    findings = doctor.run(cib)
+    levels = {
+        check: get_worst_level(finding for finding in findings if finding.check == check)
+        for check in AFFECTED_CHECKS
+    }
+    assert levels == {AFFECTED_CHECKS[0]: level, AFFECTED_CHECKS[1]: failover}
 
 
-def test_a_fencer_that_cannot_be_asked_is_only_a_warning(doctored: Doctored) -> None:
-    text = whole(ours() + DEVICES, options="stonith-enabled=true")
-    doctored.commands.hide("stonith_admin")
-    said = lines(doctored.finds(text))
-    assert "warning: Pacemaker fencing: whether n1 can be fenced is not known" in said
+def test_fencing_check_warns_when_stonith_admin_is_missing(doctor: DoctorRunner) -> None:
+    cib = build_cib(build_eip() + DEVICES, options="stonith-enabled=true")
+    doctor.commands.hide("stonith_admin")
+    output = format_problems(doctor.run(cib))
+    assert "warning: Pacemaker fencing: whether n1 can be fenced is not known" in output
 
 
-def test_a_pacemaker_that_shows_the_newer_name_is_taken_by_it(doctored: Doctored) -> None:
-    """As 3.0.2 and later print it, whatever the former name says."""
-    newer = 's/stonith-enabled="true"/fencing-enabled="false" &/'
-    doctored.commands.install("crm_mon", f"{shutil.which('crm_mon')} \"$@\" | sed '{newer}'")
-    text = whole(options="stonith-enabled=true fencing-enabled=false")
-    found = [f for f in doctored.finds(text) if f.check == "Pacemaker fencing"]
-    assert [f.level for f in found] == ["note"]
+def test_fencing_enabled_takes_precedence_over_stonith_enabled(doctor: DoctorRunner) -> None:
+    """Pacemaker 3.0.2 and later print both options."""
+    sed_script = 's/stonith-enabled="true"/fencing-enabled="false" &/'
+    doctor.commands.install("crm_mon", f"{shutil.which('crm_mon')} \"$@\" | sed '{sed_script}'")
+    cib = build_cib(options="stonith-enabled=true fencing-enabled=false")
+    findings = [finding for finding in doctor.run(cib) if finding.check == "Pacemaker fencing"]
+    assert [finding.level for finding in findings] == ["note"]
 
 
-def test_the_quorum_policy_is_the_one_in_force(doctored: Doctored) -> None:
-    text = options(whole(options="no-quorum-policy=ignore"), "a 9 no-quorum-policy=freeze")
-    said = {f.check: f.found for f in doctored.finds(text)}
-    assert said["Pacemaker quorum policy"] == "no-quorum-policy is ignore"
-    text = options(whole(), "a 1 no-quorum-policy=stop", "b 9 no-quorum-policy=freeze")
-    said = {f.check: f.found for f in doctored.finds(text)}
-    assert said["Pacemaker quorum policy"] == "no-quorum-policy is freeze"
+def test_doctor_reports_the_effective_quorum_policy(doctor: DoctorRunner) -> None:
+    cib = add_property_sets(
+        build_cib(options="no-quorum-policy=ignore"), "a 9 no-quorum-policy=freeze"
+    )
+    output = {finding.check: finding.message for finding in doctor.run(cib)}
+    assert output["Pacemaker quorum policy"] == "no-quorum-policy is ignore"
+    cib = add_property_sets(build_cib(), "a 1 no-quorum-policy=stop", "b 9 no-quorum-policy=freeze")
+    output = {finding.check: finding.message for finding in doctor.run(cib)}
+    assert output["Pacemaker quorum policy"] == "no-quorum-policy is freeze"

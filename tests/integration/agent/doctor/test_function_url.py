@@ -1,4 +1,4 @@
-"""A report that a newer one has superseded is no evidence against the function URL."""
+"""A superseded report does not count as a failure of the function URL."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, ImdsClient
 from eip_agent.config import Settings
-from eip_agent.tools.doctor.aws import try_second_way
+from eip_agent.tools.doctor.aws import check_function_url
 from eip_arbiter.arbitration.handler import build_error_response
 from eip_contract.report import ReportRejected
 from integration.agent.aws.test_client import KEYS
@@ -33,15 +33,15 @@ def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, Credent
     [
         ("stale", "ok", ""),
         ("duplicate", "ok", ""),
-        ("not_tagged", "warning", "check the arbitration function's log"),
-        ("rate_limited", "warning", "run doctor again"),
+        ("not_tagged", "warning", "Check the arbitration function's log."),
+        ("rate_limited", "warning", "If the error persists, check the Lambda quotas."),
     ],
 )
 def test_doctor_rates_the_function_url_by_the_rejection_code(
     node: FakeNode, reason: str, level: str, remediation: str, message: str
 ) -> None:
-    finding = try_second_way(*reject(node, reason, message), {"report": report().to_detail()})
-    assert (finding.level, finding.todo.partition(";")[0]) == (level, remediation)
+    finding = check_function_url(*reject(node, reason, message), {"report": report().to_detail()})
+    assert (finding.level, finding.remediation) == (level, remediation)
 
 
 def test_agent_counts_only_a_superseded_report_as_delivered(node: FakeNode) -> None:

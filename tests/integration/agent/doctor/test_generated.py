@@ -1,7 +1,7 @@
-"""Whether the doctor's "could take over" is what Pacemaker says, over CIBs that nobody thought of.
+"""Compares the doctor's failover prediction with Pacemaker's scheduler on random CIBs.
 
-The scheduler is asked a second time, in another way: by its text for people, which the product
-never reads.
+The expected result comes from the text output of `crm_simulate`. The agent never parses that
+output, so the two results are independent.
 """
 
 from __future__ import annotations
@@ -16,74 +16,84 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.tools.doctor.resources import chances_of, judge_chance
+from eip_agent.tools.doctor.resources import check_placement, try_predict_placements
 from needs import needed
 from support.agent.fake_commands import FakeCommands
-from support.agent.random_cibs import TWISTS, cib_of, drawn
+from support.agent.random_cibs import VARIATIONS, generate_cluster, render_cib
 
 pytestmark = pytest.mark.long
 
-FIRST, DRAWS = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "0"))
-"""`make clusters` chooses them."""
-OF_EVERY_KIND = (2, 21, 23, 25, 40, 41, 45, 48, 64, 79)
-_TRANSITIONS = 4
+FIRST_SEED, SEED_COUNT = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "0"))
+"""`make clusters` sets these variables."""
+DEFAULT_SEEDS = (2, 21, 23, 25, 40, 41, 45, 48, 64, 79)
+_MAX_TRANSITIONS = 4
 
 
-def could_take_over(cib: Path, node: str, resource: str) -> str:
-    """The level of the doctor's finding."""
+def get_doctor_prediction(cib: Path, node: str, resource: str) -> str:
+    """Return "no" if the doctor predicts that the node cannot take over, or else the level."""
     settings = dataclasses.replace(
         Settings(),
         node_name=node,
         resources=(resource,),
     )
-    folder = cib.with_name(node)
-    folder.mkdir()
-    chance = chances_of(Cib.copy_live(settings, str(folder)), {})[resource]
-    found = judge_chance(resource, chance, node, ())
-    return "no" if f"{node} cannot take {resource} over" in found.found else found.level
+    directory = cib.with_name(node)
+    directory.mkdir()
+    placement = try_predict_placements(Cib.copy_live(settings, str(directory)), {})[resource]
+    finding = check_placement(resource, placement, node, ())
+    return "no" if f"{node} cannot take over {resource}" in finding.message else finding.level
 
 
-def pacemaker_runs(cib: Path, node: str, members: list[str], parts: list[str]) -> bool | None:
-    """By the text of `crm_simulate`, if all other members failed and the rest were quorate.
+def simulate_takeover(
+    cib: Path, node: str, members: list[str], resources: list[str]
+) -> bool | None:
+    """Return True if the resources would run on `node`, with quorum, after all other nodes fail.
 
-    None where Pacemaker itself comes to no end, with a transition that it calls invalid.
+    Return None if Pacemaker produces an invalid transition.
     """
     before, failing = cib, [f"--node-fail={name}" for name in members if name != node]
-    for number in range(_TRANSITIONS):
+    for number in range(_MAX_TRANSITIONS):
         after = cib.with_name(f"then-{number}.xml")
         command = ["crm_simulate", "--simulate", "--quorum=1", *failing]
         files = [f"--xml-file={before}", f"--save-output={after}"]
-        done = subprocess.run([*command, *files], capture_output=True, check=False, text=True)
-        if done.returncode:
-            assert "An invalid transition was produced" in done.stderr
+        result = subprocess.run([*command, *files], capture_output=True, check=False, text=True)
+        if result.returncode:
+            assert "An invalid transition was produced" in result.stderr
             return None
-        done_now, _, text = done.stdout.rpartition("Revised Cluster Status:")
-        if number and "Resource action" not in done_now.rpartition("Executing")[2]:
+        actions, _, text = result.stdout.rpartition("Revised Cluster Status:")
+        if number and "Resource action" not in actions.rpartition("Executing")[2]:
             break
         before, failing = after, []
     return all(
-        re.search(rf"\* {part}\s+\(\S+\):\s+Started {node}\b(?!.*FAILED)", text) for part in parts
+        re.search(rf"\* {resource}\s+\(\S+\):\s+Started {node}\b(?!.*FAILED)", text)
+        for resource in resources
     )
 
 
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + DRAWS) or OF_EVERY_KIND)
-def test_the_doctors_verdict_is_the_schedulers(
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEED_COUNT) or DEFAULT_SEEDS)
+def test_doctor_prediction_matches_the_scheduler(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
     FakeCommands(tmp_path, monkeypatch).install("corosync-quorumtool", "exit 1")
-    draw, cib = drawn(seed), tmp_path / "cib.xml"
-    cib.write_text(cib_of(draw))
+    cluster, cib = generate_cluster(seed), tmp_path / "cib.xml"
+    cib.write_text(render_cib(cluster))
     monkeypatch.setenv("CIB_file", str(cib))
-    members = [f"n{i}" for i in range(1, draw.nodes + 1) if f"n{i}" not in draw.offline]
-    # All of a group has to run, but for what is disabled and what follows that.
-    parts = ["eip", "app"] if "group" in draw.twists else ["eip"]
+    members = [f"n{i}" for i in range(1, cluster.nodes + 1) if f"n{i}" not in cluster.offline]
+    # Every group member must run, except for a disabled member and the members after it.
+    resources = ["eip", "app"] if "add_group" in cluster.variations else ["eip"]
     for node in members[:2]:
-        said, runs = could_take_over(cib, node, "eip"), pacemaker_runs(cib, node, members, parts)
+        prediction, runs = (
+            get_doctor_prediction(cib, node, "eip"),
+            simulate_takeover(cib, node, members, resources),
+        )
         expected = {None: ("warning",), False: ("no",)}.get(runs, ("ok", "failure", "warning"))
-        assert said in expected, f"{draw.twists}, {node}; again: make clusters SEED={seed} DRAWS=1"
+        assert prediction in expected, (
+            f"{cluster.variations}, {node}; again: make clusters SEED={seed} DRAWS=1"
+        )
 
 
-def test_the_usual_draws_have_every_twist() -> None:
-    assert {twist for seed in OF_EVERY_KIND for twist in drawn(seed).twists} == set(TWISTS)
+def test_default_seeds_cover_every_variation() -> None:
+    assert {
+        variation for seed in DEFAULT_SEEDS for variation in generate_cluster(seed).variations
+    } == set(VARIATIONS)

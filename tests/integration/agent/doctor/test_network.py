@@ -1,4 +1,4 @@
-"""The network services of cloud images, which remove an overlay address from its interface."""
+"""The doctor's check for network services that remove an overlay IP from its interface."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from eip_agent.tools.doctor.aws import judge_addresses, judge_network_services
+from eip_agent.tools.doctor.aws import check_addresses, check_network_services
 from eip_contract.state import NO_PRIVATE_IP
-from integration.agent.doctor.test_node import known
+from integration.agent.doctor.test_node import build_status
 from support.agent.doctor_samples import SETTINGS
 from support.agent.fake_commands import FakeCommands
 from support.agent.fake_node import ME
 
-PAGE = (Path(__file__).parents[4] / "docs/overlay.md").read_text()
+OVERLAY_GUIDE = (Path(__file__).parents[4] / "docs/overlay.md").read_text()
 
 
 def set_active_unit(commands: FakeCommands, unit: str) -> None:
@@ -29,18 +29,20 @@ def set_active_unit(commands: FakeCommands, unit: str) -> None:
         ("ec2-net-utils", "network-scripts/ifcfg-eth1", "EC2SYNC=yes"),
     ],
 )
-def test_a_service_that_a_file_switches_on_is_found_until_its_command_is_run(
+def test_service_enabled_in_ifcfg_is_reported_until_the_remediation_runs(
     commands: FakeCommands, tmp_path: Path, name: str, file: str, line: str
 ) -> None:
     path = tmp_path / "sysconfig" / file
     path.parent.mkdir(parents=True)
     path.write_text(f"BOOTPROTO=dhcp\n# {line}\n{line}\n")
     set_active_unit(commands, "none")
-    (found,) = judge_network_services(str(tmp_path))
-    assert (found.level, found.found.split()[0]) == ("warning", name)
-    assert found.todo.removesuffix(str(path)) in PAGE
-    subprocess.run(["sh", "-ec", found.todo], check=True)
-    assert not list(judge_network_services(str(tmp_path)))
+    (finding,) = check_network_services(str(tmp_path))
+    assert (finding.level, finding.message.split()[0]) == ("warning", name)
+
+    command = finding.remediation.removeprefix("Run: ")
+    assert command.removesuffix(str(path)) in OVERLAY_GUIDE
+    subprocess.run(["sh", "-ec", command], check=True)
+    assert not list(check_network_services(str(tmp_path)))
     assert path.read_text().startswith("BOOTPROTO=dhcp\n")
 
 
@@ -51,19 +53,22 @@ def test_a_service_that_a_file_switches_on_is_found_until_its_command_is_run(
         ("amazon-ec2-net-utils", "refresh-policy-routes@*.timer"),
     ],
 )
-def test_a_service_that_a_timer_runs_is_found(
+def test_service_with_an_active_timer_is_reported(
     commands: FakeCommands, tmp_path: Path, name: str, timer: str
 ) -> None:
     set_active_unit(commands, timer)
-    (found,) = judge_network_services(str(tmp_path))
-    assert (found.level, found.found.split()[0]) == ("warning", name)
-    assert found.todo.startswith(f"systemctl stop '{timer}'; systemctl mask ")
-    assert found.todo.replace("; ", "\n") in PAGE
+    (finding,) = check_network_services(str(tmp_path))
+    assert (finding.level, finding.message.split()[0]) == ("warning", name)
+    assert finding.remediation.startswith(f"Run: systemctl stop '{timer}'; systemctl mask ")
+    assert finding.remediation.removeprefix("Run: ").replace("; ", "\n") in OVERLAY_GUIDE
 
 
-def test_they_are_a_problem_only_for_an_overlay_address(commands: FakeCommands) -> None:
+def test_network_services_are_checked_only_with_an_overlay_ip(commands: FakeCommands) -> None:
     set_active_unit(commands, "nm-cloud-setup.timer")
-    overlay = dataclasses.replace(known().addresses["eip"], private_ip_index=NO_PRIVATE_IP)
-    for status, warned in ((known(), False), (known(addresses={"eip": overlay}), True)):
-        checks = {finding.check for finding in judge_addresses(status, SETTINGS, ME)}
+    overlay = dataclasses.replace(build_status().addresses["eip"], private_ip_index=NO_PRIVATE_IP)
+    for status, warned in (
+        (build_status(), False),
+        (build_status(addresses={"eip": overlay}), True),
+    ):
+        checks = {finding.check for finding in check_addresses(status, SETTINGS, ME)}
         assert ("Network service" in checks) is warned

@@ -1,4 +1,4 @@
-"""What the doctor says of this node, its agent and its way to AWS."""
+"""The doctor's checks of this node, the running agent and the route to AWS."""
 
 from __future__ import annotations
 
@@ -16,31 +16,39 @@ from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity, ImdsClient, Interface
 from eip_agent.config import Settings
 from eip_agent.tools.doctor import aws
-from eip_agent.tools.doctor import node as local
-from eip_agent.tools.doctor.aws import Facts, judge_way, try_second_way
+from eip_agent.tools.doctor import node as node_checks
+from eip_agent.tools.doctor.aws import RouteFacts, check_function_url, check_route
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus, NodeStatus
 from integration.agent.aws.test_client import KEYS
-from support.agent.doctor_samples import SAMPLES, SETTINGS, bad, edited, only
+from support.agent.doctor_samples import (
+    SAMPLES,
+    SETTINGS,
+    get_only_problem,
+    list_problems,
+    replace_once,
+)
 from support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode
 from unit.agent.test_report_fields import report
 
 
-def test_versions() -> None:
+def test_version_check_reports_old_and_unknown_versions() -> None:
     pacemaker = (SAMPLES / "crm_mon_version.txt").read_text()
     corosync = (SAMPLES / "corosync_version.txt").read_text()
-    assert bad(local.check_versions(pacemaker, corosync)) == []
-    older = edited(pacemaker, "2.1.5", "2.1.2")
-    (found,) = [f for f in local.check_versions(older, corosync) if f.todo]
-    assert (found.level, "stop_unexpected" in found.found) == ("note", True)
-    older = edited(pacemaker, "2.1.5", "2.0.2")
-    assert only(local.check_versions(older, corosync))[0] == "failure"
-    older = edited(corosync, "3.1.7", "2.4.5")
-    assert "show its links" in only(local.check_versions(pacemaker, older))[1]
-    assert len(bad(local.check_versions("", ""))) == 2
+    assert list_problems(node_checks.check_versions(pacemaker, corosync)) == []
+    older = replace_once(pacemaker, "2.1.5", "2.1.2")
+    (finding,) = [
+        finding for finding in node_checks.check_versions(older, corosync) if finding.remediation
+    ]
+    assert (finding.level, "stop_unexpected" in finding.message) == ("note", True)
+    older = replace_once(pacemaker, "2.1.5", "2.0.2")
+    assert get_only_problem(node_checks.check_versions(older, corosync))[0] == "failure"
+    older = replace_once(corosync, "3.1.7", "2.4.5")
+    assert "show its links" in get_only_problem(node_checks.check_versions(pacemaker, older))[1]
+    assert len(list_problems(node_checks.check_versions("", ""))) == 2
 
 
-def agent_says(**changes: Any) -> dict[str, Any]:
-    said = {
+def build_agent_status(**changes: Any) -> dict[str, Any]:
+    defaults = {
         "version": __version__,
         "schema_version": 1,
         "publishing": "ok",
@@ -51,13 +59,13 @@ def agent_says(**changes: Any) -> dict[str, Any]:
         "refused_starts": [],
         "report": {"incarnation": 4, "seq": 9, "observed_at_ms": int(time.time() * 1000)},
     }
-    return said | changes
+    return defaults | changes
 
 
 @pytest.mark.parametrize(
-    ("changes", "level", "says"),
+    ("changes", "level", "expected"),
     [
-        ({"version": "0.0.9"}, "warning", "0.0.9 runs"),
+        ({"version": "0.0.9"}, "warning", "0.0.9 is running"),
         (
             {"publishing": "AccessDenied", "error_codes": {"publishing": "refused"}},
             "failure",
@@ -68,24 +76,29 @@ def agent_says(**changes: Any) -> dict[str, Any]:
             "failure",
             "timeout",
         ),
-        ({"reports_sent": 0}, "failure", "has taken no report"),
-        ({"links": {"2": False}}, "warning", "do not reach node 2"),
+        ({"reports_sent": 0}, "failure", "has not yet accepted"),
+        ({"links": {"2": False}}, "warning", "cannot reach node 2"),
     ],
 )
-def test_what_the_agent_says_of_itself(changes: dict[str, Any], level: str, says: str) -> None:
-    assert bad(local.check_agent(agent_says())) == []
-    found = only(local.check_agent(agent_says(**changes)))
-    assert found[0] == level
-    assert says in found[1]
+def test_agent_check_reports_problems_in_the_status(
+    changes: dict[str, Any], level: str, expected: str
+) -> None:
+    assert list_problems(node_checks.check_agent(build_agent_status())) == []
+    finding = get_only_problem(node_checks.check_agent(build_agent_status(**changes)))
+    assert finding[0] == level
+    assert expected in finding[1]
 
 
-def test_the_socket_the_service_and_this_node() -> None:
-    assert bad(local.check_socket(0o140660, "haclient")) == []
-    assert "mode is 0666" in only(local.check_socket(0o140666, "haclient"))[1]
-    assert "hacluster, cannot ask" in only(local.check_socket(0o140660, "root"))[1]
-    assert bad(local.check_service("enabled")) == []
-    assert bad(local.check_service("")) == []
-    assert "after a reboot" in only(local.check_service("disabled"))[1]
+def test_wrong_socket_permissions_and_disabled_service_are_reported() -> None:
+    assert list_problems(node_checks.check_socket(0o140660, "haclient")) == []
+    assert "mode is 0666" in get_only_problem(node_checks.check_socket(0o140666, "haclient"))[1]
+    assert (
+        "(hacluster) cannot connect"
+        in get_only_problem(node_checks.check_socket(0o140660, "root"))[1]
+    )
+    assert list_problems(node_checks.check_service("enabled")) == []
+    assert list_problems(node_checks.check_service("")) == []
+    assert "after a reboot" in get_only_problem(node_checks.check_service("disabled"))[1]
 
 
 @pytest.mark.parametrize(
@@ -99,27 +112,27 @@ def test_the_socket_the_service_and_this_node() -> None:
         (-400, "failure"),
     ],
 )
-def test_the_clock_may_be_off_until_signatures_are_refused(seconds: int, level: str) -> None:
+def test_clock_check_fails_only_beyond_the_signature_limit(seconds: int, level: str) -> None:
     date = "Wed, 25 Nov 2026 15:22:35 GMT"
     now = email.utils.parsedate_to_datetime(date).timestamp() + seconds
-    found = aws.judge_clock(date, now)
-    assert found.level == level
-    assert level == "ok" or ("ahead of" if seconds > 0 else "behind") in found.found
+    finding = aws.check_clock(date, now)
+    assert finding.level == level
+    assert level == "ok" or ("ahead of" if seconds > 0 else "behind") in finding.message
 
 
-def test_without_a_date_the_clock_is_not_judged() -> None:
-    assert aws.judge_clock("", 0.0).level == "note"
+def test_clock_check_is_skipped_without_a_date_header() -> None:
+    assert aws.check_clock("", 0.0).level == "note"
 
 
 N1, N2 = NodeStatus("n1", (4, 8)), NodeStatus("n2", (1, 1))
 
 
-def on_n1(**fields: Any) -> dict[str, Any]:
-    """Return the arguments for `known` that change these fields of this node's record."""
+def change_n1(**fields: Any) -> dict[str, Any]:
+    """Return the arguments for `build_status` that change fields of this node's record."""
     return {"nodes": {ME: N1._replace(**fields), PEER: N2}}
 
 
-def known(**changes: Any) -> ClusterStatus:
+def build_status(**changes: Any) -> ClusterStatus:
     address = AddressStatus("eip", PUBLIC_IP, ME, 7, "settled", None, None, 0)
     status = ClusterStatus(
         version=1,
@@ -130,53 +143,63 @@ def known(**changes: Any) -> ClusterStatus:
 
 
 @pytest.mark.parametrize(
-    ("changes", "answer", "level", "says"),
+    ("changes", "agent_status", "level", "expected"),
     [
-        ({"addresses": {}}, agent_says(), "failure", "no address for resource eip"),
-        ({"nodes": {PEER: N2}}, {}, "failure", f"no report of {ME}"),
+        ({"addresses": {}}, build_agent_status(), "failure", "no floating IP for resource eip"),
+        ({"nodes": {PEER: N2}}, {}, "failure", f"no report from {ME}"),
         (
             {"nodes": {PEER: N2}},
-            agent_says(),
+            build_agent_status(),
             "failure",
-            "does not have the instance tagged eip-arbiter:cluster = web",
+            "lacks the tag eip-arbiter:cluster=web",
         ),
         (
-            on_n1(tag_errors="its tag x is 'y', nonsense"),
-            agent_says(),
+            change_n1(tag_errors="its tag x is 'y', nonsense"),
+            build_agent_status(),
             "warning",
             "'y', nonsense",
         ),
         (
             {"paused_until_ms": 4_102_444_800_000},
-            agent_says(),
+            build_agent_status(),
             "warning",
             "until 2100-01-01 00:00:00Z",
         ),
         (
-            on_n1(endangered_ip="198.51.100.4"),
-            agent_says(),
+            change_n1(endangered_ip="198.51.100.4"),
+            build_agent_status(),
             "failure",
             "disassociate its own Elastic IP 198.51.100.4",
         ),
-        (on_n1(nofailover=True), agent_says(), "warning", "eip-arbiter:nofailover"),
-        (on_n1(private_ips=()), agent_says(), "warning", "has no private address number 0"),
-        ({"nodes": {ME: N1}}, agent_says(), "failure", "nobody could take over"),
-        (on_n1(name="x"), agent_says(), "warning", "this node as x"),
-        (on_n1(last_report=(4, 7)), agent_says(), "failure", "but the agent sent 4.9"),
-        (on_n1(last_report=(3, 99)), agent_says(), "failure", "report 3.99"),
-        (on_n1(last_report=(5, 0)), agent_says(), "failure", "ahead of 4.9"),
-        (on_n1(last_report=(4, 9_000)), agent_says(), "failure", "ahead of 4.9"),
-        ({}, {}, "warning", "not proven without an agent"),
-        ({}, agent_says(report=None), "warning", "not proven"),
+        (change_n1(nofailover=True), build_agent_status(), "warning", "eip-arbiter:nofailover"),
+        (
+            change_n1(private_ips=()),
+            build_agent_status(),
+            "warning",
+            "has no private address number 0",
+        ),
+        ({"nodes": {ME: N1}}, build_agent_status(), "failure", "no node could take over"),
+        (change_n1(name="x"), build_agent_status(), "warning", "this node as x"),
+        (change_n1(last_report=(4, 7)), build_agent_status(), "failure", "but the agent sent 4.9"),
+        (change_n1(last_report=(3, 99)), build_agent_status(), "failure", "report 3.99"),
+        (change_n1(last_report=(5, 0)), build_agent_status(), "failure", "ahead of 4.9"),
+        (change_n1(last_report=(4, 9_000)), build_agent_status(), "failure", "ahead of 4.9"),
+        ({}, {}, "warning", "cannot be verified without an agent"),
+        ({}, build_agent_status(report=None), "warning", "cannot be verified"),
     ],
 )
-def test_what_the_control_plane_knows(
-    changes: dict[str, Any], answer: Mapping[str, Any], level: str, says: str
+def test_problems_in_the_arbiter_state_are_reported(
+    changes: dict[str, Any], agent_status: Mapping[str, Any], level: str, expected: str
 ) -> None:
-    assert bad(aws.judge_status(known(), SETTINGS, ME, agent_says())) == []
-    found = only(aws.judge_status(known(**changes), SETTINGS, ME, answer))
-    assert found[0] == level
-    assert says in found[1]
+    assert (
+        list_problems(aws.check_arbiter_state(build_status(), SETTINGS, ME, build_agent_status()))
+        == []
+    )
+    finding = get_only_problem(
+        aws.check_arbiter_state(build_status(**changes), SETTINGS, ME, agent_status)
+    )
+    assert finding[0] == level
+    assert expected in finding[1]
 
 
 @pytest.mark.parametrize(
@@ -189,149 +212,187 @@ def test_what_the_control_plane_knows(
         ("pl-0a", ME, []),
     ],
 )
-def test_only_the_active_node_has_an_overlay_address(
+def test_overlay_ip_must_be_local_only_on_the_active_node(
     ip: str, holder: str, levels: list[str]
 ) -> None:
     address = AddressStatus("eip", ip, holder, 7, "settled", None, None, 0, False, NO_PRIVATE_IP)
-    found = aws.judge_status(known(addresses={"eip": address}), SETTINGS, ME, agent_says())
-    assert [f.level for f in found if f.check == "Overlay address"] == levels
+    findings = aws.check_arbiter_state(
+        build_status(addresses={"eip": address}), SETTINGS, ME, build_agent_status()
+    )
+    assert [finding.level for finding in findings if finding.check == "Overlay IP"] == levels
 
 
-PRIMARY, SECONDARY, OWN = "10.0.0.10", "10.0.0.11", "198.51.100.4"
+PRIMARY, SECONDARY, NODE_IP = "10.0.0.10", "10.0.0.11", "198.51.100.4"
 PUBLIC_AWS = {"events": "3.120.0.1", "dynamodb": "52.94.0.1"}
 IPV6_AWS = {"events": "2a05:d018::1", "dynamodb": "2a05:d018::2"}
 PRIVATE_EVENTS = {**PUBLIC_AWS, "events": "10.0.1.5"}
 
 
 def interface(**public: str) -> Interface:
-    """A network interface of which `first` and `second` are the public addresses."""
-    places = {"first": PRIMARY, "second": SECONDARY}
-    return Interface((PRIMARY, SECONDARY), {ip: places[name] for name, ip in public.items()})
+    """Return an interface with public IPs on its `first` and `second` private addresses."""
+    private_ips = {"first": PRIMARY, "second": SECONDARY}
+    return Interface((PRIMARY, SECONDARY), {ip: private_ips[name] for name, ip in public.items()})
 
 
 @pytest.mark.parametrize(
-    ("facts", "level", "says"),
+    ("facts", "level", "expected"),
     [
-        (Facts(IPV6_AWS, (interface(first=OWN),)), "ok", "by IPv6"),
-        (Facts(IPV6_AWS, (interface(first=OWN),) * 2), "ok", "by IPv6"),
-        (Facts(dict.fromkeys(PUBLIC_AWS, "10.0.1.5"), (interface(),)), "ok", "in the VPC"),
-        (Facts(dict.fromkeys(PUBLIC_AWS, "100.64.1.5"), (interface(first=OWN),)), "ok", "the VPC"),
-        (Facts(PRIVATE_EVENTS, (interface(first=OWN),)), "note", "cannot be seen from here"),
-        (Facts(PRIVATE_EVENTS, (interface(),)), "ok", "endpoint"),
-        (Facts(PUBLIC_AWS, (interface(),)), "ok", "NAT gateway"),
-        (Facts(PUBLIC_AWS, (interface(first=OWN),)), "warning", f"{OWN}, which EC2 takes away"),
-        (Facts(PUBLIC_AWS, (interface(first=OWN), interface())), "failure", "2 network interfaces"),
+        (RouteFacts(IPV6_AWS, (interface(first=NODE_IP),)), "ok", "uses IPv6"),
+        (RouteFacts(IPV6_AWS, (interface(first=NODE_IP),) * 2), "ok", "uses IPv6"),
         (
-            Facts(PUBLIC_AWS, (interface(first=OWN, second="198.51.100.5"),)),
+            RouteFacts(dict.fromkeys(PUBLIC_AWS, "10.0.1.5"), (interface(),)),
+            "ok",
+            "uses VPC endpoints",
+        ),
+        (
+            RouteFacts(dict.fromkeys(PUBLIC_AWS, "100.64.1.5"), (interface(first=NODE_IP),)),
+            "ok",
+            "uses VPC endpoints",
+        ),
+        (
+            RouteFacts(PRIVATE_EVENTS, (interface(first=NODE_IP),)),
+            "note",
+            "whether DynamoDB traffic",
+        ),
+        (RouteFacts(PRIVATE_EVENTS, (interface(),)), "ok", "endpoint"),
+        (RouteFacts(PUBLIC_AWS, (interface(),)), "ok", "NAT gateway"),
+        (
+            RouteFacts(PUBLIC_AWS, (interface(first=NODE_IP),)),
+            "warning",
+            f"{NODE_IP}, which EC2 releases",
+        ),
+        (
+            RouteFacts(PUBLIC_AWS, (interface(first=NODE_IP), interface())),
+            "failure",
+            "2 network interfaces",
+        ),
+        (
+            RouteFacts(PUBLIC_AWS, (interface(first=NODE_IP, second="198.51.100.5"),)),
             "failure",
             "198.51.100.5 is on a secondary private address",
         ),
         (
-            Facts(PUBLIC_AWS, (interface(first=OWN),), frozenset({PUBLIC_IP, "203.0.113.8"})),
+            RouteFacts(
+                PUBLIC_AWS, (interface(first=NODE_IP),), frozenset({PUBLIC_IP, "203.0.113.8"})
+            ),
             "failure",
             "several Elastic IPs",
         ),
         (
-            Facts(PUBLIC_AWS, (interface(second=OWN),), source=SECONDARY, own={SECONDARY: OWN}),
+            RouteFacts(
+                PUBLIC_AWS,
+                (interface(second=NODE_IP),),
+                source_ip=SECONDARY,
+                node_eips={SECONDARY: NODE_IP},
+            ),
             "ok",
-            "no move takes away",
+            f"{NODE_IP}, which a failover does not affect",
         ),
         (
-            Facts(
-                PUBLIC_AWS, (interface(first=OWN),), source=PRIMARY, own={PRIMARY: OWN},
-                endangered=OWN,
+            RouteFacts(
+                PUBLIC_AWS,
+                (interface(first=NODE_IP),),
+                source_ip=PRIMARY,
+                node_eips={PRIMARY: NODE_IP},
+                endangered_eip=NODE_IP,
             ),
             "warning",
-            "does not give it back",
+            "permanently disassociates",
         ),
     ],
-)  # fmt: skip
-def test_whether_the_way_to_aws_lasts_when_an_elastic_ip_moves(
-    facts: Facts, level: str, says: str
+)
+def test_route_check_reports_whether_a_failover_interrupts_aws_access(
+    facts: RouteFacts, level: str, expected: str
 ) -> None:
-    found = judge_way(dataclasses.replace(facts, elastic=facts.elastic or frozenset({PUBLIC_IP})))
-    assert (found.level, says in found.found) == (level, True), found
-    assert "public address" not in found.todo, "an Elastic IP of its own is no advice"
+    finding = check_route(
+        dataclasses.replace(facts, cluster_eips=facts.cluster_eips or frozenset({PUBLIC_IP}))
+    )
+    assert (finding.level, expected in finding.message) == (level, True), finding
+    assert "public" not in finding.remediation, "the doctor must not recommend a public IP"
 
 
-SECOND = "10.0.9.10"
-"""The one private address of a second network interface."""
-NAT = "by a NAT gateway or an endpoint"
-UNKNOWN = "cannot be told from here"
+SECOND_INTERFACE_IP = "10.0.9.10"
+"""The private address of a second network interface."""
+NAT = "uses a NAT gateway or a VPC endpoint"
+UNKNOWN = "cannot detect whether traffic uses the floating IP"
 
 
-def two(first: str = "", second: str = "") -> tuple[Interface, ...]:
-    """Two interfaces; packets to AWS leave by the first one."""
+def build_two_interfaces(first: str = "", second: str = "") -> tuple[Interface, ...]:
+    """Return two interfaces with these public IPs. Traffic to AWS uses the first interface."""
     return (
         Interface((PRIMARY,), {first: PRIMARY} if first else {}),
-        Interface((SECOND,), {second: SECOND} if second else {}),
+        Interface((SECOND_INTERFACE_IP,), {second: SECOND_INTERFACE_IP} if second else {}),
     )
 
 
 @pytest.mark.parametrize(
-    ("role", "interfaces", "level", "says"),
+    ("role", "interfaces", "level", "expected"),
     [
-        # A private subnet whose default route leads to a NAT gateway, or AWS's addresses do.
+        # A private subnet that routes all traffic, or only AWS traffic, via a NAT gateway.
         ("holder", (interface(first=PUBLIC_IP),), "note", UNKNOWN),
         ("standby", (interface(),), "ok", NAT),
-        # A NAT gateway at the first interface, and the Elastic IP comes to the second one.
-        ("holder", two(second=PUBLIC_IP), "ok", NAT),
-        ("standby", two(), "ok", NAT),
-        ("standby", two(second=OWN), "ok", NAT),
-        # Several interfaces, and the Elastic IP comes to the first one.
-        ("holder", two(first=PUBLIC_IP), "note", UNKNOWN),
-        ("standby", two(first=OWN), "failure", "2 network interfaces"),
+        # The first interface uses a NAT gateway, and the Elastic IP moves to the second.
+        ("holder", build_two_interfaces(second=PUBLIC_IP), "ok", NAT),
+        ("standby", build_two_interfaces(), "ok", NAT),
+        ("standby", build_two_interfaces(second=NODE_IP), "ok", NAT),
+        # Several interfaces, and the Elastic IP moves to the first.
+        ("holder", build_two_interfaces(first=PUBLIC_IP), "note", UNKNOWN),
+        ("standby", build_two_interfaces(first=NODE_IP), "failure", "2 network interfaces"),
         # The Elastic IP is for a secondary private address.
         ("holder", (interface(second=PUBLIC_IP),), "ok", NAT),
-        ("holder", (interface(first=OWN, second=PUBLIC_IP),), "failure", "secondary"),
-        # EC2 assigned the node a public address. By routes to a NAT gateway it may leave all the
-        # same, which no node can see: said, and no reason to call all well.
-        ("standby", (interface(first=OWN),), "warning", "unless its routes"),
-        ("standby", two(first=OWN), "failure", "unless its routes"),
+        ("holder", (interface(first=NODE_IP, second=PUBLIC_IP),), "failure", "secondary"),
+        # EC2 assigned the node a public address. Traffic may still use a NAT gateway, but
+        # the node cannot detect that. The message mentions this, and the check does not pass.
+        ("standby", (interface(first=NODE_IP),), "warning", "unless the subnet routes"),
+        ("standby", build_two_interfaces(first=NODE_IP), "failure", "unless the subnet routes"),
     ],
 )
-def test_the_way_by_layout_and_role_is_judged_by_the_address_that_packets_leave_from(
-    role: str, interfaces: tuple[Interface, ...], level: str, says: str
+def test_route_check_considers_only_the_public_ip_of_the_source_address(
+    role: str, interfaces: tuple[Interface, ...], level: str, expected: str
 ) -> None:
-    facts = Facts(PUBLIC_AWS, interfaces, frozenset({PUBLIC_IP}), source=PRIMARY)
-    here = {ip for interface in interfaces for ip in interface.public}
-    assert (PUBLIC_IP in here) is (role == "holder"), "the row says what it is"
-    found = judge_way(facts)
-    assert (found.level, says in found.found) == (level, True), found
-    assert ("standby's doctor" in found.todo) is (found.level == "note")
+    facts = RouteFacts(PUBLIC_AWS, interfaces, frozenset({PUBLIC_IP}), source_ip=PRIMARY)
+    local_ips = {ip for interface in interfaces for ip in interface.public}
+    assert (PUBLIC_IP in local_ips) is (role == "holder"), "the test case is inconsistent"
+    finding = check_route(facts)
+    assert (finding.level, expected in finding.message) == (level, True), finding
+    assert ("on a standby node" in finding.remediation) is (finding.level == "note")
 
 
-def test_a_source_that_is_none_of_the_nodes_addresses_proves_no_nat_gateway() -> None:
-    """A container's, for example, which leaves the node by whatever the node has."""
-    inside = Facts(PUBLIC_AWS, (interface(first=OWN),), frozenset({PUBLIC_IP}), source="172.17.0.2")
-    assert judge_way(inside).level == "warning"
+def test_route_check_assumes_no_nat_gateway_for_an_unknown_source_address() -> None:
+    """For example, a container's traffic can leave via any of the node's addresses."""
+    facts = RouteFacts(
+        PUBLIC_AWS, (interface(first=NODE_IP),), frozenset({PUBLIC_IP}), source_ip="172.17.0.2"
+    )
+    assert check_route(facts).level == "warning"
 
 
-def test_packets_are_followed_towards_the_service_that_is_reached_by_a_public_address(
+def test_source_ip_is_determined_for_the_public_endpoint(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The endpoint of the other one may be on another interface."""
+    """The other service's VPC endpoint may be reached via a different interface."""
 
-    def source(_family: int, peer: tuple[str, int]) -> str:
-        return SECOND if peer[0].startswith("10.") else PRIMARY
+    def source_ip(_family: int, peer: tuple[str, int]) -> str:
+        return SECOND_INTERFACE_IP if peer[0].startswith("10.") else PRIMARY
 
-    monkeypatch.setattr(aws, "find_source_address", source)
+    monkeypatch.setattr(aws, "find_source_address", source_ip)
     for private in PUBLIC_AWS:
-        assert aws.source_of({**PUBLIC_AWS, private: "10.0.1.5"}.values()) == PRIMARY
-    assert aws.source_of(IPV6_AWS.values()) == ""
+        assert aws.find_source_ip({**PUBLIC_AWS, private: "10.0.1.5"}.values()) == PRIMARY
+    assert aws.find_source_ip(IPV6_AWS.values()) == ""
 
 
-@pytest.mark.parametrize(("written", "asked"), [("", "eu-west-3"), ("us-east-2", "us-east-2")])
-def test_without_a_region_in_the_settings_the_instances_own_is_asked(
-    monkeypatch: pytest.MonkeyPatch, written: str, asked: str
+@pytest.mark.parametrize(
+    ("configured", "expected"), [("", "eu-west-3"), ("us-east-2", "us-east-2")]
+)
+def test_region_defaults_to_the_region_of_the_instance(
+    monkeypatch: pytest.MonkeyPatch, configured: str, expected: str
 ) -> None:
-    tried: list[str] = []
+    urls: list[str] = []
 
     class Unreachable:
-        """A fake channel that only notes whom it was to reach."""
+        """A fake connection that records its URL and fails every request."""
 
         def __init__(self, url: str, *_: Any) -> None:
-            tried.append(url)
+            urls.append(url)
 
         def request(self, *_: Any) -> None:
             raise AwsError("connect", "refused")
@@ -340,33 +401,35 @@ def test_without_a_region_in_the_settings_the_instances_own_is_asked(
     monkeypatch.setattr(ImdsClient, "identity", lambda _self: identity)
     monkeypatch.setattr(aws, "HttpConnection", Unreachable)
     monkeypatch.setattr(http, "has_ipv6_route", lambda: False)
-    aws.examine(dataclasses.replace(SETTINGS, region=written), None, {})
-    assert {f"https://{name}.{asked}.amazonaws.com" for name in ("events", "dynamodb")} == {*tried}
+    aws.check_aws(dataclasses.replace(SETTINGS, region=configured), None, {})
+    assert {f"https://{name}.{expected}.amazonaws.com" for name in ("events", "dynamodb")} == {
+        *urls
+    }
 
 
 @pytest.mark.parametrize(
-    ("url", "dead", "reports", "level", "says"),
+    ("url", "dead", "reports", "level", "expected"),
     [
-        ("none", (), True, "note", "there is none"),
-        ("", (), False, "note", "there is none"),
-        ("", (), True, "ok", "takes reports"),
-        ("", ("url",), True, "warning", "does not take reports"),
+        ("none", (), True, "note", "no function URL"),
+        ("", (), False, "note", "no report"),
+        ("", (), True, "ok", "accepts reports"),
+        ("", ("url",), True, "warning", "does not accept reports"),
     ],
-    ids=["no url", "no report yet", "well", "dead"],
+    ids=["no url", "no report yet", "working", "unavailable"],
 )
-def test_the_second_way_is_tried_with_the_last_report(
-    node: FakeNode, url: str, dead: tuple[str, ...], *, reports: bool, level: str, says: str
+def test_function_url_check_resends_the_last_report(
+    node: FakeNode, url: str, dead: tuple[str, ...], *, reports: bool, level: str, expected: str
 ) -> None:
     node.region.unreachable_services = dead
-    given = Settings(region="eu-central-1", function_url="" if url else f"{node.url}/")
-    answer = {"report": report().to_detail()} if reports else {}
-    keys: Any = SimpleNamespace(current=lambda: KEYS)
-    found = try_second_way(given, keys, answer)
-    assert (found.level, says in found.found) == (level, True)
+    settings = Settings(region="eu-central-1", function_url="" if url else f"{node.url}/")
+    agent_status = {"report": report().to_detail()} if reports else {}
+    credentials: Any = SimpleNamespace(current=lambda: KEYS)
+    finding = check_function_url(settings, credentials, agent_status)
+    assert (finding.level, expected in finding.message) == (level, True)
 
 
-def test_doctor_advises_a_restart_when_the_running_agent_has_no_error_codes() -> None:
-    status = agent_says()
+def test_doctor_advises_a_restart_when_the_running_agent_is_outdated() -> None:
+    status = build_agent_status()
     del status["schema_version"]
-    (finding,) = local.check_agent(status)
-    assert (finding.level, finding.todo) == ("warning", "systemctl restart eip-agent")
+    (finding,) = node_checks.check_agent(status)
+    assert (finding.level, finding.remediation) == ("warning", "Run: systemctl restart eip-agent")

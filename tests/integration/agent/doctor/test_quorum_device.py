@@ -1,15 +1,15 @@
-"""What the doctor says of the third vote, by outputs as Corosync 3.1.7 prints them."""
+"""The doctor's check of the quorum device, using the output format of Corosync 3.1.7."""
 
 from __future__ import annotations
 
 import pytest
 from eip_agent.tools.doctor.cluster import check_corosync
-from support.agent.doctor_cibs import whole
-from support.agent.doctor_runner import Doctored, lines
-from support.agent.doctor_samples import CMAP, QUORUM, bad, edited, only
+from support.agent.doctor_cibs import build_cib
+from support.agent.doctor_runner import DoctorRunner, format_problems
+from support.agent.doctor_samples import CMAP, QUORUM, get_only_problem, list_problems, replace_once
 
 DEVICE = "quorum.device.model (str) = eip_arbiter\nquorum.device.sync_timeout (u32) = 3000"
-VOTING = edited(CMAP, "\nquorum.two_node (u8) = 1\n", f"\n{DEVICE}\n")
+CMAP_WITH_DEVICE = replace_once(CMAP, "\nquorum.two_node (u8) = 1\n", f"\n{DEVICE}\n")
 CONSTRAINT = (
     "<rsc_location id='eip-arbiter-outvoted' rsc-pattern='.*'><rule id='r' score='-INFINITY'>"
     "<expression id='e' attribute='eip-arbiter-instance' operation='eq' value='outvoted'/>"
@@ -17,7 +17,7 @@ CONSTRAINT = (
 )
 
 
-def shown(first: str = "A,V,NMW", second: str = "A,V,NMW") -> str:
+def build_quorum_output(first: str = "A,V,NMW", second: str = "A,V,NMW") -> str:
     return f"""Quorate:          Yes
 Total votes:      2
 Quorum:           2
@@ -30,64 +30,83 @@ Flags:            Quorate
 """
 
 
-def test_a_vote_that_both_nodes_cast_is_well() -> None:
-    *_, found = check_corosync(VOTING, shown(), "freeze")
-    assert (found.level, found.check) == ("ok", "Third vote")
+def test_check_passes_when_the_device_votes_on_both_nodes() -> None:
+    *_, finding = check_corosync(CMAP_WITH_DEVICE, build_quorum_output(), "freeze")
+    assert (finding.level, finding.check) == ("ok", "Quorum device")
 
 
-def test_a_cluster_without_the_vote_hears_nothing_of_it() -> None:
-    found = check_corosync(CMAP, QUORUM, "ignore", has_parts=False)
-    assert [each.check for each in found] == ["Corosync token", "Corosync quorum"]
+def test_check_is_skipped_without_a_quorum_device() -> None:
+    findings = check_corosync(CMAP, QUORUM, "ignore", has_unit_and_constraint=False)
+    assert [finding.check for finding in findings] == ["Corosync token", "Corosync quorum"]
 
 
 @pytest.mark.parametrize(
-    ("quorum", "where"),
+    ("quorum", "nodes"),
     [
-        (shown(second="A,NV,NMW"), "n2"),
-        (shown(second="NA,V,NMW"), "n2"),
-        (shown(first="NR"), "n1 (local)"),
-        (shown("", ""), "n1 (local) and n2"),
+        (build_quorum_output(second="A,NV,NMW"), "n2"),
+        (build_quorum_output(second="NA,V,NMW"), "n2"),
+        (build_quorum_output(first="NR"), "n1 (local)"),
+        (build_quorum_output("", ""), "n1 (local) and n2"),
     ],
 )
-def test_it_says_where_the_vote_is_away_and_does_not_advise_two_node(
-    quorum: str, where: str
+def test_check_names_nodes_without_a_vote_and_does_not_suggest_two_node(
+    quorum: str, nodes: str
 ) -> None:
-    found = list(check_corosync(VOTING, quorum, "freeze"))
-    assert only(found) == ("failure", f"Do not stop a node now: the third vote is away on {where}")
-    assert "two_node" not in lines(found)
+    findings = list(check_corosync(CMAP_WITH_DEVICE, quorum, "freeze"))
+    assert get_only_problem(findings) == (
+        "failure",
+        f"the quorum device is unavailable on {nodes}. Do not stop either node.",
+    )
+    assert "two_node" not in format_problems(findings)
 
 
 @pytest.mark.parametrize(
-    ("cmap", "policy", "bans", "command"),
+    ("cmap", "policy", "has_constraint", "command"),
     [
-        (VOTING, "ignore", True, "--quorum-device"),
-        (VOTING, "freeze", False, "--quorum-device"),
-        (edited(VOTING, "timeout (u32) = 3000", "timeout (u32) = 30000"), "stop", True, "-device"),
-        (f"{VOTING}\nnodelist.node.2.nodeid (u32) = 3\n", "freeze", True, "--quorum-device off"),
+        (CMAP_WITH_DEVICE, "ignore", True, "--quorum-device"),
+        (CMAP_WITH_DEVICE, "freeze", False, "--quorum-device"),
+        (
+            replace_once(CMAP_WITH_DEVICE, "timeout (u32) = 3000", "timeout (u32) = 30000"),
+            "stop",
+            True,
+            "-device",
+        ),
+        (
+            f"{CMAP_WITH_DEVICE}\nnodelist.node.2.nodeid (u32) = 3\n",
+            "freeze",
+            True,
+            "--quorum-device off",
+        ),
     ],
     ids=["ignore", "no constraint", "sync_timeout", "three nodes"],
 )
-def test_what_is_set_up_wrongly_is_a_failure(
-    cmap: str, policy: str, bans: bool, command: str
+def test_check_fails_when_the_setup_is_incorrect(
+    cmap: str, policy: str, has_constraint: bool, command: str
 ) -> None:
-    *_, found = check_corosync(cmap, shown(), policy, bans)
-    assert found.level == "failure"
-    assert found.todo.endswith(command)
+    *_, finding = check_corosync(cmap, build_quorum_output(), policy, has_constraint)
+    assert finding.level == "failure"
+    assert finding.remediation.endswith(command)
 
 
-def test_two_node_still_counts_while_only_one_node_is_set_up() -> None:
-    paused = edited(shown(second="NR"), "  Quorate\n", "  2Node Quorate WaitForAll Qdevice\n")
-    assert bad(check_corosync(CMAP, paused, "stop")) == []
+def test_two_node_still_applies_while_only_one_node_is_set_up() -> None:
+    quorum = replace_once(
+        build_quorum_output(second="NR"), "  Quorate\n", "  2Node Quorate WaitForAll Qdevice\n"
+    )
+    assert list_problems(check_corosync(CMAP, quorum, "stop")) == []
 
 
-def test_a_quorum_that_cannot_be_read_is_not_called_well() -> None:
-    found = list(check_corosync(VOTING, "", "freeze"))
-    assert bad(found)
-    assert ("ok", "Third vote") not in [(each.level, each.check) for each in found]
+def test_check_does_not_pass_when_the_quorum_status_is_unreadable() -> None:
+    findings = list(check_corosync(CMAP_WITH_DEVICE, "", "freeze"))
+    assert list_problems(findings)
+    assert ("ok", "Quorum device") not in [(finding.level, finding.check) for finding in findings]
 
 
-def test_the_constraint_disturbs_no_check_and_nobody_is_to_delete_it(doctored: Doctored) -> None:
-    plain = lines(doctored.finds(whole()))
-    assert lines(doctored.finds(whole(constraints=CONSTRAINT))) == plain
-    outvoted = whole(constraints=CONSTRAINT, transient={"n2": "eip-arbiter-instance=outvoted"})
-    assert not [each for each in doctored.finds(outvoted) if "constraint delete" in each.todo]
+def test_device_constraint_causes_no_warning_and_no_advice_to_delete_it(
+    doctor: DoctorRunner,
+) -> None:
+    baseline = format_problems(doctor.run(build_cib()))
+    assert format_problems(doctor.run(build_cib(constraints=CONSTRAINT))) == baseline
+    outvoted = build_cib(constraints=CONSTRAINT, transient={"n2": "eip-arbiter-instance=outvoted"})
+    assert not [
+        finding for finding in doctor.run(outvoted) if "constraint delete" in finding.remediation
+    ]

@@ -1,4 +1,4 @@
-"""Resources that own addresses, and what goes with them, as Pacemaker's real tools see them."""
+"""The doctor's checks of the watched resources, using Pacemaker's real tools."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from support.agent.doctor_cibs import (
     MONITOR,
     START,
     UNMANAGED,
-    dummy,
-    meta,
-    ours,
-    whole,
+    build_cib,
+    build_dummy,
+    build_eip,
+    build_meta,
 )
-from support.agent.doctor_runner import Doctored, lines
+from support.agent.doctor_runner import DoctorRunner, format_problems
 
 pytestmark = pytest.mark.long
 
@@ -27,39 +27,47 @@ NO_TIMEOUT = START.replace(" timeout='60s'", "") + MONITOR
 
 
 @pytest.mark.parametrize(
-    ("operations", "defaults", "level", "says"),
+    ("operations", "defaults", "level", "expected"),
     [
         (NO_TIMEOUT, OP_DEFAULTS.format("o", "monitor", "5s"), "warning", "timeout is 20s"),
         (NO_TIMEOUT, OP_DEFAULTS.format("o", "start", "5s"), "failure", "timeout is 5s"),
-        (NO_TIMEOUT, OP_DEFAULTS.format("o", "start", "2min"), "ok", "timeout 120s"),
+        (NO_TIMEOUT, OP_DEFAULTS.format("o", "start", "2min"), "ok", "timeout is 120s"),
         (MONITOR, "", "warning", "timeout is 20s"),
-        (START.replace("60s", "1min") + MONITOR, "", "ok", "timeout 60s"),
+        (START.replace("60s", "1min") + MONITOR, "", "ok", "timeout is 60s"),
         (START.replace("60s", "PT1M") + MONITOR, "", "warning", "timeout is 20s"),
         (START.replace("60s", "19000ms") + MONITOR, "", "failure", "timeout is 19s"),
-        (START, "", "warning", "monitor's interval is not set"),
+        (START, "", "warning", "monitor interval is not set"),
         (START + MONITOR.replace("10s", "5min"), "", "warning", "interval is 300s"),
     ],
 )
-def test_operations_are_those_that_the_scheduler_gives_out(
-    doctored: Doctored, operations: str, defaults: str, level: str, says: str
+def test_operation_checks_use_the_effective_timeout_and_interval(
+    doctor: DoctorRunner, operations: str, defaults: str, level: str, expected: str
 ) -> None:
-    found = doctored.finds(whole(ours(operations=operations), defaults=defaults))
-    assert level in [f.level for f in found if f.check == "Resource eip" and says in f.found]
+    findings = doctor.run(build_cib(build_eip(operations=operations), defaults=defaults))
+    assert level in [
+        finding.level
+        for finding in findings
+        if finding.check == "Resource eip" and expected in finding.message
+    ]
 
 
-def test_a_start_that_waits_for_a_promotion_is_found_in_a_later_transition(
-    doctored: Doctored,
+def test_start_timeout_is_checked_when_the_start_waits_for_another_resource(
+    doctor: DoctorRunner,
 ) -> None:
     order = "<rsc_order id='o' first='db' then='eip'/>"
-    found = doctored.finds(
-        whole(ours() + dummy("db"), constraints=order, nodes={"n1": "", "n2": ""})
+    findings = doctor.run(
+        build_cib(build_eip() + build_dummy("db"), constraints=order, nodes={"n1": "", "n2": ""})
     )
-    assert [f for f in found if f.check == "Resource eip" and "start timeout 60s" in f.found]
+    assert [
+        finding
+        for finding in findings
+        if finding.check == "Resource eip" and "start timeout is 60s" in finding.message
+    ]
 
 
-def test_start_failures_that_are_not_fatal(doctored: Doctored) -> None:
-    said = lines(doctored.finds(whole(options="start-failure-is-fatal=false")))
-    assert "tried for ever" in said
+def test_doctor_warns_when_start_failures_are_not_fatal(doctor: DoctorRunner) -> None:
+    output = format_problems(doctor.run(build_cib(options="start-failure-is-fatal=false")))
+    assert "retried indefinitely" in output
 
 
 CLONE = "<clone id='web-clone'>{}{}</clone>"
@@ -72,74 +80,90 @@ BUNDLE = (
 @pytest.mark.parametrize(
     ("resources", "watched", "warned"),
     [
-        (CLONE.format("", dummy("web")), "web", True),
-        (CLONE.format("", dummy("web")), "web-clone", True),
-        (CLONE.format("", f"<group id='g'>{dummy('web')}{dummy('x')}</group>"), "g", True),
-        (CLONE.format(meta("c", "clone-max=2"), dummy("web")), "web", True),
-        (CLONE.format(meta("c", "globally-unique=true"), dummy("web")), "web", True),
-        (CLONE.format(meta("c", "promotable=true promoted-max=2"), dummy("web")), "web", True),
-        (CLONE.format(meta("c", "promotable=true"), dummy("web")), "web", False),
-        (CLONE.format(meta("c", "clone-max=1"), dummy("web")), "web", False),
+        (CLONE.format("", build_dummy("web")), "web", True),
+        (CLONE.format("", build_dummy("web")), "web-clone", True),
+        (
+            CLONE.format("", f"<group id='g'>{build_dummy('web')}{build_dummy('x')}</group>"),
+            "g",
+            True,
+        ),
+        (CLONE.format(build_meta("c", "clone-max=2"), build_dummy("web")), "web", True),
+        (CLONE.format(build_meta("c", "globally-unique=true"), build_dummy("web")), "web", True),
+        (
+            CLONE.format(build_meta("c", "promotable=true promoted-max=2"), build_dummy("web")),
+            "web",
+            True,
+        ),
+        (CLONE.format(build_meta("c", "promotable=true"), build_dummy("web")), "web", False),
+        (CLONE.format(build_meta("c", "clone-max=1"), build_dummy("web")), "web", False),
         (BUNDLE.format(2, ""), "b", True),
         (BUNDLE.format(2, ""), "web", True),
         (BUNDLE.format(1, ""), "b", False),
         (BUNDLE.format(2, "promoted-max='1'"), "web", False),
     ],
 )
-def test_what_runs_on_several_nodes_at_once_owns_no_address(
-    doctored: Doctored, resources: str, watched: str, warned: bool
+def test_doctor_warns_when_a_watched_resource_runs_on_multiple_nodes(
+    doctor: DoctorRunner, resources: str, watched: str, warned: bool
 ) -> None:
-    found = doctored.finds(whole(resources, nodes={"n1": "", "n2": ""}), resources=watched)
-    said = [f for f in found if "several nodes at once" in f.found]
-    assert [f.level for f in said] == ["warning"] * warned
+    findings = doctor.run(build_cib(resources, nodes={"n1": "", "n2": ""}), resources=watched)
+    matches = [finding for finding in findings if "runs on multiple nodes" in finding.message]
+    assert [finding.level for finding in matches] == ["warning"] * warned
 
 
 AWSEIP = "class='ocf' provider='heartbeat' type='awseip'"
-RIVALS = {
-    "by a template": f"<template id='t' {AWSEIP}/><primitive id='old' template='t'/>",
+OTHER_IP_AGENTS = {
+    "from a template": f"<template id='t' {AWSEIP}/><primitive id='old' template='t'/>",
     "plain": f"<primitive id='old' {AWSEIP}/>",
     "in a clone": f"<clone id='c'><group id='g'><primitive id='old' {AWSEIP}/></group></clone>",
 }
 
 
-@pytest.mark.parametrize("case", RIVALS)
-def test_another_agent_that_moves_addresses(doctored: Doctored, case: str) -> None:
-    said = lines(doctored.finds(whole(ours() + RIVALS[case])))
-    assert "failure: Other agents: old is a ocf:heartbeat:awseip" in said
+@pytest.mark.parametrize("case", OTHER_IP_AGENTS)
+def test_another_ip_resource_agent_is_a_failure(doctor: DoctorRunner, case: str) -> None:
+    output = format_problems(doctor.run(build_cib(build_eip() + OTHER_IP_AGENTS[case])))
+    assert "failure: Other agents: old uses ocf:heartbeat:awseip" in output
     unused = f"<template id='t' {AWSEIP}/>"
-    assert "Other agents" not in lines(doctored.finds(whole(ours() + unused)))
+    assert "Other agents" not in format_problems(doctor.run(build_cib(build_eip() + unused)))
 
 
-def test_our_resource_by_a_template_is_known_as_ours(doctored: Doctored) -> None:
+def test_ip_resource_from_a_template_is_recognized(doctor: DoctorRunner) -> None:
     template = (
-        ours().replace("<primitive id='eip'", "<template id='t'").replace("primitive>", "template>")
+        build_eip()
+        .replace("<primitive id='eip'", "<template id='t'")
+        .replace("primitive>", "template>")
     )
-    found = doctored.finds(whole(template + "<primitive id='eip' template='t'/>"))
-    assert [f.level for f in found if f.check == "Resource eip"] == ["ok"]
+    findings = doctor.run(build_cib(template + "<primitive id='eip' template='t'/>"))
+    assert [finding.level for finding in findings if finding.check == "Resource eip"] == ["ok"]
 
 
-def test_meta_attributes_are_those_in_force(doctored: Doctored) -> None:
-    group = f"<group id='web'>{meta('web', 'resource-stickiness=100')}{ours()}</group>"
+def test_stickiness_check_uses_inherited_values(doctor: DoctorRunner) -> None:
+    group = f"<group id='web'>{build_meta('web', 'resource-stickiness=100')}{build_eip()}</group>"
     for watched in ("eip", "web"):
-        text = whole(group).replace(DEFAULTS, "")
-        assert "stickiness" not in lines(doctored.finds(text, resources=watched))
-    assert "stickiness is 0" in lines(doctored.finds(whole().replace(DEFAULTS, "")))
-    two = UNMANAGED.replace("maintenance", "failure-timeout").replace("true", "60s")
-    assert "stickiness" not in lines(doctored.finds(whole().replace(DEFAULTS, two)))
+        cib = build_cib(group).replace(DEFAULTS, "")
+        assert "stickiness" not in format_problems(doctor.run(cib, resources=watched))
+    assert "stickiness is 0" in format_problems(doctor.run(build_cib().replace(DEFAULTS, "")))
+    two_sets = UNMANAGED.replace("maintenance", "failure-timeout").replace("true", "60s")
+    assert "stickiness" not in format_problems(doctor.run(build_cib().replace(DEFAULTS, two_sets)))
 
 
-def test_what_runs_with_the_address_must_not_be_restarted_with_it(doctored: Doctored) -> None:
-    text = whole(f"<group id='web'>{ours()}{dummy('app', 'x=y')}</group>")
+def test_doctor_warns_when_a_group_member_lacks_stop_unexpected(doctor: DoctorRunner) -> None:
+    cib = build_cib(f"<group id='web'>{build_eip()}{build_dummy('app', 'x=y')}</group>")
     for watched in ("eip", "web"):
-        said = lines(doctored.finds(text, resources=watched))
-        assert "warning: Resource app: when a node returns that still runs it" in said
-    assert "restarts the good copy" not in lines(doctored.finds(whole(IN_GROUP)))
+        output = format_problems(doctor.run(cib, resources=watched))
+        assert "warning: Resource app: if a node rejoins while still running app" in output
+    assert "restarts the healthy instance" not in format_problems(doctor.run(build_cib(IN_GROUP)))
     by_default = IN_GROUP.replace("stop_unexpected", "stop_start")
-    for version, told in (("2.1.3-x", True), ("2.1.2-x", False)):
-        found = lines(doctored.finds(whole(by_default, options=f"dc-version={version}")))
-        assert ("restarts the good copy" in found) is told, "only what Pacemaker knows is asked for"
+    for version, warned in (("2.1.3-x", True), ("2.1.2-x", False)):
+        findings = format_problems(
+            doctor.run(build_cib(by_default, options=f"dc-version={version}"))
+        )
+        assert ("restarts the healthy instance" in findings) is warned, (
+            "stop_unexpected requires 2.1.3"
+        )
 
 
-def test_a_watched_resource_that_pacemaker_does_not_know(doctored: Doctored) -> None:
-    said = lines(doctored.finds(whole(), resources="web"))
-    assert "failure: Resource web: the agent watches it, but Pacemaker does not know it" in said
+def test_missing_watched_resource_is_a_failure(doctor: DoctorRunner) -> None:
+    output = format_problems(doctor.run(build_cib(), resources="web"))
+    assert (
+        "failure: Resource web: the `resources` setting lists web, but Pacemaker has no" in output
+    )

@@ -92,7 +92,7 @@ def node(
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(main, "COROSYNC_CONF", str(tmp_path / "corosync.conf"))
-    monkeypatch.setattr(main, "UNIT", str(tmp_path / "qdevice.service"))
+    monkeypatch.setattr(main, "QDEVICE_UNIT_PATH", str(tmp_path / "qdevice.service"))
     monkeypatch.setattr(main, "_LOCK_PATH", str(tmp_path / "lock"))
     # Setup holds the lock until the process exits, and a test runs setup several times.
     monkeypatch.setattr(main, "_acquire_lock", lambda _: None)

@@ -1,18 +1,7 @@
-"""Checks of the network path to AWS, the role and the addresses.
+"""Checks of this node's access to AWS, and of the arbiter's state for this node.
 
-Judges whether this node's way to AWS lasts when an Elastic IP comes or leaves. Asks nobody.
-
-EC2 releases the public IPv4 address that a subnet assigned when an Elastic IP comes to the node,
-and gives another one some minutes after it has left; but none to an instance with more than one
-interface, or with another Elastic IP on a secondary private address:
-https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/using-instance-addressing.html
-
-Judges the addresses: whether they can come here, and whether this machine would answer.
-
-Judges the way to AWS: metadata service, clock, endpoints, what the role may, who knows us.
-
-Nothing is written to AWS. Whether the role may publish cannot be tried without a report, so the
-running agent's own reports are the proof.
+The checks change nothing on AWS. Testing the permission to publish would require a new report, so
+the doctor instead verifies that the running agent's reports reach the arbiter.
 """
 
 from __future__ import annotations
@@ -29,7 +18,6 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
 from eip_contract.state import ClusterStatus
@@ -48,493 +36,676 @@ from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient, Interface
 from eip_agent.config import Settings
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, run_command
 from eip_agent.tools.doctor.findings import (
-    CLOCK,
     DYNAMODB,
+    ENABLE_AGENT,
+    EVENTS,
     METADATA,
+    RESTART_AGENT,
+    SYNC_CLOCK,
+    AgentStatus,
     Finding,
     failure,
+    get_remediation,
     note,
     ok,
-    remedy,
     warning,
 )
 from eip_agent.tools.status import describe_problems
 
-CHECK = "Way to AWS"
-_ADVICE = (
-    "give the node IPv6, its subnets VPC endpoints (events, dynamodb), or a NAT gateway:"
-    " docs/nodes.md"
-)
+CLUSTER_CHECK = "Cluster"
+"""The check name under which the doctor shows the arbiter's list of problems."""
+_ARBITER_CHECK = "Arbiter"
+_IMDS_CHECK = "Metadata service"
+_ROUTE_CHECK = "Route to AWS"
 
+_CLUSTER_TAG = "eip-arbiter:cluster"
+_SERVICE_NAMES = {EVENTS: "EventBridge", DYNAMODB: "DynamoDB"}
+_PROXY_VARIABLES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
 
-@dataclass(frozen=True)
-class Facts:
-    """What the judgement rests on.
+_CLOCK_SKEW_WARNING_SECONDS = 30.0
+_MAX_SIGNATURE_SKEW_SECONDS = 300.0
+# The agent keeps reporting after the doctor has read its status, so the arbiter can be ahead of
+# that status. The agent cannot send more than this number of reports during one run of the doctor.
+_MAX_REPORTS_DURING_RUN = 1000
 
-    `peers` are the addresses at which EventBridge and DynamoDB answered, by `events` and
-    `dynamodb`; `source` is the private address that packets leave from towards those of them that
-    are public; `elastic` are the cluster's Elastic IPs, `own` by private address this node's
-    others, as EC2 says, and `endangered` is the one among them that a move throws off. Where the
-    cluster is `overlay_only`, no move takes a public address away.
-    """
+_UNPRIVILEGED_ID = 65534  # The conventional user ID and group ID without any permissions.
+_CONNECT_SCRIPT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
+_ROUTE_LOOKUP_PORT = 9  # Any port works, because a route lookup sends no packet.
 
-    peers: Mapping[str, str]
-    interfaces: tuple[Interface, ...]
-    elastic: frozenset[str] = frozenset()
-    source: str = ""
-    own: Mapping[str, str] = field(default_factory=dict)
-    endangered: str = ""
-    overlay_only: bool = False
-
-
-def judge_way(f: Facts) -> Finding:
-    """Whether this node can still report when the Elastic IP moves."""
-    independent = {service: how for service, ip in f.peers.items() if (how := independent_of(ip))}
-    if len(independent) == len(f.peers):
-        how = " and ".join(sorted(set(independent.values())))
-        return ok(CHECK, f"{how}, whoever holds the Elastic IP")
-    public = _public(f)
-    if not public or f.overlay_only:
-        here = f"{f.source}, which packets leave from," if f.source else "this node"
-        text = f"by a NAT gateway or an endpoint: {here} has no public address"
-        stays = f"by {', '.join(sorted(public))}, which stays: the cluster has no Elastic IP"
-        return ok(CHECK, stays if public else text)
-    if "events" in independent:
-        text = f"EventBridge {independent['events']}, whoever holds the Elastic IP; DynamoDB's name"
-        text += " is public, and whether its gateway endpoint is there cannot be seen from here"
-        todo = "look at the subnet's route table: it needs a route to a DynamoDB gateway endpoint"
-        return note(CHECK, text, todo)
-    own = f.own.get(f.source, "")
-    if own and own != f.endangered:
-        return ok(CHECK, f"by {own}, an Elastic IP of its own that no move takes away")
-    if public <= f.elastic:
-        text = f"packets leave from where the Elastic IP {', '.join(sorted(public))} is; whether by"
-        text += " it or by a NAT gateway cannot be told from here"
-        return note(CHECK, text, "look at the standby's doctor: there no Elastic IP is in the way")
-    return _taken_away(f, ", ".join(sorted(public - f.elastic)))
-
-
-def _public(f: Facts) -> frozenset[str]:
-    """The public addresses by which packets may leave: those of the address they leave from.
-
-    All of this node's, where that one is not known, or is behind this node's interfaces, as a
-    container's is.
-    """
-    is_known = any(f.source in interface.private_ips for interface in f.interfaces)
-    return frozenset(
-        ip
-        for interface in f.interfaces
-        for ip, private in interface.public.items()
-        if private == f.source or not is_known
-    )
-
-
-def _taken_away(f: Facts, own: str) -> Finding:
-    """The way is by a public IPv4 address that a move takes away."""
-    if elastic := f.own.get(f.source):
-        text = f"by {elastic}, an Elastic IP of its own: EC2 takes it off when the cluster's"
-        text += " comes to the same private address, and does not give it back"
-        return warning(CHECK, text, _ADVICE)
-    text = f"by the public IPv4 address {own}, which EC2 takes away when the Elastic IP comes"
-    text += " (unless its routes lead to AWS by a NAT gateway, which cannot be seen from here)"
-    if why := _no_new_address(f):
-        return failure(CHECK, f"{text}; AWS gives it no new one afterwards, since {why}", _ADVICE)
-    text += "; another one comes only minutes after the Elastic IP has left, and until then this"
-    return warning(CHECK, f"{text} node can neither report nor take over", _ADVICE)
-
-
-def _no_new_address(f: Facts) -> str:
-    """Why EC2 never assigns this node another public address, "" where it does."""
-    if len(f.interfaces) > 1:
-        return f"the node has {len(f.interfaces)} network interfaces"
-    primary = {i.private_ips[0] for i in f.interfaces if i.private_ips}
-    secondary = sorted(
-        ip for i in f.interfaces for ip, private in i.public.items() if private not in primary
-    )
-    if secondary:
-        return f"{secondary[0]} is on a secondary private address"
-    if len(f.elastic) > 1:
-        return "the cluster has several Elastic IPs, which are on secondary private addresses"
-    return ""
-
-
-def independent_of(peer: str) -> str:
-    """How a peer is reached without a public IPv4 address of this node; "" if not."""
-    if ":" in peer:
-        return "by IPv6"
-    return "by endpoints in the VPC" if is_vpc_address(peer) else ""
-
-
-CLUSTER_TAG = "eip-arbiter:cluster"
-_ANY_PORT = 9
-_BY_FILE = {
+# Network services that an interface file enables: (file pattern under /etc, variable).
+_IFCFG_SERVICES = {
     "cloud-netconfig": ("sysconfig/network/ifcfg-*", "CLOUD_NETCONFIG_MANAGE"),
     "ec2-net-utils": ("sysconfig/network-scripts/ifcfg-*", "EC2SYNC"),
 }
-_BY_TIMER = {
+# Network services that a systemd timer runs.
+_TIMER_SERVICES = {
     "nm-cloud-setup": "nm-cloud-setup.timer",
     "amazon-ec2-net-utils": "refresh-policy-routes@*.timer",
 }
-_NO_PLACE = {
-    False: "assign one: aws ec2 assign-private-ip-addresses, or correct the address's tag "
-    "eip-arbiter:private-ip-index",
-    True: "aws ec2 modify-network-interface-attribute --no-source-dest-check "
-    "--network-interface-id ...",
-}
-"""What to do where an address cannot come here; by whether it is an overlay address."""
 
 
-def judge_addresses(status: ClusterStatus, settings: Settings, here: str) -> Iterator[Finding]:
-    """Judges each address for the instance `here`."""
-    for resource in sorted(set(settings.resources) - set(status.addresses)):
-        todo = f"tag the Elastic IP: {CLUSTER_TAG} = {settings.cluster_id}"
-        todo += f", eip-arbiter:resource = {resource}" if resource != "eip" else ""
-        todo += "; for an overlay address, tag its route tables"
-        text = f"the control plane knows no address for resource {resource}"
-        yield failure("Address", text, todo)
-    for resource, address in status.addresses.items():
-        ip, is_overlay = address.ip, not address.metadata_ip
-        holder = status.node(address.holder).name or address.holder or "no node"
-        text = f"{ip} ({resource}) is on {holder}"
-        if resource in settings.resources and (lacks := status.interface_problem(here, resource)):
-            text += f"; it cannot come to this instance, which {lacks}, says EC2"
-            yield warning("Address", text, _NO_PLACE[is_overlay])
-        elif resource in settings.resources:
-            yield ok("Address", text)
-        if is_overlay and not ip.startswith("pl-"):  # only EC2 knows what is in a prefix list
-            yield _overlay(ip, resource, holder, is_holder=address.holder == here)
-    if not all(address.metadata_ip for address in status.addresses.values()):
-        yield from judge_network_services()
-    for text in describe_problems(
-        {"endangered_ip": status.node(here).endangered_ip}, "endangered_ip"
-    ):
-        yield failure("Own Elastic IP", text, "move it to another private address, or take it off")
+def check_aws(
+    settings: Settings, credentials: Credentials | None, agent_status: AgentStatus
+) -> list[Finding]:
+    """Run all checks that need the instance metadata service (IMDS) or an AWS API.
 
+    The checks make about ten requests, each of which is limited by the configured timeouts.
 
-def judge_network_services(etc: str = "/etc") -> Iterator[Finding]:
-    """The services of cloud images that remove each address which EC2 has not assigned."""
-    check, does = "Network service", "removes the overlay address from its interface"
-    for name, (files, switch) in _BY_FILE.items():
-        is_on = re.compile(rf"^{switch}=['\"]?yes", re.MULTILINE)
-        for path in sorted(Path(etc).glob(files)):
-            if os.access(path, os.R_OK) and is_on.search(path.read_text(errors="replace")):
-                todo = f"sed -i 's/^{switch}=.*/{switch}=no/' {path}"
-                yield warning(check, f"{name} {does}", todo)
-    for name, timer in _BY_TIMER.items():
-        if run_command(["systemctl", "is-active", timer], QUERY_TIMEOUT_SECONDS).status == 0:
-            units = timer.replace("*", ""), timer.replace("*", "").replace(".timer", ".service")
-            todo = f"systemctl stop '{timer}'; systemctl mask {' '.join(units)}"
-            yield warning(check, f"{name} {does}", todo)
-
-
-def _overlay(ip: str, resource: str, holder: str, *, is_holder: bool) -> Finding:
-    """Only the active node has it on an interface; packets to it start from itself there."""
-    check, family = "Overlay address", socket.AF_INET6 if ":" in ip else socket.AF_INET
-    is_local = find_source_address(family, (ip, _ANY_PORT)) == ip
-    if is_holder and not is_local:
-        text = f"{ip} is routed to this node, but no interface here has it: nobody answers"
-        todo = f"put an ocf:heartbeat:IPaddr2 with ip={ip} into the group of {resource}"
-        todo += "; if it is there, a network service removes the address: see docs/overlay.md"
-        return failure(check, text, todo)
-    if is_local and not is_holder:
-        todo = "look for a second copy of the service (crm_mon -1), or remove it: ip address"
-        text = f"{ip} is on an interface here, but {holder} is the active node"
-        return warning(check, text, todo)
-    text = "on an interface here" if is_holder else "not on an interface of this standby"
-    return ok(check, f"{ip} is {text}")
-
-
-CLUSTER_CHECK = "Cluster"
-SERVICES = {"events": "EventBridge", "dynamodb": "DynamoDB"}
-Answer = Mapping[str, Any]
-"""The running agent's status; empty without an agent."""
-_SENT_MEANWHILE = 1000
-"""So many reports an agent cannot send while the doctor works."""
-
-_SKEW_SECONDS, _SIGNATURE_SECONDS = 30.0, 300.0
-_NOBODY = 65534
-_CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
-_PROXIES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
-
-
-def examine(settings: Settings, fixed: Credentials | None, answer: Answer) -> list[Finding]:
-    """Asks the metadata service and AWS.
-
-    Bounded: each question by the settings' own time-outs, and there are about ten of them.
+    Args:
+        settings: The agent's settings. IMDS supplies the region and domain if they are not set.
+        credentials: Credentials from the environment, or None to use the instance role.
+        agent_status: The running agent's status, which is empty if the agent is unavailable.
     """
-    findings = judge_proxies(os.environ, settings.proxy)
-    service = ImdsClient(settings.metadata_endpoint)
-    keyring = CredentialCache(service, fixed)
-    identity = _ask_metadata(findings, service, keyring, settings)
-    region = settings.region or (identity.region if identity else "")
-    if not region and not all(map(settings.get_endpoint_url, SERVICES)):
-        return findings
-    domain = settings.domain or (identity.domain if identity else "")
-    settings = dataclasses.replace(settings, region=region, domain=domain)
-    reached = try_endpoints(findings, settings)
-    if not reached:
-        # The function URL has its own host name and route, so it may work all the same.
-        return [*findings, try_second_way(settings, keyring, answer)]
-    findings.append(judge_clock(next(iter(reached.values())).server_date, time.time()))
-    status = _read_table(findings, settings, keyring)
-    findings.append(try_second_way(settings, keyring, answer))
-    peers = {name: channel.peer for name, channel in reached.items()}
-    facts = Facts(peers, (), source=source_of(peers.values()))
-    if status is not None and identity is not None:
-        findings += judge_status(status, settings, identity.instance_id, answer)
-        elastic = frozenset(a.metadata_ip for a in status.addresses.values() if a.metadata_ip)
-        facts = dataclasses.replace(
-            facts,
-            elastic=elastic,
-            overlay_only=bool(status.addresses) and not elastic,
-            own=status.node(identity.instance_id).own_elastic_ips,
-            endangered=status.node(identity.instance_id).endangered_ip,
+    findings = check_proxy(os.environ, settings.proxy)
+    imds = ImdsClient(settings.metadata_endpoint)
+    credential_cache = CredentialCache(imds, credentials)
+    identity, imds_findings = _check_imds(imds, credential_cache, settings)
+    findings += imds_findings
+    if identity is not None:
+        settings = dataclasses.replace(
+            settings,
+            region=settings.region or identity.region,
+            domain=settings.domain or identity.domain,
         )
-    with contextlib.suppress(AwsError):  # said already
-        findings.append(judge_way(dataclasses.replace(facts, interfaces=service.interfaces())))
+    has_explicit_endpoints = all(settings.get_endpoint_url(service) for service in _SERVICE_NAMES)
+    if not settings.region and not has_explicit_endpoints:
+        return findings
+
+    connections, endpoint_findings = check_endpoints(settings)
+    findings += endpoint_findings
+    if not connections:
+        # The function URL has its own host name and route, so it may still work.
+        return [*findings, check_function_url(settings, credential_cache, agent_status)]
+    first_connection = next(iter(connections.values()))
+    findings.append(check_clock(first_connection.server_date, time.time()))
+    status, table_findings = _check_table(settings, credential_cache)
+    findings += table_findings
+    findings.append(check_function_url(settings, credential_cache, agent_status))
+
+    endpoint_ips = {service: connection.peer for service, connection in connections.items()}
+    route = RouteFacts(endpoint_ips, interfaces=(), source_ip=find_source_ip(endpoint_ips.values()))
+    if status is not None and identity is not None:
+        findings += check_arbiter_state(status, settings, identity.instance_id, agent_status)
+        route = _add_elastic_ips(route, status, identity.instance_id)
+    with contextlib.suppress(AwsError):  # `_check_imds` reports an unavailable metadata service.
+        route = dataclasses.replace(route, interfaces=imds.interfaces())
+        findings.append(check_route(route))
     return findings
 
 
-def try_endpoints(findings: list[Finding], settings: Settings) -> dict[str, HttpConnection]:
-    """Tries both services by all their ways; the channel of the first that answers for each."""
-    reached: dict[str, HttpConnection] = {}
-    for service, name in SERVICES.items():
-        failed: list[tuple[str, str]] = []
-        for way in EndpointSelector(service, settings).order():
-            seconds = settings.connect_seconds, settings.read_seconds
-            channel = HttpConnection(way.url, *seconds, way.family, way.proxy)
-            began = time.monotonic()
-            try:
-                channel.request("GET", "/", None, {})
-            except AwsError as error:
-                failed.append((str(error), remedy(error.code, service)))
-                continue
-            milliseconds = (time.monotonic() - began) * 1000
-            text = f"{channel.host} answers in {milliseconds:.0f} ms"
-            findings.append(ok(f"{name} endpoint", text))
-            reached[service] = channel
-            break
-        judge = warning if service in reached else failure
-        findings += [judge(f"{name} endpoint", text, todo) for text, todo in failed]
-    return reached
+# Instance metadata and credentials
 
 
-def try_second_way(settings: Settings, keyring: CredentialProvider, answer: Answer) -> Finding:
-    """Sends the agent's last report once more: it changes nothing, and the state comes back."""
-    check, report = "Function URL", answer.get("report")
-    if not settings.function_url:
-        text = "there is none: while EventBridge does not deliver, no failover works"
-        return note(check, text, "set `function_url` to the stack's output FunctionUrl")
-    if not report:
-        return note(check, "it is tried with the agent's last report, and there is none")
+def _check_imds(
+    imds: ImdsClient, credential_cache: CredentialCache, settings: Settings
+) -> tuple[Identity | None, list[Finding]]:
+    """Check the identity, the cluster tag and the credentials, and fill the credential cache.
+
+    Returns:
+        The instance's identity (None if it cannot be read), and the findings.
+    """
     try:
-        ServiceClient("lambda", "", settings, keyring, AwsClock()).call("", report)
+        identity = imds.identity()
     except AwsError as error:
+        # The credentials may still be available. If they are not, the later checks report that.
+        with contextlib.suppress(AwsError):
+            credential_cache.refresh()
+        return None, [failure(_IMDS_CHECK, str(error), get_remediation(error.code, METADATA))]
+    return identity, [
+        ok(_IMDS_CHECK, f"IMDSv2 reports {identity.instance_id} in {identity.availability_zone}"),
+        _check_cluster_tag(imds, settings.cluster_id),
+        _check_credentials(credential_cache),
+        *_check_unprivileged_imds_access(settings.metadata_endpoint),
+    ]
+
+
+def _check_cluster_tag(imds: ImdsClient, cluster_id: str) -> Finding:
+    check = f"Tag {_CLUSTER_TAG}"
+    try:
+        value = imds.tag(_CLUSTER_TAG)
+    except AwsError:
+        value = None  # The agent does not read tags, so a failover does not depend on this call.
+    if value is None:
+        remediation = "To enable this check, allow access to tags in instance metadata."
+        return note(check, "the tag is not visible in instance metadata", remediation)
+    if value != cluster_id:
+        message = f"the instance is tagged for {value!a}, but `cluster_id` is {cluster_id!a}"
+        return failure(check, message, "Set the tag and `cluster_id` to the same value.")
+    return ok(check, f"the instance is tagged for {cluster_id}")
+
+
+def _check_credentials(credential_cache: CredentialCache) -> Finding:
+    check = "Credentials"
+    try:
+        credential_cache.refresh()
+        expires_at = credential_cache.current().expires_at
+    except AwsError as error:
+        return failure(check, str(error), get_remediation(error.code, METADATA))
+    if expires_at is None:
+        return note(check, "the credentials come from the environment, not from the instance role")
+    remaining_hours = (expires_at - time.time()) / 3600
+    if remaining_hours <= 0:
+        message = "the instance role's credentials in the metadata service have expired"
+        return failure(check, message, get_remediation(ErrorCode.CREDENTIALS_EXPIRED, METADATA))
+    return ok(check, f"the instance role's credentials are valid for {remaining_hours:.1f} hours")
+
+
+def _check_unprivileged_imds_access(endpoint: str) -> Iterator[Finding]:
+    """Connect to IMDS as an unprivileged user, to see whether any process can get credentials."""
+    url = urlsplit(endpoint)
+    host, port = url.hostname or "", url.port or 80
+    result = run_command(
+        [sys.executable, "-IS", "-c", _CONNECT_SCRIPT, host, str(port)],
+        QUERY_TIMEOUT_SECONDS,
+        user=_UNPRIVILEGED_ID,
+        group=_UNPRIVILEGED_ID,
+        extra_groups=[],
+    )
+    if result.status is None:
+        return  # The command did not run, because only root can switch to another user.
+    if result.status == 0:
+        message = "any local process can get the role's credentials and report as this node"
+        remediation = "Enable eip-metadata-guard.service to restrict access. See man eip-agent."
+        yield note(_IMDS_CHECK, message, remediation)
+    else:
+        yield ok(_IMDS_CHECK, "instance metadata is blocked for unprivileged users")
+
+
+# Connectivity
+
+
+def check_proxy(environment: Mapping[str, str], proxy: str) -> list[Finding]:
+    """Note that the `proxy` setting is in use, or that proxy environment variables are ignored."""
+    if proxy:
+        return [note("Proxy", f"all AWS requests use {proxy}, so a failover depends on the proxy")]
+    variables = [name for name in _PROXY_VARIABLES if environment.get(name)]
+    if not variables:
+        return []
+    message = f"the agent ignores {', '.join(variables)} and connects to AWS directly"
+    return [
+        note("Proxy", message, "If this node needs a proxy, set `proxy`. See man eip-agent.conf.")
+    ]
+
+
+def check_endpoints(settings: Settings) -> tuple[dict[str, HttpConnection], list[Finding]]:
+    """Try the endpoints of EventBridge and of DynamoDB until one responds for each service.
+
+    Returns:
+        The working connection for each reachable service, and the findings. An unreachable
+        endpoint is only a warning if another endpoint of the same service responds.
+    """
+    connections: dict[str, HttpConnection] = {}
+    findings = []
+    for service, service_name in _SERVICE_NAMES.items():
+        check = f"{service_name} endpoint"
+        errors = []
+        for endpoint in EndpointSelector(service, settings).order():
+            connection = HttpConnection(
+                endpoint.url,
+                settings.connect_seconds,
+                settings.read_seconds,
+                endpoint.family,
+                endpoint.proxy,
+            )
+            started_at = time.monotonic()
+            try:
+                connection.request("GET", "/", None, {})
+            except AwsError as error:
+                errors.append(error)
+                continue
+            elapsed_ms = (time.monotonic() - started_at) * 1000
+            findings.append(ok(check, f"{connection.host} responded in {elapsed_ms:.0f} ms"))
+            connections[service] = connection
+            break
+        level = "warning" if service in connections else "failure"
+        findings += [
+            Finding(level, check, str(error), get_remediation(error.code, service))
+            for error in errors
+        ]
+    return connections, findings
+
+
+def check_clock(date_header: str, now: float) -> Finding:
+    """Compare `now`, in Unix seconds, with the `Date` header of an AWS response."""
+    check = "Clock"
+    aws_time = email.utils.parsedate(date_header)
+    if aws_time is None:
+        return note(check, "not checked, because the response from AWS has no date")
+    skew_seconds = now - calendar.timegm(aws_time)
+    direction = "ahead of" if skew_seconds > 0 else "behind"
+    message = f"the clock is {abs(skew_seconds):.0f} s {direction} AWS"
+    if abs(skew_seconds) > _MAX_SIGNATURE_SKEW_SECONDS:
+        message += ", which rejects signatures that are off by more than 5 minutes"
+        return failure(check, message, SYNC_CLOCK)
+    if abs(skew_seconds) > _CLOCK_SKEW_WARNING_SECONDS:
+        return warning(check, message, SYNC_CLOCK)
+    return ok(check, "the clock is in sync with AWS")
+
+
+def check_function_url(
+    settings: Settings, credentials: CredentialProvider, agent_status: AgentStatus
+) -> Finding:
+    """Resend the agent's last report to the function URL. A duplicate report changes nothing."""
+    check = "Function URL"
+    if not settings.function_url:
+        message = "no function URL is configured, so an EventBridge outage prevents a failover"
+        return note(check, message, "Set `function_url` to the stack's FunctionUrl output.")
+    report = agent_status.get("report")
+    if not report:
+        return note(check, "not checked, because there is no report from the agent to resend")
+    try:
+        ServiceClient("lambda", "", settings, credentials, AwsClock()).call("", report)
+    except AwsError as error:
+        # A report that the arbiter rejects as stale or duplicate proves that the URL works.
         if error.code is not ErrorCode.REPORT_SUPERSEDED:
             return _diagnose_function_url(check, error)
-    return ok(check, "the function's URL takes reports and answers with the state")
+    return ok(check, "the function URL accepts reports")
 
 
 def _diagnose_function_url(check: str, error: AwsError) -> Finding:
-    """Blame the URL only if the error is evidence against the URL."""
+    """Distinguish a broken function URL from errors that have another cause."""
     if error.code is ErrorCode.CREDENTIALS:
         return note(check, "not checked, because the doctor has no credentials")
     if error.code is ErrorCode.THROTTLED:
         message = f"the function URL responds, but it throttled the report: {error}"
-        return warning(check, message, "run doctor again; if this persists, check Lambda's quotas")
+        return warning(check, message, "If the error persists, check the Lambda quotas.")
     if error.code is ErrorCode.REPORT_REJECTED:
         message = f"the function URL responds, but the arbiter rejected the report: {error}"
-        return warning(check, message, "check the arbitration function's log")
-    text = f"the function's URL does not take reports: {error}"
-    todo = "compare `function_url` with the stack's output FunctionUrl; the way there is"
-    todo += " the internet's, and the role needs the stack's node policy"
-    return warning(check, text, CLOCK if error.code is ErrorCode.CLOCK_SKEW else todo)
+        return warning(check, message, "Check the arbitration function's log.")
+    message = f"the function URL does not accept reports: {error}"
+    if error.code is ErrorCode.CLOCK_SKEW:
+        return warning(check, message, SYNC_CLOCK)
+    remediation = (
+        "Compare `function_url` with the stack's FunctionUrl output. The URL requires internet"
+        " access and a role with the stack's NodePolicy."
+    )
+    return warning(check, message, remediation)
 
 
-def judge_proxies(environ: Mapping[str, str], proxy: str) -> list[Finding]:
-    """Tells which proxy counts: the settings' one, whatever the environment says."""
-    if proxy:
-        return [note("Proxy", f"{proxy} is asked for each way to AWS: a failover needs it as well")]
-    found = [name for name in _PROXIES if environ.get(name)]
-    if not found:
-        return []
-    text = f"{', '.join(found)} is set, and the agent does not look at it: it reaches AWS by itself"
-    return [note("Proxy", text, "where that is the only way out, set `proxy`")]
+# The arbiter's state
 
 
-def source_of(peers: Iterable[str]) -> str:
-    """The private address that packets to public IPv4 addresses of AWS leave from, "" for none."""
-    found = [
-        find_source_address(socket.AF_INET, (ip, 443)) for ip in peers if not independent_of(ip)
-    ]
-    return (found and found[0]) or ""
+def _check_table(
+    settings: Settings, credential_cache: CredentialCache
+) -> tuple[ClusterStatus | None, list[Finding]]:
+    """Read the cluster's state from DynamoDB, which also tests the role's read permission.
 
-
-def _ask_metadata(
-    findings: list[Finding], service: ImdsClient, keyring: CredentialCache, settings: Settings
-) -> Identity | None:
-    """Check the identity, the tag and the credentials. One failure does not skip the others."""
-    check = "Metadata service"
+    Returns:
+        The state (None if the read fails or the cluster is not registered), and the findings.
+    """
+    client = AwsArbiterClient(settings, credential_cache, AwsClock())
     try:
-        identity = service.identity()
+        status = client.get_status(consistent=True)
     except AwsError as error:
-        findings.append(failure(check, str(error), remedy(error.code, METADATA)))
-        with contextlib.suppress(AwsError):  # The checks of AWS report missing credentials.
-            keyring.refresh()
-        return None
-    text = f"{identity.instance_id} in {identity.availability_zone}, by version 2"
-    findings.append(ok(check, text))
-    try:
-        tag = service.tag(CLUSTER_TAG)
-    except AwsError:
-        tag = None  # The agent does not read tags, so a failover does not depend on them.
-    findings.append(_tag(tag, settings.cluster_id))
-    findings.append(_credentials(keyring))
-    findings += _judge_boundary(settings.metadata_endpoint)
-    return identity
-
-
-def _judge_boundary(endpoint: str) -> Iterator[Finding]:
-    """Tries, as a user who may nothing, whether the role's keys are closed to other processes."""
-    parts = urlsplit(endpoint)
-    command = [sys.executable, "-IS", "-c", _CONNECT, parts.hostname or "", str(parts.port or 80)]
-    done = run_command(command, QUERY_TIMEOUT_SECONDS, user=_NOBODY, group=_NOBODY, extra_groups=[])
-    if done.status is None:
-        return  # only root can try as somebody else
-    check = "Metadata service"
-    if done.status == 0:
-        text = "every process on this machine reaches it, and can speak for this node with its keys"
-        yield note(check, text, "systemctl enable --now eip-metadata-guard; see docs/security.md")
-    else:
-        yield ok(check, "closed to a user who is nobody")
-
-
-def _credentials(keyring: CredentialCache) -> Finding:
-    check = "Credentials"
-    try:
-        keyring.refresh()
-        expires_at = keyring.current().expires_at
-    except AwsError as error:
-        return failure(check, str(error), remedy(error.code, METADATA))
-    if expires_at is None:
-        return note(check, "from the environment, not from the instance's role")
-    left = expires_at - time.time()
-    if left <= 0:
-        text = "the role's keys in the metadata service have expired"
-        return failure(check, text, remedy(ErrorCode.CREDENTIALS_EXPIRED, METADATA))
-    return ok(check, f"the role's keys are good for {left / 3600:.1f} hours")
-
-
-def _tag(value: str | None, cluster_id: str) -> Finding:
-    check = f"Tag {CLUSTER_TAG}"
-    if value is None:
-        todo = "allow tags in instance metadata to have it checked here"
-        return note(check, "cannot be seen from this node", todo)
-    if value != cluster_id:
-        text = f"is {value!a} on the instance, but cluster_id is {cluster_id!a}"
-        return failure(check, text, "correct the instance's tag or the settings")
-    return ok(check, f"the instance is tagged for {cluster_id}")
-
-
-def judge_clock(server_date: str, now: float) -> Finding:
-    """Compares this machine's clock with the date of an answer of AWS."""
-    parsed = email.utils.parsedate(server_date)
-    if parsed is None:
-        return note("Clock", "AWS's answer has no date to compare with")
-    skew = now - calendar.timegm(parsed)
-    text = f"{abs(skew):.0f} s {'ahead of' if skew > 0 else 'behind'} AWS"
-    if abs(skew) > _SIGNATURE_SECONDS:
-        return failure("Clock", f"{text}: AWS refuses requests signed more than 5 min off", CLOCK)
-    if abs(skew) > _SKEW_SECONDS:
-        return warning("Clock", text, CLOCK)
-    return ok("Clock", "agrees with AWS")
-
-
-def _read_table(
-    findings: list[Finding], settings: Settings, keyring: CredentialCache
-) -> ClusterStatus | None:
-    """Reads the state, which also proves that the role may."""
-    exchange = AwsArbiterClient(settings, keyring, AwsClock())
-    try:
-        status = exchange.get_status(consistent=True)
-    except AwsError as error:
-        findings.append(failure("Table", str(error), remedy(error.code, DYNAMODB)))
-        return None
-    findings.append(ok("Table", f"{settings.table} can be read"))
-    try:
-        # Notes, whatever their severity: they are up to a minute old, and not of this node alone.
-        for each in exchange.get_problems():
-            text = f"{each['message']} {each['details']}".rstrip()
-            findings.append(note(CLUSTER_CHECK, text, each["command"]))
-    except AwsError as error:  # no failover needs the list
-        findings.append(
-            note(CLUSTER_CHECK, str(error), f"eip-arbiter status {settings.cluster_id}")
-        )
+        return None, [failure("Table", str(error), get_remediation(error.code, DYNAMODB))]
+    findings = [ok("Table", f"{settings.table} is readable")]
+    findings += _list_cluster_problems(client, settings.cluster_id)
     if status is None:
-        text = f"no cluster {settings.cluster_id} is known; it becomes known with its first report"
-        todo = f"start the agents; tag the address and the instances with {CLUSTER_TAG}"
-        findings.append(failure("Control plane", text, todo))
-    return status
+        message = f"the arbiter has not accepted any report for cluster {settings.cluster_id}"
+        remediation = (
+            f"Tag the floating IP and the instances with {_CLUSTER_TAG}, then start the agents."
+        )
+        findings.append(failure(_ARBITER_CHECK, message, remediation))
+    return status, findings
 
 
-def judge_status(
-    status: ClusterStatus, settings: Settings, instance_id: str, answer: Answer
+def _list_cluster_problems(client: AwsArbiterClient, cluster_id: str) -> Iterator[Finding]:
+    """Yield the problems that the arbiter has found in the cluster.
+
+    They are notes regardless of their severity, because they can be a minute old and may concern
+    other nodes. An unreadable list is also a note, because a failover does not need the list.
+    """
+    try:
+        for problem in client.get_problems():
+            message = f"{problem['message']} {problem['details']}".rstrip()
+            remediation = f"Run: {problem['command']}" if problem["command"] else ""
+            yield note(CLUSTER_CHECK, message, remediation)
+    except AwsError as error:
+        yield note(CLUSTER_CHECK, str(error), f"Run: eip-arbiter status {cluster_id}")
+
+
+def check_arbiter_state(
+    status: ClusterStatus, settings: Settings, instance_id: str, agent_status: AgentStatus
 ) -> Iterator[Finding]:
-    """Judges what the control plane knows of this node, of the others, and of its addresses."""
-    yield from judge_addresses(status, settings, instance_id)
+    """Check the arbiter's records of the floating IPs, this instance and the other nodes."""
+    yield from check_addresses(status, settings, instance_id)
     if status.paused_until_ms > time.time() * 1000:
         until = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(status.paused_until_ms / 1000))
-        text = f"{settings.cluster_id} is paused until {until}: no address moves by itself"
-        yield warning("Pause", text, f"eip-arbiter resume {settings.cluster_id}")
+        message = f"automatic failover of {settings.cluster_id} is paused until {until}"
+        yield warning("Pause", message, f"Run: eip-arbiter resume {settings.cluster_id}")
     node = status.node(instance_id)
     if node.nofailover:
-        text = f"{instance_id} is tagged eip-arbiter:nofailover: no address comes here by itself"
-        yield warning("Tag nofailover", text, "take the tag off if that is not wanted any more")
+        message = f"{instance_id} is tagged eip-arbiter:nofailover, so automatic failover skips it"
+        yield warning("Tag nofailover", message, "Remove the tag if it is no longer needed.")
     if node.tag_errors:
-        yield warning("Tags", f"{instance_id}: {node.tag_errors}", "correct the instance's tags")
+        yield warning("Tags", f"{instance_id}: {node.tag_errors}", "Correct the instance's tags.")
     if node.last_report is None:
-        yield _unregistered(settings, instance_id, answer)
+        yield _diagnose_unregistered_node(settings.cluster_id, instance_id, agent_status)
         return
     if node.name != settings.node_name:
-        text = f"it knows this node as {node.name}, but its name is {settings.node_name}"
-        yield warning("Control plane", text, "restart the agent")
-    others = sorted(n.name for i, n in status.nodes.items() if n.name and i != instance_id)
-    if not others:
-        text = "it knows no other node: nobody could take over"
-        yield failure("Control plane", text, "install the agent on the other nodes")
-    yield _taken_in(node.last_report, answer, others)
+        message = f"the arbiter knows this node as {node.name}, not as {settings.node_name}"
+        yield warning(_ARBITER_CHECK, message, RESTART_AGENT)
+    peer_names = sorted(
+        peer.name for peer_id, peer in status.nodes.items() if peer.name and peer_id != instance_id
+    )
+    if not peer_names:
+        message = "no other node is registered with the arbiter, so no node could take over"
+        yield failure(_ARBITER_CHECK, message, "Install the agent on the other nodes.")
+    yield _check_report_delivery(node.last_report, agent_status, peer_names)
 
 
-def _unregistered(settings: Settings, instance_id: str, answer: Answer) -> Finding:
-    tagged = f"{CLUSTER_TAG} = {settings.cluster_id}"
-    if not answer.get("reports_sent"):
-        text = f"the control plane has taken in no report of {instance_id}"
-        return failure("Control plane", text, f"tag the instance: {tagged}, start its agent")
-    text = f"EventBridge takes the reports of {instance_id}, but the control plane does not take"
-    text += f" them in: EC2 does not have the instance tagged {tagged}, or had not a minute ago"
-    tag = f"Key={CLUSTER_TAG},Value={settings.cluster_id}"
-    todo = f"tag the instance: aws ec2 create-tags --resources {instance_id} --tags {tag}"
-    todo += "; else read the arbitration function's log"
-    return failure("Control plane", text, todo)
+def _diagnose_unregistered_node(
+    cluster_id: str, instance_id: str, agent_status: AgentStatus
+) -> Finding:
+    tag = f"{_CLUSTER_TAG}={cluster_id}"
+    if not agent_status.get("reports_sent"):
+        message = f"the arbiter has accepted no report from {instance_id}"
+        return failure(
+            _ARBITER_CHECK, message, f"Tag the instance with {tag}, then start the agent."
+        )
+    message = (
+        f"EventBridge accepts reports from {instance_id}, but the arbiter does not. The instance"
+        f" probably lacks the tag {tag}, which takes up to a minute to apply. The arbitration"
+        " function's log shows other causes."
+    )
+    remediation = (
+        f"Run: aws ec2 create-tags --resources {instance_id}"
+        f" --tags Key={_CLUSTER_TAG},Value={cluster_id}"
+    )
+    return failure(_ARBITER_CHECK, message, remediation)
 
 
-def _taken_in(last: tuple[int, int], answer: Answer, others: list[str]) -> Finding:
-    """Whether reports arrive: what the control plane has last seen, against what was last sent."""
-    report = answer.get("report")
-    seen = f"report {last[0]}.{last[1]} of this node"
+def _check_report_delivery(
+    last_accepted: tuple[int, int], agent_status: AgentStatus, peer_names: list[str]
+) -> Finding:
+    """Compare the last report that the arbiter accepted with the last one that the agent sent.
+
+    Reports are ordered by (incarnation, sequence number). The incarnation increases when the agent
+    restarts.
+    """
+    accepted = f"the arbiter last accepted report {last_accepted[0]}.{last_accepted[1]}"
+    report = agent_status.get("report")
     if not report:
-        text = f"it has {seen}; whether the role may publish is not proven without an agent"
-        return warning("Control plane", text, "systemctl enable --now eip-agent")
-    newest = (report["incarnation"], report["seq"])
-    age = max(0.0, time.time() - report["observed_at_ms"] / 1000)
-    if last[0] > newest[0] or (last[0] == newest[0] and last[1] > newest[1] + _SENT_MEANWHILE):
-        text = f"it has {seen}, ahead of {newest[0]}.{newest[1]}, which the agent sent last: what"
-        text += " the agent says is not taken in"
-        todo = "look at the clock, and whether another agent reports as this instance; have the"
-        return failure("Control plane", text, f"{todo} control plane forget this node")
-    if last < (newest[0], newest[1] - 1):
-        text = f"it has {seen}, but the agent sent {newest[0]}.{newest[1]} {age:.0f} s ago"
-        todo = "look at the rule and the arbitration function: its log, its dead letters"
-        return failure("Control plane", text, todo)
-    peers = f"; also knows {', '.join(others)}" if others else ""
-    return ok("Control plane", f"has taken in {seen}, {age:.0f} s old{peers}")
+        message = f"{accepted}; the permission to publish cannot be verified without an agent"
+        return warning(_ARBITER_CHECK, message, ENABLE_AGENT)
+    incarnation, sequence = report["incarnation"], report["seq"]
+    sent = f"{incarnation}.{sequence}"
+    age_seconds = max(0.0, time.time() - report["observed_at_ms"] / 1000)
+    if last_accepted > (incarnation, sequence + _MAX_REPORTS_DURING_RUN):
+        message = f"{accepted}, which is ahead of {sent}, so it rejects the agent's current reports"
+        remediation = (
+            "Rule out a wrong clock and a second agent that reports as this instance. Then run:"
+            " eip-arbiter remove-node CLUSTER NODE"
+        )
+        return failure(_ARBITER_CHECK, message, remediation)
+    if last_accepted < (incarnation, sequence - 1):  # The latest report may still be in transit.
+        message = f"{accepted}, but the agent sent {sent} {age_seconds:.0f} s ago"
+        remediation = (
+            "Check the EventBridge rule, the dead-letter queue and the arbitration function's log."
+        )
+        return failure(_ARBITER_CHECK, message, remediation)
+    message = f"{accepted} ({age_seconds:.0f} s old)"
+    if peer_names:
+        message += f"; other registered nodes: {', '.join(peer_names)}"
+    return ok(_ARBITER_CHECK, message)
+
+
+# Floating IPs
+
+
+def check_addresses(
+    status: ClusterStatus, settings: Settings, instance_id: str
+) -> Iterator[Finding]:
+    """Check that each watched resource has a floating IP that would work on this instance."""
+    for resource in sorted(set(settings.resources) - set(status.addresses)):
+        tags = f"{_CLUSTER_TAG}={settings.cluster_id}"
+        if resource != "eip":  # The resource tag defaults to "eip".
+            tags += f" and eip-arbiter:resource={resource}"
+        message = f"the arbiter has no floating IP for resource {resource}"
+        remediation = (
+            f"Tag the Elastic IP with {tags}. For an overlay IP, see OVERLAY IPS in man eip-agent."
+        )
+        yield failure("Address", message, remediation)
+
+    has_overlay_ip = False
+    for resource, address in status.addresses.items():
+        is_overlay = not address.metadata_ip  # Only Elastic IPs appear in instance metadata.
+        has_overlay_ip = has_overlay_ip or is_overlay
+        holder_name = status.node(address.holder).name or address.holder or "no node"
+        if resource in settings.resources:
+            location = f"{address.ip} ({resource}) is on {holder_name}"
+            problem = status.interface_problem(instance_id, resource)
+            yield _check_interface(location, problem, is_overlay=is_overlay)
+        # Skip a prefix list ("pl-..."), because only EC2 knows which addresses it contains.
+        if is_overlay and not address.ip.startswith("pl-"):
+            is_holder = address.holder == instance_id
+            yield _check_overlay_ip(address.ip, resource, holder_name, is_holder=is_holder)
+    if has_overlay_ip:
+        yield from check_network_services()
+
+    # A private IP can have only one Elastic IP, so a failover can displace the node's own.
+    endangered_ip = status.node(instance_id).endangered_ip
+    for message in describe_problems({"endangered_ip": endangered_ip}, "endangered_ip"):
+        remediation = f"Associate {endangered_ip} with another private IP address."
+        yield failure("Node's Elastic IP", message, remediation)
+
+
+def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Finding:
+    """Report a floating IP's location, and any problem with this instance's network interface."""
+    if not problem:
+        return ok("Address", location)
+    if is_overlay:
+        remediation = (
+            "Run: aws ec2 modify-network-interface-attribute --no-source-dest-check"
+            " --network-interface-id ID"
+        )
+    else:
+        remediation = (
+            "Use aws ec2 assign-private-ip-addresses to add the private IP that the Elastic IP's"
+            " eip-arbiter:private-ip-index tag selects."
+        )
+    message = f"{location} and cannot move to this instance, which {problem}"
+    return warning("Address", message, remediation)
+
+
+def _check_overlay_ip(ip: str, resource: str, holder_name: str, *, is_holder: bool) -> Finding:
+    """Check that an overlay IP is on a local interface if, and only if, this is the active node."""
+    check = "Overlay IP"
+    family = socket.AF_INET6 if ":" in ip else socket.AF_INET
+    # For a local destination, the kernel selects the destination itself as the source address.
+    is_local = find_source_address(family, (ip, _ROUTE_LOOKUP_PORT)) == ip
+    if is_holder and not is_local:
+        message = f"{ip} is routed to this node, but it is not on any local interface"
+        remediation = (
+            f"Add an ocf:heartbeat:IPaddr2 resource with ip={ip} to the group of {resource}. If it"
+            " exists, a network service is removing the IP: see OVERLAY IPS in man eip-agent."
+        )
+        return failure(check, message, remediation)
+    if is_local and not is_holder:
+        message = f"{ip} is on a local interface, but {holder_name} is the active node"
+        remediation = (
+            "Remove the IP from the interface, unless crm_mon shows the service on this node."
+        )
+        return warning(check, message, remediation)
+    if is_holder:
+        return ok(check, f"{ip} is on a local interface")
+    return ok(check, f"{ip} is not on a local interface, as expected on a standby node")
+
+
+def check_network_services(etc_dir: str = "/etc") -> Iterator[Finding]:
+    """Warn about the services of cloud images that remove every IP that EC2 did not assign."""
+    check = "Network service"
+    effect = "removes the overlay IP from its interface"
+    for name, (file_pattern, variable) in _IFCFG_SERVICES.items():
+        enabled_line = re.compile(rf"^{variable}=['\"]?yes", re.MULTILINE)
+        for path in sorted(Path(etc_dir).glob(file_pattern)):
+            if os.access(path, os.R_OK) and enabled_line.search(path.read_text(errors="replace")):
+                remediation = f"Run: sed -i 's/^{variable}=.*/{variable}=no/' {path}"
+                yield warning(check, f"{name} {effect}", remediation)
+    for name, timer in _TIMER_SERVICES.items():
+        if run_command(["systemctl", "is-active", timer], QUERY_TIMEOUT_SECONDS).status == 0:
+            unit = timer.replace("*", "").removesuffix(".timer")
+            remediation = (
+                f"Run: systemctl stop '{timer}'; systemctl mask {unit}.timer {unit}.service"
+            )
+            yield warning(check, f"{name} {effect}", remediation)
+
+
+# The route to AWS after a failover
+
+
+@dataclass(frozen=True)
+class RouteFacts:
+    """The addresses that determine whether a failover would interrupt this node's access to AWS.
+
+    Attributes:
+        endpoint_ips: The IP address at which each service (`EVENTS`, `DYNAMODB`) responded.
+        interfaces: This instance's network interfaces, according to IMDS.
+        cluster_eips: The Elastic IPs that the arbiter moves between the cluster's nodes.
+        source_ip: The private source address of traffic to public IPv4 endpoints, or "".
+        node_eips: This node's other Elastic IPs, by private IP, according to EC2.
+        endangered_eip: The IP in `node_eips` that a failover to this node would displace, or "".
+        has_only_overlay_ips: True if all floating IPs are overlay IPs, so that a failover affects
+            no public IP.
+    """
+
+    endpoint_ips: Mapping[str, str]
+    interfaces: tuple[Interface, ...]
+    cluster_eips: frozenset[str] = frozenset()
+    source_ip: str = ""
+    node_eips: Mapping[str, str] = field(default_factory=dict)
+    endangered_eip: str = ""
+    has_only_overlay_ips: bool = False
+
+
+def find_source_ip(endpoint_ips: Iterable[str]) -> str:
+    """Return the local source address for the first public IPv4 endpoint, or "" if it has none."""
+    for ip in endpoint_ips:
+        if not _describe_independent_route(ip):
+            return find_source_address(socket.AF_INET, (ip, 443)) or ""
+    return ""
+
+
+def _add_elastic_ips(route: RouteFacts, status: ClusterStatus, instance_id: str) -> RouteFacts:
+    """Return a copy of `route` that includes the Elastic IPs from the arbiter's state."""
+    cluster_eips = frozenset(
+        address.metadata_ip for address in status.addresses.values() if address.metadata_ip
+    )
+    node = status.node(instance_id)
+    return dataclasses.replace(
+        route,
+        cluster_eips=cluster_eips,
+        node_eips=node.own_elastic_ips,
+        endangered_eip=node.endangered_ip,
+        has_only_overlay_ips=bool(status.addresses) and not cluster_eips,
+    )
+
+
+def check_route(route: RouteFacts) -> Finding:  # noqa: PLR0911 - one return per outcome
+    """Check that this node can still reach AWS after an Elastic IP moves to it or away from it.
+
+    A node cannot read its subnet's route table, so some results are inconclusive.
+    """
+    independent_routes = {
+        service: _describe_independent_route(ip) for service, ip in route.endpoint_ips.items()
+    }
+    if all(independent_routes.values()):
+        names = " and ".join(sorted(set(independent_routes.values())))
+        return ok(_ROUTE_CHECK, f"traffic uses {names}, which a failover does not affect")
+
+    public_ips = _find_outbound_public_ips(route)
+    if not public_ips:
+        source = f"the source address {route.source_ip}" if route.source_ip else "this node"
+        message = f"traffic uses a NAT gateway or a VPC endpoint, because {source} has no public IP"
+        return ok(_ROUTE_CHECK, message)
+    ip_list = ", ".join(sorted(public_ips))
+    if route.has_only_overlay_ips:
+        return ok(_ROUTE_CHECK, f"traffic uses {ip_list}, which an overlay IP does not affect")
+    if independent_routes.get(EVENTS):
+        # A gateway endpoint changes the route to DynamoDB, but not DynamoDB's public address.
+        message = (
+            f"EventBridge traffic uses {independent_routes[EVENTS]}, but the doctor cannot detect"
+            " whether DynamoDB traffic uses a gateway endpoint"
+        )
+        remediation = "Check that the subnet has a route to a DynamoDB gateway endpoint."
+        return note(_ROUTE_CHECK, message, remediation)
+    node_eip = route.node_eips.get(route.source_ip)
+    if node_eip and node_eip != route.endangered_eip:
+        message = (
+            f"traffic uses this node's Elastic IP {node_eip}, which a failover does not affect"
+        )
+        return ok(_ROUTE_CHECK, message)
+    if public_ips <= route.cluster_eips:
+        message = f"cannot detect whether traffic uses the floating IP {ip_list} or a NAT gateway"
+        return note(_ROUTE_CHECK, message, "Run the doctor on a standby node.")
+    return _diagnose_public_ip_loss(route, public_ips - route.cluster_eips)
+
+
+def _describe_independent_route(endpoint_ip: str) -> str:
+    """Name the route to an endpoint if it needs no public IPv4 address. Otherwise return ""."""
+    if ":" in endpoint_ip:
+        return "IPv6"
+    return "VPC endpoints" if is_vpc_address(endpoint_ip) else ""
+
+
+def _find_outbound_public_ips(route: RouteFacts) -> frozenset[str]:
+    """Return the public IPs that traffic to AWS may use.
+
+    This is normally the public IP of the source address. If the source address is unknown or is on
+    no EC2 interface, as in a container, the traffic may use any public IP of the instance.
+    """
+    is_source_known = any(
+        route.source_ip in interface.private_ips for interface in route.interfaces
+    )
+    return frozenset(
+        public_ip
+        for interface in route.interfaces
+        for public_ip, private_ip in interface.public.items()
+        if private_ip == route.source_ip or not is_source_known
+    )
+
+
+def _diagnose_public_ip_loss(route: RouteFacts, public_ips: frozenset[str]) -> Finding:
+    """Describe the risk for a node that reaches AWS via public IPs that a failover would remove."""
+    remediation = (
+        "Connect to AWS via IPv6, VPC endpoints (events, dynamodb) or a NAT gateway. See NETWORK"
+        " ACCESS in man eip-agent."
+    )
+    if node_eip := route.node_eips.get(route.source_ip):
+        message = (
+            f"traffic uses this node's Elastic IP {node_eip}, which EC2 permanently disassociates"
+            " when the floating IP moves to the same private IP"
+        )
+        return warning(_ROUTE_CHECK, message, remediation)
+    message = (
+        "unless the subnet routes via a NAT gateway, traffic uses the public IP"
+        f" {', '.join(sorted(public_ips))}, which EC2 releases when the Elastic IP moves here."
+    )
+    if reason := _explain_permanent_ip_loss(route):
+        message += f" EC2 will not assign a new public IP, because {reason}."
+        return failure(_ROUTE_CHECK, message, remediation)
+    message += (
+        " After the Elastic IP moves on, this node cannot report or take over for several minutes,"
+        " until EC2 assigns a new public IP."
+    )
+    return warning(_ROUTE_CHECK, message, remediation)
+
+
+def _explain_permanent_ip_loss(route: RouteFacts) -> str:
+    """Return the reason why EC2 would not replace a released public IP, or "" if it would.
+
+    EC2 releases an auto-assigned public IP when an Elastic IP is associated, and assigns a new one
+    some minutes after the disassociation. It assigns none if the instance has multiple network
+    interfaces, or an Elastic IP on a secondary private address:
+    https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/using-instance-addressing.html
+    """
+    if len(route.interfaces) > 1:
+        return f"the node has {len(route.interfaces)} network interfaces"
+    for interface in route.interfaces:
+        primary_ip = interface.private_ips[0] if interface.private_ips else None
+        for public_ip, private_ip in sorted(interface.public.items()):
+            if private_ip != primary_ip:
+                return f"{public_ip} is on a secondary private address"
+    if len(route.cluster_eips) > 1:
+        return "the cluster has several Elastic IPs, which use secondary private addresses"
+    return ""

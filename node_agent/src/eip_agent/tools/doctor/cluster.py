@@ -1,6 +1,7 @@
-"""Checks of Corosync's and Pacemaker's configuration.
+"""Checks of the cluster-wide configuration of Corosync and Pacemaker.
 
-Judges Corosync's and Pacemaker's settings by what their own tools make of them.
+The checks ask the cluster's own tools for the effective values, because defaults, rules and
+precedence make the configuration text an unreliable source.
 """
 
 from __future__ import annotations
@@ -22,215 +23,327 @@ from eip_agent.pacemaker.crm_mon import find_other_ip_agents, get_cluster_option
 from eip_agent.pacemaker.scheduler import FencingForecast
 from eip_agent.state import ClusterView
 from eip_agent.system import CommandError
-from eip_agent.tools.doctor.findings import Finding, failure, note, ok, warning
-from eip_agent.tools.doctor.node import judge_acls
-from eip_agent.tools.doctor.resources import chances_of, judge_alerts, judge_chance, judge_resource
+from eip_agent.tools.doctor.findings import (
+    TEST_WITH_SWITCHOVER,
+    Finding,
+    failure,
+    note,
+    ok,
+    warning,
+)
+from eip_agent.tools.doctor.node import check_acls
+from eip_agent.tools.doctor.resources import (
+    check_alerts,
+    check_placement,
+    check_resource,
+    try_predict_placements,
+)
 
-_SLOW_TOKEN_MS, _NERVOUS_TOKEN_MS, _ADVISED_TOKEN_MS = 5000, 500, 1000
+TWO_NODES = 2
+QDEVICE_SYNC_TIMEOUT_MS = "3000"
+"""The `quorum.device.sync_timeout` that `eip-agent setup --quorum-device` configures."""
+QDEVICE_UNIT_PATH = "/etc/systemd/system/corosync-qdevice.service"
+"""The unit that the same command installs, because pcs expects it with any quorum device."""
+
+_MIN_TOKEN_MS = 500
+_RECOMMENDED_TOKEN_MS = 1000
+_MAX_TOKEN_MS = 5000
+# The extra time that the remaining nodes may need after the token and consensus timeouts.
 _ELECTION_MS = 1000
-TWO_NODES, SYNC_TIMEOUT, UNIT = 2, "3000", "/etc/systemd/system/corosync-qdevice.service"
-_VOTER = re.compile(r"^ *[1-9]\d* +\d+ +(?:(A,V),\S+ +|N?A,\S+ +|NR +)?(.*\S)", re.MULTILINE)
-_QUORUM, _FENCE = "Corosync quorum", "Pacemaker fencing"
-_NEWER_NAME = "fencing-enabled"
-_FENCING = re.compile("stonith|fenc", re.IGNORECASE)
-_LOGGED = re.compile(r"^(?:\([a-z_]+\)\s+)?(?:error|warning):\s+(.*)$", re.MULTILINE)
-_INVALID = 78  # how `crm_verify` ends where it has complaints
+
+# A line of `corosync-cmapctl`, such as "quorum.two_node (u8) = 1".
+_CMAP_ENTRY = re.compile(r"^(\S+) \(\w+\) = (.*)$", re.MULTILINE)
+# A member in `corosync-quorumtool -s`, such as "1  1  A,V,NMW n1 (local)". The columns are the node
+# ID, the votes, the optional quorum device flags, and the name. The flags mean alive (A), voting
+# (V) and registered (R), and N negates a flag. Node ID 0 is the device itself.
+_MEMBER_ROW = re.compile(
+    r"^ *[1-9]\d* +\d+ +(?:(?P<voting>A,V),\S+ +|N?A,\S+ +|NR +)?(?P<name>.*\S)", re.MULTILINE
+)
+# An error or a warning of `crm_verify`, optionally preceded by a function name in parentheses.
+_CRM_VERIFY_MESSAGE = re.compile(r"^(?:\([a-z_]+\)\s+)?(?:error|warning):\s+(.*)$", re.MULTILINE)
+_CRM_EX_CONFIG = 78  # The exit status of `crm_verify` for an invalid configuration.
+_FENCING_KEYWORDS = re.compile("stonith|fenc", re.IGNORECASE)
+_NEW_FENCING_OPTION = "fencing-enabled"  # Recent Pacemaker versions' name for stonith-enabled.
+
+_QUORUM_CHECK = "Corosync quorum"
+_FENCING_CHECK = "Pacemaker fencing"
 
 
 def check_corosync(
-    cmap: str, quorum: str, policy: str = "", has_parts: bool = True
+    cmap_output: str,
+    quorum_output: str,
+    no_quorum_policy: str = "",
+    has_unit_and_constraint: bool = True,
 ) -> Iterator[Finding]:
-    """Judges the outputs of `corosync-cmapctl` and `corosync-quorumtool -s`.
+    """Check Corosync's token timeout, quorum and quorum device.
 
-    `policy` is the `no-quorum-policy`, if known. `has_parts`: the third vote's constraint and unit.
+    Args:
+        cmap_output: The output of `corosync-cmapctl`.
+        quorum_output: The output of `corosync-quorumtool -s`.
+        no_quorum_policy: Pacemaker's `no-quorum-policy`, or "" if it is unknown.
+        has_unit_and_constraint: Whether the quorum device's systemd unit and location constraint
+            exist. This matters only if the arbiter is the quorum device.
     """
-    values = dict(re.findall(r"^(\S+) \(\w+\) = (.*)$", cmap, re.MULTILINE))
-    token_ms = int(values.get("runtime.config.totem.token", "0"))
-    consensus_ms = int(values.get("runtime.config.totem.consensus", "0"))
+    cmap = dict(_CMAP_ENTRY.findall(cmap_output))
+    token_ms = int(cmap.get("runtime.config.totem.token", "0"))
+    consensus_ms = int(cmap.get("runtime.config.totem.consensus", "0"))
     if not token_ms:
-        text = "corosync-cmapctl prints no settings: Corosync does not run, or you may not ask it"
-        yield failure("Corosync", text, "systemctl start corosync; run doctor as root")
+        message = "corosync-cmapctl printed no settings: Corosync is stopped, or access was denied"
+        yield failure("Corosync", message, "Run the doctor as root while Corosync is running.")
         return
-    yield _token(token_ms, consensus_ms)
-    nodes = sum(bool(re.match(r"nodelist\.node\.\d+\.nodeid\Z", name)) for name in values)
-    if has_vote := values.get("quorum.device.model") == QDEVICE_MODEL:
-        is_set_up = values.get("quorum.device.sync_timeout") == SYNC_TIMEOUT and policy != "ignore"
-        yield from _third_vote(nodes, quorum, is_set_up and has_parts)
-    if not has_vote or "Quorate:          Yes" not in quorum:
-        yield _quorum(nodes, values.get("quorum.two_node") == "1", quorum, policy)
+    yield _check_token(token_ms, consensus_ms)
+
+    node_count = sum(1 for key in cmap if re.fullmatch(r"nodelist\.node\.\d+\.nodeid", key))
+    is_arbiter_quorum_device = cmap.get("quorum.device.model") == QDEVICE_MODEL
+    if is_arbiter_quorum_device:
+        is_setup_complete = (
+            has_unit_and_constraint
+            and cmap.get("quorum.device.sync_timeout") == QDEVICE_SYNC_TIMEOUT_MS
+            and no_quorum_policy != "ignore"
+        )
+        yield from _check_quorum_device(node_count, quorum_output, is_setup_complete)
+    if not is_arbiter_quorum_device or not _is_quorate(quorum_output):
+        is_two_node_set = cmap.get("quorum.two_node") == "1"
+        yield _check_quorum(node_count, is_two_node_set, quorum_output, no_quorum_policy)
 
 
-def without_vote(quorum: str) -> list[str]:
-    """The members on which `corosync-quorumtool -s` shows no quorum device that votes."""
-    return [name for casts, name in _VOTER.findall(quorum) if not casts]
+def _check_token(token_ms: int, consensus_ms: int) -> Finding:
+    check = "Corosync token"
+    min_seconds = (token_ms + consensus_ms) / 1000
+    max_seconds = min_seconds + _ELECTION_MS / 1000
+    message = (
+        f"token {token_ms} ms: a lost node leaves the membership after {min_seconds:.1f} to"
+        f" {max_seconds:.1f} s"
+    )
+    remediation = f"Set `token: {_RECOMMENDED_TOKEN_MS}` in corosync.conf on all nodes"
+    if token_ms > _MAX_TOKEN_MS:
+        return warning(check, message, f"{remediation}.")
+    if token_ms < _MIN_TOKEN_MS:
+        return warning(check, message, f"{remediation}, so that a brief stall causes no failover.")
+    if token_ms > _RECOMMENDED_TOKEN_MS:
+        return note(check, message, f"{remediation} to detect a lost node in 2.2 to 3.2 s.")
+    return ok(check, message)
 
 
-def _third_vote(nodes: int, quorum: str, is_set_up: bool) -> Iterator[Finding]:
-    check, command = "Third vote", "eip-agent setup --quorum-device"
-    if away := " and ".join(without_vote(quorum)):
-        todo = f"start eip-agent there and let it reach a current arbiter, or type: {command} off"
-        yield failure(check, f"Do not stop a node now: the third vote is away on {away}", todo)
-    if nodes != TWO_NODES:
-        yield failure(check, f"it is for two nodes, and there are {nodes}", f"{command} off")
-    elif not is_set_up:
-        text = f"it lacks its constraint, {UNIT} or sync_timeout: {SYNC_TIMEOUT}"
-        yield failure(check, f"{text}, or no-quorum-policy is ignore", command)
-    elif parse_member_ids(quorum) and not away:
-        yield ok(check, "each node that runs casts it")
+def _check_quorum_device(
+    node_count: int, quorum_output: str, is_setup_complete: bool
+) -> Iterator[Finding]:
+    check = "Quorum device"
+    setup_command = "eip-agent setup --quorum-device"
+    nodes_without_vote = " and ".join(find_nodes_without_device_vote(quorum_output))
+    if nodes_without_vote:
+        message = (
+            f"the quorum device is unavailable on {nodes_without_vote}. Do not stop either node."
+        )
+        remediation = (
+            "Check that eip-agent is running there and can reach an up-to-date arbiter. See QUORUM"
+            " DEVICE in man eip-agent."
+        )
+        yield failure(check, message, remediation)
+    if node_count != TWO_NODES:
+        message = f"the quorum device requires two nodes, but the cluster has {node_count}"
+        yield failure(check, message, f"Run: {setup_command} off")
+    elif not is_setup_complete:
+        message = (
+            "the setup is incomplete: the quorum device requires its location constraint,"
+            f" {QDEVICE_UNIT_PATH}, `sync_timeout: {QDEVICE_SYNC_TIMEOUT_MS}`, and a"
+            " no-quorum-policy other than ignore"
+        )
+        yield failure(check, message, f"Run: {setup_command}")
+    elif parse_member_ids(quorum_output) and not nodes_without_vote:
+        yield ok(check, "the quorum device votes on every running node")
 
 
-def _token(token_ms: int, consensus_ms: int) -> Finding:
-    fastest = (token_ms + consensus_ms) / 1000
-    check, slowest = "Corosync token", fastest + _ELECTION_MS / 1000
-    after = f"after {fastest:.1f} to {slowest:.1f} s"
-    text = f"token {token_ms} ms: a lost node leaves the membership {after}"
-    if token_ms > _SLOW_TOKEN_MS:
-        return warning(check, text, "set token: 1000 in corosync.conf on all nodes")
-    if token_ms < _NERVOUS_TOKEN_MS:
-        todo = "set token: 1000 in corosync.conf: a pause of the machine must not look like a loss"
-        return warning(check, text, todo)
-    if token_ms > _ADVISED_TOKEN_MS:
-        return note(check, text, "token: 1000 would notice it after 2.2 to 3.2 s")
-    return ok(check, text)
+def find_nodes_without_device_vote(quorum_output: str) -> list[str]:
+    """Return the members for which `corosync-quorumtool -s` shows no voting quorum device.
+
+    The names are returned as printed, so this node's name ends in " (local)".
+    """
+    return [row["name"] for row in _MEMBER_ROW.finditer(quorum_output) if not row["voting"]]
 
 
-def _quorum(nodes: int, two_node: bool, quorum: str, policy: str) -> Finding:
-    if two_node and nodes > TWO_NODES:
-        text = f"two_node is set, but there are {nodes} nodes: each of them alone is quorate"
-        return failure(_QUORUM, text, "remove two_node from corosync.conf")
-    if nodes < TWO_NODES:
-        text = "there is no other node in corosync.conf"
-        return failure(_QUORUM, text, "add the other nodes to the nodelist")
-    if "Quorate:          Yes" not in quorum:
-        text = "this node is not quorate now"
-        return warning(_QUORUM, text, "look at corosync-quorumtool -s and the links")
-    kind = "two_node" if two_node else "a majority"
-    kind = "a quorum device" if "Qdevice" in quorum else kind
-    return _lasting(f"{nodes} nodes, by {kind}; quorate", quorum, policy)
+def _check_quorum(
+    node_count: int, is_two_node_set: bool, quorum_output: str, no_quorum_policy: str
+) -> Finding:
+    if is_two_node_set and node_count > TWO_NODES:
+        message = f"two_node is set with {node_count} nodes, so each node has quorum on its own"
+        return failure(_QUORUM_CHECK, message, "Remove two_node from corosync.conf.")
+    if node_count < TWO_NODES:
+        message = "corosync.conf lists no other node"
+        return failure(_QUORUM_CHECK, message, "Add the other nodes to the nodelist section.")
+    if not _is_quorate(quorum_output):
+        return warning(_QUORUM_CHECK, "this node has no quorum", "Run: corosync-quorumtool -s")
+    if "Qdevice" in quorum_output:
+        method = "a quorum device"
+    elif is_two_node_set:
+        method = "two_node"
+    else:
+        method = "majority voting"
+    summary = f"the cluster of {node_count} nodes uses {method} and is quorate"
+    return _check_quorum_after_node_loss(summary, quorum_output, no_quorum_policy)
 
 
-def _lasting(text: str, quorum: str, policy: str) -> Finding:
-    """Whether the rest stays quorate when a node fails, counted in Corosync's votes."""
-    without = {node: is_quorate_without(quorum, [node]) for node in parse_member_ids(quorum)}
-    needed = [f"{node}" for node, quorate in without.items() if quorate is False]
-    if None in without.values():
-        text += "; which of them are without the others is for Corosync to say then"
-        return note(_QUORUM, text)
-    if len(without) < TWO_NODES or not needed:
-        return ok(_QUORUM, text)
-    text = f"{text}, but not without node {' or '.join(needed)}"
-    if policy == "ignore":
-        return note(_QUORUM, f"{text}; no-quorum-policy is ignore, so that Pacemaker goes on")
-    todo = "see corosync-quorumtool -s: all nodes, and the quorum device, have to vote"
-    if len(without) == TWO_NODES and "Qdevice" not in quorum:
-        todo = "set two_node: 1 in corosync.conf, section quorum"
-    return (failure if len(needed) == len(without) else warning)(_QUORUM, text, todo)
+def _check_quorum_after_node_loss(
+    summary: str, quorum_output: str, no_quorum_policy: str
+) -> Finding:
+    """Check that enough votes remain if any one member fails. `summary` starts the message."""
+    # A value is None if the votes alone do not decide, for example with auto_tie_breaker.
+    quorate_without = {
+        node_id: is_quorate_without(quorum_output, [node_id])
+        for node_id in parse_member_ids(quorum_output)
+    }
+    if None in quorate_without.values():
+        return note(_QUORUM_CHECK, f"{summary}; quorum after a node failure cannot be predicted")
+    member_count = len(quorate_without)
+    essential_ids = [str(node_id) for node_id, quorate in quorate_without.items() if not quorate]
+    if member_count < TWO_NODES or not essential_ids:
+        return ok(_QUORUM_CHECK, summary)
+
+    message = f"{summary}, but would lose quorum without node {' or '.join(essential_ids)}"
+    if no_quorum_policy == "ignore":
+        message += "; Pacemaker would continue because no-quorum-policy is ignore"
+        return note(_QUORUM_CHECK, message)
+    if member_count == TWO_NODES and "Qdevice" not in quorum_output:
+        remediation = "Set `two_node: 1` in the quorum section of corosync.conf."
+    else:
+        remediation = "Check that all nodes and any quorum device vote. Run: corosync-quorumtool -s"
+    if len(essential_ids) == member_count:
+        return failure(_QUORUM_CHECK, message, remediation)
+    return warning(_QUORUM_CHECK, message, remediation)
+
+
+def _is_quorate(quorum_output: str) -> bool:
+    return "Quorate:          Yes" in quorum_output
 
 
 def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> Iterator[Finding]:
-    """Judges the CIB as Pacemaker's own tools resolve it; `holders` are nodes, by resource."""
-    yield from _said_of("Pacemaker", _properties(cib, view))
-    yield from _said_of("Node health", _health(cib))
-    yield from _said_of("Pacemaker ACLs", judge_acls(cib))
-    yield from _rivals(cib)
-    yield judge_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
-    for name, chance in chances_of(cib, holders).items():
-        yield from _said_of(
-            f"Resource {name}", judge_resource(cib, name, view.resources.failed_here)
+    """Check Pacemaker's cluster options, ACLs and alerts, and each resource that the agent watches.
+
+    Args:
+        cib: A copy of the live CIB, on which Pacemaker's tools can run.
+        view: The cluster status that the doctor read.
+        holders: The name of the node that has each resource's floating IP, if it is known.
+    """
+    yield from _warn_on_error("Pacemaker", _check_cluster_options(cib, view))
+    yield from _warn_on_error("Node health", _check_health_strategy(cib))
+    yield from _warn_on_error("Pacemaker ACLs", check_acls(cib))
+    yield from _check_other_ip_agents(cib)
+    yield check_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
+    for resource, placement in try_predict_placements(cib, holders).items():
+        yield from _warn_on_error(
+            f"Resource {resource}", check_resource(cib, resource, view.resources.failed_here)
         )
-        yield judge_chance(name, chance, cib.settings.node_name, view.membership.node_ids)
+        yield check_placement(resource, placement, cib.settings.node_name, view.membership.node_ids)
 
 
-def _said_of(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
-    """The findings, and that there are no more where one of Pacemaker's tools gave no answer."""
+def _warn_on_error(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
+    """Yield a generator's findings. If one of its commands fails, end with a warning."""
     try:
         yield from findings
+    except ClusterTooLargeError as error:
+        yield warning(check, f"the check is incomplete: {error}", TEST_WITH_SWITCHOVER)
     except (CommandError, OSError) as error:
-        is_too_large = isinstance(error, ClusterTooLargeError)
-        todo = "" if is_too_large else "install pacemaker-cli-utils; run doctor as root"
-        yield warning(check, f"not all of it could be checked: {error}", todo)
+        remediation = "Run the doctor as root, with pacemaker-cli-utils installed."
+        yield warning(check, f"the check is incomplete: {error}", remediation)
 
 
-def _properties(cib: Cib, view: ClusterView) -> Iterator[Finding]:
-    yield from _fencing(cib, view)
-    for option, found in (
-        ("maintenance-mode", "Pacemaker starts and stops nothing"),
-        ("stop-all-resources", "Pacemaker runs nothing"),
+def _check_cluster_options(cib: Cib, view: ClusterView) -> Iterator[Finding]:
+    yield from _check_fencing(cib, view)
+    options = get_cluster_options(cib.status)
+    for option, effect in (
+        ("maintenance-mode", "Pacemaker does not start or stop resources"),
+        ("stop-all-resources", "Pacemaker runs no resources"),
     ):
-        if get_cluster_options(cib.status).get(option) == "true":
-            text = f"{option} is on: {found}"
-            yield failure("Pacemaker mode", text, f"pcs property set {option}=false")
-    if next(cib.simulate()).read_graph().get("failed-start-offset") != "INFINITY":
-        text = "start-failure-is-fatal is false: a start that was refused is tried for ever"
-        yield warning("Pacemaker mode", text, "pcs property unset start-failure-is-fatal")
-    policy = get_cluster_options(cib.status).get("no-quorum-policy", "unknown to crm_mon")
+        if options.get(option) == "true":
+            message = f"{option} is enabled, so {effect}"
+            yield failure("Pacemaker mode", message, f"Run: pcs property set {option}=false")
+    # The transition graph shows the effective start-failure-is-fatal as the amount that a failed
+    # start adds to the fail count.
+    graph = next(cib.simulate()).read_graph()
+    if graph.get("failed-start-offset") != "INFINITY":
+        message = "start-failure-is-fatal is false, so a refused start is retried indefinitely"
+        yield warning("Pacemaker mode", message, "Run: pcs property unset start-failure-is-fatal")
+    policy = options.get("no-quorum-policy", "not shown by crm_mon")
     yield ok("Pacemaker quorum policy", f"no-quorum-policy is {policy}")
 
 
-def _fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
-    """Fencing may be by devices or by the watchdog alone: Pacemaker itself tells if it has any."""
-    complaints = _complaints(cib)
-    name = get_fencing_option_name(cib.status)
-    enabled = get_cluster_options(cib.status).get(name)
-    about_fencing = [text for text in complaints if _FENCING.search(text)]
-    if enabled == "true" and about_fencing:
-        text = f"Pacemaker starts nothing: {about_fencing[0]}"
-        todo = f"configure fencing, or pcs property set {name}=false"
-        if name != _NEWER_NAME and cib.get_option(_NEWER_NAME):
-            text += f"; {_NEWER_NAME} is set, but this version of Pacemaker does not know it"
-        yield failure(_FENCE, text, todo)
-    elif complaints:
-        text = f"crm_verify finds errors, the first: {complaints[0]}"
-        todo = "fix what crm_verify --live-check --verbose says"
-        yield warning("Pacemaker configuration", text, todo)
-    if enabled == "false":
-        text = "no fencing: the arbiter keeps the address on one node, but it fences no data"
-        yield note(_FENCE, text, "keep STONITH where nodes share state")
-    elif enabled == "true" and not about_fencing:
-        yield from _fencers(cib, view)
-    elif enabled is None:
-        yield warning(_FENCE, "crm_mon does not say whether it is enabled", "look at pcs property")
+def _check_fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
+    """Check that the configuration is valid, and that fencing would work if it is enabled.
 
-
-def _complaints(cib: Cib) -> list[str]:
-    """What `crm_verify` calls an error; none where the configuration is valid."""
-    done = cib.run("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _INVALID))
-    return (
-        (_LOGGED.findall(done.combined_output) or [" ".join(done.combined_output.split())])
-        if done.status
-        else []
-    )
-
-
-def _fencers(cib: Cib, view: ClusterView) -> Iterator[Finding]:
-    """Pacemaker has no complaint even of a device that fences nobody."""
-    check_cib_complete(cib.root)
-    fencers = FencingForecast(Simulation(cib, cib.status, cib.settings.resources))
-    verdicts = {
-        node: fencers.predict(Scenario(frozenset({node}), True), node)
-        for node in view.membership.members
-    }
-    todo = "look at pcs stonith status, and at stonith_admin --list NODE on the other nodes"
-    for level, verdict in ((failure, False), (warning, None)):
-        whys = sorted({why.message for able, why in verdicts.values() if why and able is verdict})
-        if whys:
-            yield level(_FENCE, "; ".join(whys), todo)
-    if verdicts and all(able for able, _ in verdicts.values()):
-        yield ok(_FENCE, f"enabled, and each node would be fenced: {', '.join(sorted(verdicts))}")
-
-
-def _health(cib: Cib) -> Iterator[Finding]:
-    settings = cib.settings
-    if not settings.health_units + settings.health_tcp + settings.health_http:
+    A cluster can fence with only a watchdog, so counting devices is not enough. `crm_verify`
+    reports an error if Pacemaker has no fencing method at all.
+    """
+    errors = _run_crm_verify(cib)
+    fencing_errors = [error for error in errors if _FENCING_KEYWORDS.search(error)]
+    option = get_fencing_option_name(cib.status)
+    enabled = get_cluster_options(cib.status).get(option)
+    if enabled == "true" and fencing_errors:
+        message = f"Pacemaker will not start resources: {fencing_errors[0]}"
+        if option != _NEW_FENCING_OPTION and cib.get_option(_NEW_FENCING_OPTION):
+            message += f"; {_NEW_FENCING_OPTION} is set, but this Pacemaker version ignores it"
+        remediation = f"Configure fencing, or set {option}=false if the nodes share no data."
+        yield failure(_FENCING_CHECK, message, remediation)
         return
-    red = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
-    if red.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']") is None:
-        text = "the agent checks this node's health, but Pacemaker takes no notice"
-        todo = "pcs property set node-health-strategy=migrate-on-red"
-        yield warning("Node health", text, todo)
+    if errors:
+        message = f"crm_verify found errors, starting with: {errors[0]}"
+        yield warning("Pacemaker configuration", message, "Run: crm_verify --live-check --verbose")
+    if enabled == "true":
+        yield from _check_nodes_can_be_fenced(cib, view)
+    elif enabled == "false":
+        message = "fencing is disabled; the arbiter keeps the IP on one node but protects no data"
+        yield note(_FENCING_CHECK, message, "Enable fencing if the nodes share data.")
+    elif enabled is None:
+        message = "crm_mon does not show whether fencing is enabled"
+        yield warning(_FENCING_CHECK, message, "Run: pcs property")
 
 
-def _rivals(cib: Cib) -> Iterator[Finding]:
-    for name, agent in sorted(find_other_ip_agents(cib.status).items()):
-        text = f"{name} is a {agent}: it moves an address behind the arbiter's back"
-        yield failure("Other agents", text, f"pcs resource delete {name}, once ours is tried")
+def _run_crm_verify(cib: Cib) -> list[str]:
+    """Return the messages of `crm_verify`, or an empty list if the configuration is valid."""
+    result = cib.run("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _CRM_EX_CONFIG))
+    if not result.status:
+        return []
+    output_on_one_line = " ".join(result.combined_output.split())
+    return _CRM_VERIFY_MESSAGE.findall(result.combined_output) or [output_on_one_line]
+
+
+def _check_nodes_can_be_fenced(cib: Cib, view: ClusterView) -> Iterator[Finding]:
+    """Simulate each member's failure, because `crm_verify` accepts a device that fences no node."""
+    check_cib_complete(cib.root)
+    forecast = FencingForecast(Simulation(cib, cib.status, cib.settings.resources))
+    members = set(view.membership.members)
+    fenceable_nodes, failure_reasons, unknown_reasons = set(), set(), set()
+    for node in sorted(members):
+        can_fence, reason = forecast.predict(Scenario(frozenset({node}), quorate=True), node)
+        if can_fence:
+            fenceable_nodes.add(node)
+        elif reason and can_fence is None:
+            unknown_reasons.add(reason.message)
+        elif reason:
+            failure_reasons.add(reason.message)
+    remediation = "Check that a running device can fence each node. Run: stonith_admin --list NODE"
+    if failure_reasons:
+        yield failure(_FENCING_CHECK, "; ".join(sorted(failure_reasons)), remediation)
+    if unknown_reasons:
+        yield warning(_FENCING_CHECK, "; ".join(sorted(unknown_reasons)), remediation)
+    if members and fenceable_nodes == members:
+        yield ok(_FENCING_CHECK, f"every node can be fenced: {', '.join(sorted(members))}")
+
+
+def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
+    """Check that Pacemaker would react if one of the agent's health checks failed."""
+    settings = cib.settings
+    if not (settings.health_units or settings.health_tcp or settings.health_http):
+        return
+    unhealthy_cib = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
+    red_node = unhealthy_cib.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']")
+    if red_node is None:
+        message = "the agent runs health checks, but Pacemaker ignores their result"
+        remediation = "Run: pcs property set node-health-strategy=migrate-on-red"
+        yield warning("Node health", message, remediation)
+
+
+def _check_other_ip_agents(cib: Cib) -> Iterator[Finding]:
+    for resource, agent in sorted(find_other_ip_agents(cib.status).items()):
+        message = f"{resource} uses {agent}, which moves an IP independently of the arbiter"
+        remediation = f"Test the arbiter's resource first. Then run: pcs resource delete {resource}"
+        yield failure("Other agents", message, remediation)

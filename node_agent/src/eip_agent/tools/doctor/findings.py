@@ -1,95 +1,124 @@
-"""A check's result, and the remedy for each error of AWS.
-
-What the doctor says of one thing, and how all that it says is weighed.
-
-The remediation for a failed call, chosen by the service and the error code.
-"""
+"""The result of a check, and the remediation for each error of an AWS call."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from eip_agent.aws.errors import ErrorCode
 
+AgentStatus = Mapping[str, Any]
+"""The running agent's response to a `status` request. It is empty if the agent is unavailable."""
+
 LEVELS = ("failure", "warning", "note", "ok")
-_EXIT_STATUS = {"ok": 0, "note": 0, "warning": 2, "failure": 1}
-"""The levels, from harmless to what breaks a failover; a note needs no action."""
+"""The levels of a finding, most severe first."""
+_EXIT_STATUS = {"failure": 1, "warning": 2, "note": 0, "ok": 0}
 
 
 @dataclass(frozen=True)
 class Finding:
-    """One check's outcome: what was found, and what to do about it where it is not well."""
+    """One result of a check. The field names are also the keys in the output of `--json`.
+
+    Attributes:
+        level: One of `LEVELS`.
+        check: The name of the check. A check can have several findings.
+        message: The fact that the check found.
+        remediation: The operator's next step, as a sentence or as `Run: <command>`. It is empty if
+            no action is needed.
+    """
 
     level: str
     check: str
-    found: str
-    todo: str = ""
+    message: str
+    remediation: str = ""
 
 
-def ok(check: str, found: str) -> Finding:
-    """All is well."""
-    return Finding("ok", check, found)
+def failure(check: str, message: str, remediation: str) -> Finding:
+    """Return a finding for a problem that prevents a failover."""
+    return Finding("failure", check, message, remediation)
 
 
-def note(check: str, found: str, todo: str = "") -> Finding:
-    """Worth knowing."""
-    return Finding("note", check, found, todo)
+def warning(check: str, message: str, remediation: str) -> Finding:
+    """Return a finding for a problem that makes a failover slow, disruptive or uncertain."""
+    return Finding("warning", check, message, remediation)
 
 
-def warning(check: str, found: str, todo: str) -> Finding:
-    """A failover works, but slower, or with a disturbance, or it is not proven to work."""
-    return Finding("warning", check, found, todo)
+def note(check: str, message: str, remediation: str = "") -> Finding:
+    """Return an informational finding, which does not affect the exit status."""
+    return Finding("note", check, message, remediation)
 
 
-def failure(check: str, found: str, todo: str) -> Finding:
-    """A failover will not work."""
-    return Finding("failure", check, found, todo)
+def ok(check: str, message: str) -> Finding:
+    """Return a finding for a passed check."""
+    return Finding("ok", check, message)
 
 
-def worst(findings: Iterable[Finding]) -> str:
-    """The weightiest level among findings."""
-    return max((finding.level for finding in findings), key=list(_EXIT_STATUS).index, default="ok")
+def get_worst_level(findings: Iterable[Finding]) -> str:
+    """Return the most severe level among the findings, or "ok" if there are no findings."""
+    return min((finding.level for finding in findings), key=LEVELS.index, default="ok")
 
 
-def exit_status(findings: Iterable[Finding]) -> int:
-    """0: nothing to do, 1: something breaks a failover, 2: warnings only."""
-    return _EXIT_STATUS[worst(findings)]
+def get_exit_status(findings: Iterable[Finding]) -> int:
+    """Return 1 if there is a failure, 2 if there are only warnings, and otherwise 0."""
+    return _EXIT_STATUS[get_worst_level(findings)]
 
 
-METADATA, EVENTS, DYNAMODB = "metadata", "events", "dynamodb"
-_SETTINGS = {EVENTS: "`bus`", DYNAMODB: "`table`", METADATA: "`metadata_endpoint`"}
-_RIGHTS = {EVENTS: "events:PutEvents", DYNAMODB: "dynamodb:GetItem", METADATA: ""}
+def get_remediation(code: str, service: str) -> str:
+    """Return the remediation for a failed call.
 
-CLOCK = "set the clock: run a time service, for example chrony with 169.254.169.123"
-UNKNOWN = "read the error, and journalctl -u eip-agent"
-_OTHER_SERVER = "look at {setting} and at what is on the way: something else than AWS answers"
-_NOT_IMDS = "look at {setting}: something else than the metadata service answers there"
-_TRUST_POLICY = "have the role's trust policy allow ec2.amazonaws.com to call sts:AssumeRole"
+    Args:
+        code: An `ErrorCode`, or its value. A running agent of another version may send any value.
+        service: `METADATA`, `EVENTS` or `DYNAMODB`.
+    """
+    templates = _IMDS_REMEDIATIONS if service == METADATA else _API_REMEDIATIONS
+    try:
+        template = templates[ErrorCode(code)]
+    except (KeyError, ValueError):
+        return READ_AGENT_LOG
+    return template.format(setting=_SERVICE_SETTINGS[service], action=_IAM_ACTIONS[service])
+
+
+METADATA = "metadata"
+EVENTS = "events"
+DYNAMODB = "dynamodb"
+
+# The values of {setting} and {action} in the templates below.
+_SERVICE_SETTINGS = {EVENTS: "`bus`", DYNAMODB: "`table`", METADATA: "`metadata_endpoint`"}
+_IAM_ACTIONS = {EVENTS: "events:PutEvents", DYNAMODB: "dynamodb:GetItem", METADATA: ""}
+
+# Remediations that several checks or error codes share.
+ENABLE_AGENT = "Run: systemctl enable --now eip-agent"
+RESTART_AGENT = "Run: systemctl restart eip-agent"
+READ_AGENT_LOG = "Run: journalctl -u eip-agent"
+SYNC_CLOCK = "Synchronize the clock, for example with chrony and the server 169.254.169.123."
+TEST_WITH_SWITCHOVER = "Test the failover with a switchover."
+_NOT_AWS = "Check {setting} and the network path. The response did not come from AWS."
+_NOT_IMDS = "Check {setting}. The response did not come from the metadata service."
+_TRUST_POLICY = "Allow ec2.amazonaws.com to call sts:AssumeRole in the role's trust policy."
 _IMDS_UNREACHABLE = (
-    "enable the metadata service (HttpEndpoint), let no firewall or route block it, and look"
-    " at {setting}"
+    "Check that the metadata service is enabled (HttpEndpoint) and that no firewall or route"
+    " blocks {setting}."
 )
 
-_OF_METADATA = {
+_IMDS_REMEDIATIONS = {
     ErrorCode.ROLE_NOT_ASSUMABLE: _TRUST_POLICY,
     ErrorCode.CREDENTIALS_EXPIRED: _TRUST_POLICY,
-    ErrorCode.NO_ROLE: "attach an instance profile whose role has the stack's NodePolicy",
+    ErrorCode.NO_ROLE: "Attach an instance profile whose role has the stack's NodePolicy.",
     ErrorCode.CREDENTIALS: (
-        "look whether the instance profile and its role still exist, and trust ec2.amazonaws.com"
+        "Check that the instance profile and its role still exist, and that the role trusts"
+        " ec2.amazonaws.com."
     ),
     ErrorCode.IMDS_DISABLED: (
-        "enable the metadata service: aws ec2 modify-instance-metadata-options --http-endpoint"
-        " enabled"
+        "Run: aws ec2 modify-instance-metadata-options --http-endpoint enabled --instance-id ID"
     ),
-    ErrorCode.THROTTLED: (
-        "find what else on this instance asks the metadata service so often: it throttles"
-    ),
-    ErrorCode.SERVER_ERROR: "wait; if it lasts, stop and start the instance",
+    ErrorCode.THROTTLED: "Find the process that exceeds the metadata service's request limit.",
+    ErrorCode.SERVER_ERROR: "If the error persists, stop and start the instance.",
     ErrorCode.UNEXPECTED_RESPONSE: _NOT_IMDS,
     ErrorCode.HTTP: _NOT_IMDS,
     ErrorCode.TIMEOUT: (
-        "in a container set HttpPutResponseHopLimit to 2; else let no firewall block the answer"
+        "Check that no firewall drops the response. In a container, set HttpPutResponseHopLimit"
+        " to 2."
     ),
     ErrorCode.DNS: _IMDS_UNREACHABLE,
     ErrorCode.CONNECT: _IMDS_UNREACHABLE,
@@ -101,94 +130,67 @@ _OF_METADATA = {
     ErrorCode.CERTIFICATE_NAME: _NOT_IMDS,
     ErrorCode.CERTIFICATE_UNTRUSTED: _NOT_IMDS,
 }
-_OF_AWS = {
-    ErrorCode.PROXY_AUTHENTICATION: "let the proxy pass this node without a password",
-    ErrorCode.PROXY_REJECTED: "let the proxy allow CONNECT to AWS's names on port 443",
-    ErrorCode.PROXY_UNREACHABLE: "correct `proxy`, or start the proxy: the connection to it fails",
-    ErrorCode.CREDENTIALS: (
-        "look at what the doctor says of the metadata service, which gives the role's keys"
-    ),
+_API_REMEDIATIONS = {
+    # The proxy.
+    ErrorCode.PROXY_AUTHENTICATION: "Allow this node to use the proxy without a password.",
+    ErrorCode.PROXY_REJECTED: "Allow CONNECT to AWS endpoints on port 443 in the proxy.",
+    ErrorCode.PROXY_UNREACHABLE: "Check that a proxy is running at the address in `proxy`.",
     # Authentication.
-    ErrorCode.CLOCK_SKEW: CLOCK,
+    ErrorCode.CREDENTIALS: "Fix the failure to get credentials from the metadata service first.",
+    ErrorCode.CLOCK_SKEW: SYNC_CLOCK,
     ErrorCode.CREDENTIALS_EXPIRED: (
-        "have the keys renewed: take AWS_ACCESS_KEY_ID out of the agent's environment if it is"
-        " there; else look at the role's trust in ec2.amazonaws.com, then restart the agent"
+        "Restart the agent to renew its credentials. AWS_ACCESS_KEY_ID must not be set in its"
+        " environment, and the role must trust ec2.amazonaws.com."
     ),
-    ErrorCode.WRONG_REGION: (
-        "correct `region`: requests are signed for another one than the endpoint's"
-    ),
+    ErrorCode.WRONG_REGION: "Set `region` to the region of the endpoint.",
     ErrorCode.CREDENTIALS_UNKNOWN: (
-        "use keys that this region knows: enable the region for the account, and look at"
-        " AWS_ACCESS_KEY_ID and AWS_SESSION_TOKEN in the agent's environment"
+        "Use credentials that are valid in this region, which must be enabled for the account."
+        " AWS_ACCESS_KEY_ID and AWS_SESSION_TOKEN in the agent's environment override the role."
     ),
     ErrorCode.SIGNATURE_INVALID: (
-        "look at the secret key in the agent's environment, and at proxies that change requests"
+        "Check for a wrong secret key in the agent's environment or a proxy that alters requests."
     ),
-    ErrorCode.REGION_DISABLED: "enable the region for the account",
+    ErrorCode.REGION_DISABLED: "Enable the region for the account.",
     # Authorization.
-    ErrorCode.DENIED_BY_KMS: (
-        "let the role use the key that encrypts the table: kms:Decrypt in the key's policy"
-    ),
-    ErrorCode.DENIED_BY_ENDPOINT_POLICY: "let the VPC endpoint's policy allow {right}",
+    ErrorCode.DENIED_BY_KMS: "Allow kms:Decrypt for the role in the policy of the table's KMS key.",
+    ErrorCode.DENIED_BY_ENDPOINT_POLICY: "Allow {action} in the VPC endpoint policy.",
     ErrorCode.DENIED_BY_OTHER_POLICY: (
-        "find the policy that denies {right}: its kind is in the message"
+        "Change the policy that denies {action}. The error message names the type of policy."
     ),
     ErrorCode.ACCESS_DENIED: (
-        "attach the stack's NodePolicy to the instance's role, and compare {setting} and `region`"
-        " with the stack's outputs: the policy names them"
+        "Attach the stack's NodePolicy to the instance role. The policy applies only if {setting}"
+        " and `region` match the stack's outputs. See PERMISSIONS in man eip-agent."
     ),
     # The service.
-    ErrorCode.NOT_FOUND: "correct {setting} and `region`: the stack's outputs have both",
-    ErrorCode.STATE_UNREADABLE: (
-        "bring agent and control plane to the same version: docs/deploying.md"
-    ),
-    ErrorCode.THROTTLED: (
-        "wait; if it lasts, find who else uses up the account's quota in this region, or raise it"
-    ),
-    ErrorCode.SERVER_ERROR: "wait: AWS has an error of its own; look at AWS Health",
-    ErrorCode.INVALID_REQUEST: (
-        "look at {setting} and `endpoint_url`; if both are right, upgrade the agent"
-    ),
-    ErrorCode.UNEXPECTED_RESPONSE: _OTHER_SERVER,
+    ErrorCode.NOT_FOUND: "Set {setting} and `region` to the values in the stack's outputs.",
+    ErrorCode.STATE_UNREADABLE: "Upgrade the agent and the arbiter to the same version.",
+    ErrorCode.THROTTLED: "If the error persists, check the account's quota usage in this region.",
+    ErrorCode.SERVER_ERROR: "If the error persists, check the AWS Health Dashboard.",
+    ErrorCode.INVALID_REQUEST: "If {setting} and `endpoint_url` are correct, upgrade the agent.",
+    ErrorCode.UNEXPECTED_RESPONSE: _NOT_AWS,
     # The network path.
     ErrorCode.CERTIFICATE_DATES: (
-        f"{CLOCK}; if it is right, the server's certificate is out of date"
+        f"{SYNC_CLOCK} If the clock is correct, the server's certificate has expired."
     ),
-    ErrorCode.CERTIFICATE_NAME: "correct `endpoint_url`: the certificate is for another name",
+    ErrorCode.CERTIFICATE_NAME: "Correct `endpoint_url`. The certificate is for another host name.",
     ErrorCode.CERTIFICATE_UNTRUSTED: (
-        "install the distribution's ca-certificates; if they are there, something on the way takes"
-        " the place of AWS: have it leave AWS's names alone"
+        "Install the ca-certificates package. If it is already installed, exempt AWS endpoints"
+        " from TLS inspection."
     ),
-    ErrorCode.TLS: _OTHER_SERVER,
+    ErrorCode.TLS: _NOT_AWS,
     ErrorCode.DNS: (
-        "look at the VPC's DNS (enableDnsSupport), /etc/resolv.conf, and the spelling of `region`"
+        "Check the VPC's enableDnsSupport attribute, /etc/resolv.conf and the spelling of `region`."
     ),
-    ErrorCode.NO_ROUTE: "give the subnet a route to AWS: IPv6, VPC endpoints or a NAT gateway",
+    ErrorCode.NO_ROUTE: "Give the subnet a route to AWS. See NETWORK ACCESS in man eip-agent.",
     ErrorCode.CONNECTION_REFUSED: (
-        "look at `endpoint_url` and at firewalls: the connection is refused, not lost"
+        "Check for a wrong `endpoint_url` or a firewall that rejects the connection."
     ),
     ErrorCode.CONNECT: (
-        "look at the route (IPv6, VPC endpoint or NAT gateway), the network ACL, and whether the"
-        " security groups let port 443 out"
+        "Check that the route table, the network ACL and the security groups allow outbound"
+        " traffic on port 443. See NETWORK ACCESS in man eip-agent."
     ),
     ErrorCode.TIMEOUT: (
-        "look at the VPC endpoint's security group and at firewalls: no answer comes back"
+        "Check whether the VPC endpoint's security group or a firewall drops the traffic."
     ),
-    ErrorCode.CONNECTION: (
-        "look at firewalls and NAT gateways on the way: connections end before the answer"
-    ),
+    ErrorCode.CONNECTION: "Check whether a firewall or a NAT gateway closes connections early.",
 }
-
-
-def remedy(code: str, service: str) -> str:
-    """Return the remediation for a failed call.
-
-    Args:
-        code: An `ErrorCode`, or its value. A running agent of another version may send any value.
-        service: `METADATA`, `EVENTS` or `DYNAMODB`.
-    """
-    try:
-        template = (_OF_METADATA if service == METADATA else _OF_AWS)[ErrorCode(code)]
-    except (KeyError, ValueError):
-        return UNKNOWN
-    return template.format(setting=_SETTINGS[service], right=_RIGHTS[service])

@@ -1,7 +1,4 @@
-"""`eip-agent doctor`: runs the checks and prints them.
-
-Asks the programs and services, has the answers judged, and prints. All judging is elsewhere.
-"""
+"""The entry point of `eip-agent doctor`, which runs all checks and prints the findings."""
 
 from __future__ import annotations
 
@@ -13,7 +10,6 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Mapping
-from typing import Any
 
 from eip_agent import system
 from eip_agent.aws.client import Credentials
@@ -23,7 +19,15 @@ from eip_agent.pacemaker.crm_mon import OUTVOTED_CONSTRAINT, get_cluster_options
 from eip_agent.pacemaker.monitor import CrmMonCommand
 from eip_agent.state import ClusterView
 from eip_agent.tools.doctor import aws, cluster, node
-from eip_agent.tools.doctor.findings import LEVELS, Finding, exit_status, failure, ok, worst
+from eip_agent.tools.doctor.findings import (
+    LEVELS,
+    AgentStatus,
+    Finding,
+    failure,
+    get_exit_status,
+    get_worst_level,
+    ok,
+)
 from eip_agent.tools.status import AgentUnavailableError, query_agent, sanitize
 
 _ANSI_COLORS = {"ok": "32", "note": "36", "warning": "33", "failure": "31"}
@@ -33,84 +37,121 @@ _LEVEL_WIDTH = max(len(level) for level in LEVELS)
 def run_doctor(
     config_path: str, credentials: Credentials | None, *, as_json: bool, verbose: bool
 ) -> int:
-    """Checks everything and prints it; the exit status says whether a failover would work."""
-    findings = examine(config_path, credentials)
+    """Run all checks and print the findings to standard output.
+
+    Args:
+        config_path: The agent's configuration file. An invalid file is reported as a failure.
+        credentials: Credentials from the environment, or None to use the instance role.
+        as_json: Print `{"result": <worst level>, "findings": [...]}`, including passed checks.
+        verbose: Include passed checks in the text output.
+
+    Returns:
+        The exit status: 1 if a check failed, 2 if there are only warnings, and otherwise 0.
+    """
+    findings = run_checks(config_path, credentials)
     if as_json:
-        plain = [dataclasses.asdict(finding) for finding in findings]
-        text = json.dumps({"verdict": worst(findings), "findings": plain}, indent=2)
-        sys.stdout.write(f"{text}\n")
+        document = {
+            "result": get_worst_level(findings),
+            "findings": [dataclasses.asdict(finding) for finding in findings],
+        }
+        sys.stdout.write(json.dumps(document, indent=2) + "\n")
     else:
         use_color = sys.stdout.isatty() and "NO_COLOR" not in os.environ
         sys.stdout.write(format_report(findings, verbose=verbose, use_color=use_color))
-    return exit_status(findings)
+    return get_exit_status(findings)
 
 
-def examine(config: str, fixed: Credentials | None) -> list[Finding]:
-    """All findings: the arbiter's list of problems, then those of this machine."""
+def run_checks(config_path: str, credentials: Credentials | None) -> list[Finding]:
+    """Return the problems that the arbiter lists for the cluster, then this node's findings."""
     findings: list[Finding] = []
-    usable = True
+    is_config_valid = True
     try:
-        settings = load_settings(config, os.environ)
-        findings.append(ok("Settings", f"{config}: cluster {settings.cluster_id}"))
+        settings = load_settings(config_path, os.environ)
+        findings.append(ok("Settings", f"{config_path}: cluster {settings.cluster_id}"))
     except SettingsError as error:
-        findings.append(failure("Settings", str(error), f"edit {config}: see eip-agent.conf(5)"))
-        settings, usable = Settings(node_name=os.uname().nodename), False
-    versions = _ask("crm_mon", "--version"), _ask("corosync", "-v")
-    findings += node.check_versions(*versions)
-    looking = CrmMonCommand(settings)
-    view, _ = looking.poll(settings.node_name)
+        remediation = f"Correct {config_path}. See man eip-agent.conf."
+        findings.append(failure("Settings", str(error), remediation))
+        # The local checks also work with the default settings. The AWS checks do not.
+        settings = Settings(node_name=os.uname().nodename)
+        is_config_valid = False
+
+    findings += node.check_versions(
+        _get_output("crm_mon", "--version"), _get_output("corosync", "-v")
+    )
+    crm_mon = CrmMonCommand(settings)
+    view, _ = crm_mon.poll(settings.node_name)
     try:
-        with query_agent("status", settings.socket) as answer:
-            holders = _holders(answer)
-            findings += [*node.check_agent(answer), *node.judge_agents_sight(answer, view)]
+        # Within this block, `query_agent` turns a malformed status into AgentUnavailableError.
+        with query_agent("status", settings.socket) as agent_status:
+            holders = _get_holders(agent_status)
+            findings += [
+                *node.check_agent(agent_status),
+                *node.check_agent_view(agent_status, view),
+            ]
     except AgentUnavailableError as error:
-        answer, holders = {}, {}
-        findings.append(node.no_agent(str(error), refused=error.refused))
-    findings += _about_the_socket(settings.socket)
-    findings += node.check_service(_ask("systemctl", "is-enabled", "eip-agent.service").strip())
-    findings += node.judge_names(view, looking.naming.error, settings.node_name)
+        agent_status, holders = {}, {}
+        findings.append(node.diagnose_unavailable_agent(error))
+    findings += _run_socket_check(settings.socket)
+    unit_state = _get_output("systemctl", "is-enabled", "eip-agent.service").strip()
+    findings += node.check_service(unit_state)
+    findings += node.check_node_names(view, crm_mon.naming.error, settings.node_name)
+
+    # Like the agent, the remaining checks prefer Pacemaker's name for this node.
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
-    findings += _about_the_cluster(settings, view, holders)
-    findings += node.check_here(view)
-    findings += aws.examine(settings, fixed, answer) if usable else []
+    findings += _run_cluster_checks(settings, view, holders)
+    findings += node.check_node_state(view)
+    if is_config_valid:
+        findings += aws.check_aws(settings, credentials, agent_status)
     return sorted(findings, key=lambda finding: finding.check != aws.CLUSTER_CHECK)
 
 
-def _about_the_cluster(
+def _get_holders(agent_status: AgentStatus) -> dict[str, str]:
+    """Map each resource to the name of the node that has its floating IP, or to "" if none does."""
+    names_by_instance = agent_status.get("node_names", {})
+    return {
+        resource: str(names_by_instance.get(address["active_node"], ""))
+        for resource, address in agent_status.get("addresses", {}).items()
+    }
+
+
+def _run_socket_check(path: str) -> list[Finding]:
+    try:
+        file_status = os.lstat(path)
+        group = grp.getgrgid(file_status.st_gid).gr_name
+    except (OSError, KeyError):
+        return []  # The "Agent" check has already reported a missing socket.
+    return list(node.check_socket(file_status.st_mode, group))
+
+
+def _run_cluster_checks(
     settings: Settings, view: ClusterView, holders: Mapping[str, str]
 ) -> list[Finding]:
-    """What Corosync's and Pacemaker's tools say."""
-    policy, has_parts = "", os.path.exists(cluster.UNIT)
-    with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as folder:
+    """Read the configuration of Corosync and Pacemaker, and check both."""
+    no_quorum_policy = ""
+    has_constraint = True  # Do not report the constraint as missing if the CIB is unreadable.
+    with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as directory:
         try:
-            cib = Cib.copy_live(settings, folder)
-            policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
-            has_parts &= cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is not None
-            found = list(cluster.check_pacemaker(cib, view, holders))
+            cib = Cib.copy_live(settings, directory)
+            no_quorum_policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
+            constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
+            has_constraint = constraint is not None
+            pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders))
         except (system.CommandError, OSError) as error:
-            todo = "systemctl start pacemaker; run doctor as root"
-            found = [failure("Pacemaker", f"its configuration cannot be read: {error}", todo)]
-    cmap, quorum = _ask("corosync-cmapctl"), _ask("corosync-quorumtool", "-s")
-    return [*cluster.check_corosync(cmap, quorum, policy, has_parts), *found]
+            message = f"cannot read the CIB: {error}"
+            remediation = "Run the doctor as root while Pacemaker is running."
+            pacemaker_findings = [failure("Pacemaker", message, remediation)]
+    corosync_findings = cluster.check_corosync(
+        _get_output("corosync-cmapctl"),
+        _get_output("corosync-quorumtool", "-s"),
+        no_quorum_policy,
+        has_unit_and_constraint=has_constraint and os.path.exists(cluster.QDEVICE_UNIT_PATH),
+    )
+    return [*corosync_findings, *pacemaker_findings]
 
 
-def _holders(answer: Mapping[str, Any]) -> dict[str, str]:
-    """By resource, the node that holds its address as the running agent knows it."""
-    names, addresses = answer.get("node_names", {}), answer.get("addresses", {})
-    return {name: str(names.get(raw["active_node"], "")) for name, raw in addresses.items()}
-
-
-def _ask(program: str, *arguments: str) -> str:
-    return system.run_command([program, *arguments], system.QUERY_TIMEOUT_SECONDS).output
-
-
-def _about_the_socket(path: str) -> list[Finding]:
-    try:
-        found = os.lstat(path)
-        group = grp.getgrgid(found.st_gid).gr_name
-    except (OSError, KeyError):
-        return []  # that nobody answers is said already
-    return list(node.check_socket(found.st_mode, group))
+def _get_output(*command: str) -> str:
+    """Run a command and return its standard output, regardless of its exit status."""
+    return system.run_command(list(command), system.QUERY_TIMEOUT_SECONDS).output
 
 
 def format_report(findings: list[Finding], *, verbose: bool, use_color: bool) -> str:
@@ -127,9 +168,9 @@ def format_report(findings: list[Finding], *, verbose: bool, use_color: bool) ->
         level = finding.level.ljust(_LEVEL_WIDTH)
         if use_color:
             level = f"\x1b[{_ANSI_COLORS[finding.level]}m{level}\x1b[0m"
-        lines.append(f"{level}  {finding.check.ljust(check_width)}  {sanitize(finding.found)}")
-        if finding.todo:
-            lines.append(f"{indent}  {sanitize(finding.todo)}")
+        lines.append(f"{level}  {finding.check.ljust(check_width)}  {sanitize(finding.message)}")
+        if finding.remediation:
+            lines.append(f"{indent}  {sanitize(finding.remediation)}")
     if shown:
         lines.append("")
     lines.append(_format_summary(findings))

@@ -1,225 +1,298 @@
-"""Checks of this machine and of the running agent.
-
-Judges what is on this machine: versions, the running agent, its socket and its service.
-
-Judges whether the running agent sees what the doctor sees, and what ACLs let it do.
-"""
+"""Checks of this node: software versions, the running agent, and its access to Pacemaker."""
 
 from __future__ import annotations
 
 import re
 import stat
 import xml.etree.ElementTree as ET
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
 from eip_agent import __version__
 from eip_agent.pacemaker.cib import Cib, parse_xml
 from eip_agent.state import ClusterView
 from eip_agent.tools.doctor.findings import (
     DYNAMODB,
+    ENABLE_AGENT,
     EVENTS,
+    READ_AGENT_LOG,
+    RESTART_AGENT,
+    AgentStatus,
     Finding,
     failure,
+    get_remediation,
     note,
     ok,
-    remedy,
     warning,
 )
-from eip_agent.tools.doctor.resources import TRUE_VALUES
-from eip_agent.tools.status import describe_problems, is_outdated
+from eip_agent.tools.doctor.resources import STOP_UNEXPECTED_MIN_VERSION, TRUE_VALUES
+from eip_agent.tools.status import AgentUnavailableError, describe_problems, is_outdated
 
-_RESTARTS = "after Corosync dies, what runs beside the address is restarted on the good node too"
-_VERSIONS = {
-    "Pacemaker version": [
-        ((2, 0, 3), "failure", "does not tell its view in a form that the agent can read"),
-        ((2, 1, 3), "note", f"does not know multiple-active=stop_unexpected: {_RESTARTS}"),
+# Each entry is (minimum version, level of the finding, limitation of older versions), oldest first.
+_VERSION_REQUIREMENTS = {
+    "Pacemaker": [
+        ((2, 0, 3), "failure", "does not print its status in a format that the agent can read"),
+        (
+            STOP_UNEXPECTED_MIN_VERSION,
+            "note",
+            (
+                "does not support multiple-active=stop_unexpected, so after a Corosync crash, the"
+                " resources that run with the floating IP also restart on the healthy node"
+            ),
+        ),
     ],
-    "Corosync version": [((3, 1, 1), "warning", "cannot show its links, which tell of a loss")],
+    "Corosync": [
+        ((3, 1, 1), "warning", "cannot show its links, which the agent uses to detect a lost node")
+    ],
 }
-"""What is wrong with a version that is older than these."""
-_START = "systemctl enable --now eip-agent"
+_SOCKET_MODE = 0o660
+_STATE_REMEDIATIONS = {
+    "standby": "Clean up any failure with on-fail=standby. Then run: pcs node unstandby",
+    "maintenance": "Run: pcs node unmaintenance",
+}
+
+_AGENT_USER = "eip-agent"
+_ACL_PERMISSIONS = (
+    "read xpath /cib write xpath /cib/configuration/constraints write xpath /cib/status"
+)
+_ACL_NAMESPACE = "http://clusterlabs.org/ns/pacemaker/access/"
+# The agent writes constraints for a switchover, and the status to clean up a refused start.
+_WRITTEN_CIB_SECTIONS = ("configuration/constraints", "status")
 
 
-def check_versions(pacemaker: str, corosync: str) -> Iterator[Finding]:
-    """Judges the outputs of `crm_mon --version` and `corosync -v`."""
-    yield _version("Pacemaker version", pacemaker, "pacemaker-cli-utils")
-    yield _version("Corosync version", corosync, "corosync")
+def check_versions(pacemaker_output: str, corosync_output: str) -> Iterator[Finding]:
+    """Check the versions in the output of `crm_mon --version` and `corosync -v`."""
+    yield _check_version("Pacemaker", pacemaker_output, package="pacemaker-cli-utils")
+    yield _check_version("Corosync", corosync_output, package="corosync")
 
 
-def _version(check: str, output: str, package: str) -> Finding:
-    found = re.search(r"\b[0-9]+(?:\.[0-9]+)+", output)
-    if not found:
-        return warning(check, "its command does not tell", f"install {package}")
-    for oldest, level, lack in _VERSIONS[check]:
-        if tuple(map(int, found[0].split("."))) < oldest:
-            todo = f"upgrade to {'.'.join(map(str, oldest))} or newer"
-            return Finding(level, check, f"{found[0]} {lack}", todo)
-    return ok(check, found[0])
+def _check_version(product: str, output: str, package: str) -> Finding:
+    check = f"{product} version"
+    match = re.search(r"\b[0-9]+(?:\.[0-9]+)+", output)
+    if not match:
+        return warning(check, "cannot determine the version", f"Install the {package} package.")
+    version_text = match[0]
+    version = tuple(int(part) for part in version_text.split("."))
+    for minimum, level, limitation in _VERSION_REQUIREMENTS[product]:
+        if version < minimum:
+            minimum_text = ".".join(str(part) for part in minimum)
+            remediation = f"Upgrade {product} to {minimum_text} or later."
+            return Finding(level, check, f"{product} {version_text} {limitation}", remediation)
+    return ok(check, version_text)
 
 
-def check_agent(answer: Mapping[str, Any]) -> Iterator[Finding]:
-    """Judges what the running agent says of itself."""
-    running, codes = answer.get("version", ""), answer.get("error_codes", {})
-    if is_outdated(answer):
-        text = "the running agent is too old to report errors"
-        yield warning("Agent", text, "systemctl restart eip-agent")
+def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
+    """Check the version of the running agent and the problems that it reports."""
+    check = "Agent"
+    if is_outdated(agent_status):
+        yield warning(check, "the running agent is too old to report errors", RESTART_AGENT)
         return
-    if running != __version__:
-        text = f"version {running or 'unknown'} runs, but {__version__} is installed"
-        yield warning("Agent", text, "systemctl restart eip-agent")
+    version = agent_status.get("version") or "unknown"
+    if version == __version__:
+        yield ok(check, f"version {version} is running")
     else:
-        yield ok("Agent", f"version {running} runs")
-    for text in describe_problems(answer, "conflicting_report"):
-        todo = "look at the clock, and whether another agent reports as this instance"
-        yield warning("Agent", text, todo)
-    yield from _check_aws_calls(answer, codes)
-    for text in describe_problems(answer, "cache_writes"):
-        yield warning("Agent", text, "look at the disk, and at `state_dir`: break-glass needs it")
-    down = sorted(node for node, up in (answer.get("links") or {}).items() if not up)
-    if down:
-        text = f"do not reach node {', '.join(down)}"
-        yield warning("Corosync's links", text, "look at corosync-cfgtool -n")
-    for resource in answer["refused_starts"]:
-        text = f"a start of {resource} was refused here; it is forgotten when the reason is gone"
-        yield note("Agent", text)
+        message = f"version {version} is running, but {__version__} is installed"
+        yield warning(check, message, RESTART_AGENT)
+    for message in describe_problems(agent_status, "conflicting_report"):
+        remediation = "Check for a wrong clock or a second agent that reports as this instance."
+        yield warning(check, message, remediation)
+    yield from _check_aws_calls(agent_status)
+    for message in describe_problems(agent_status, "cache_writes"):
+        remediation = "Check that `state_dir` is writable and has free space. Break-glass needs it."
+        yield warning(check, message, remediation)
+    links = agent_status.get("links") or {}
+    unreachable_ids = sorted(node_id for node_id, is_up in links.items() if not is_up)
+    if unreachable_ids:
+        message = f"Corosync cannot reach node {', '.join(unreachable_ids)}"
+        yield warning("Corosync links", message, "Run: corosync-cfgtool -n")
+    for resource in agent_status["refused_starts"]:
+        message = (
+            f"a start of {resource} was refused on this node; the agent will clean up the failure"
+            " when the cause is resolved"
+        )
+        yield note(check, message)
 
 
-def _check_aws_calls(answer: Mapping[str, Any], codes: Mapping[str, str]) -> Iterator[Finding]:
+def _check_aws_calls(agent_status: AgentStatus) -> Iterator[Finding]:
     """Check the results of the running agent's calls to EventBridge and DynamoDB."""
-    for text in describe_problems(answer, "publishing"):
-        yield failure("Publishing", text, remedy(codes["publishing"], EVENTS))
-    for text in describe_problems(answer, "state_reads"):
-        yield failure("Reading the state", text, remedy(codes["state_reads"], DYNAMODB))
-    if "publishing" not in codes and answer["reports_sent"]:
-        yield ok("Publishing", f"EventBridge has taken {answer['reports_sent']} reports")
-    elif "publishing" not in codes:
-        text = "EventBridge has taken no report of this agent so far, nor refused one"
-        yield failure("Publishing", text, "wait some seconds, then run doctor again")
+    codes = agent_status.get("error_codes", {})
+    for message in describe_problems(agent_status, "publishing"):
+        yield failure("Publishing", message, get_remediation(codes["publishing"], EVENTS))
+    for message in describe_problems(agent_status, "state_reads"):
+        yield failure("State reads", message, get_remediation(codes["state_reads"], DYNAMODB))
+    if "publishing" in codes:
+        return
+    if agent_status["reports_sent"]:
+        yield ok("Publishing", f"EventBridge has accepted {agent_status['reports_sent']} reports")
+    else:
+        message = "EventBridge has not yet accepted or rejected a report from this agent"
+        yield failure("Publishing", message, "Run the doctor again in a few seconds.")
 
 
-def no_agent(reason: str, *, refused: bool) -> Finding:
-    """The finding for an agent that says nothing."""
-    if refused:
-        return warning("Agent", reason, "run doctor as root or as a member of haclient")
-    return failure("Agent", reason, _START)
+def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Iterator[Finding]:
+    """Check that the running agent and the doctor see the same state and name for this node.
+
+    The agent runs as its own user, so Pacemaker's ACLs can hide data that the doctor can read.
+    """
+    if is_outdated(agent_status):
+        return  # `check_agent` asks for a restart.
+    check = "Agent view"
+    remediation = f"Pacemaker ACLs are a possible cause. {READ_AGENT_LOG}"
+    if poll_errors := describe_problems(agent_status, "cluster_polls"):
+        yield failure(check, poll_errors[0], remediation)
+        return
+    report = agent_status.get("report")
+    if not report:
+        return
+    reported_state = report.get("pacemaker", {}).get("state", "unknown")
+    reported_name = report.get("node_name")
+    unavailable_states = ("unknown", "offline")
+    if reported_state in unavailable_states and doctor_view.state not in unavailable_states:
+        message = (
+            f"this node's state is {doctor_view.state}, but the agent reports {reported_state}"
+        )
+        yield failure(check, message, remediation)
+    elif doctor_view.node_name and reported_name != doctor_view.node_name:
+        message = (
+            f"the agent reports as {reported_name}, but Pacemaker calls this node"
+            f" {doctor_view.node_name}"
+        )
+        yield failure(check, message, RESTART_AGENT)
+    else:
+        yield ok(check, f"the agent reports this node's state as {reported_state}")
+
+
+def diagnose_unavailable_agent(error: AgentUnavailableError) -> Finding:
+    """Return a failure, or only a warning if this user lacks permission to query the agent."""
+    if error.refused:
+        return warning("Agent", str(error), "Run the doctor as root or as a member of haclient.")
+    return failure("Agent", str(error), ENABLE_AGENT)
 
 
 def check_socket(mode: int, group: str) -> Iterator[Finding]:
-    """Judges the socket's permissions; `group` is its group's name."""
+    """Check the permissions of the agent's socket, given its `st_mode` and its group's name."""
+    check = "Socket"
+    permissions = stat.S_IMODE(mode)
     if group != "haclient":
-        text = f"the socket's group is {group}: Pacemaker's alert agent, hacluster, cannot ask"
-        yield warning("Socket", text, "run the agent by its unit: Group=haclient")
-    elif stat.S_IMODE(mode) != 0o660:  # noqa: PLR2004 - a file's mode
-        text = f"the socket's mode is {stat.S_IMODE(mode):04o} instead of 0660"
-        yield warning("Socket", text, "systemctl restart eip-agent")
+        message = f"the socket's group is {group}, so the alert agent (hacluster) cannot connect"
+        yield warning(check, message, "Use eip-agent.service, which sets Group=haclient.")
+    elif permissions != _SOCKET_MODE:
+        message = f"the socket's mode is {permissions:04o} instead of {_SOCKET_MODE:04o}"
+        yield warning(check, message, RESTART_AGENT)
     else:
-        yield ok("Socket", "for root, haclient and the agent's own user")
+        yield ok(check, "only root, the haclient group and the agent's user can connect")
 
 
-def check_service(state: str) -> Iterator[Finding]:
-    """Judges the word of `systemctl is-enabled`; empty where there is no systemd."""
-    if state in ("disabled", "masked"):
-        text = f"eip-agent.service is {state}: there will be no agent after a reboot"
-        yield warning("Service", text, _START)
-    elif state:
-        yield ok("Service", f"eip-agent.service is {state}")
+def check_service(unit_state: str) -> Iterator[Finding]:
+    """Check the output of `systemctl is-enabled`, which is empty on a host without systemd."""
+    if unit_state in ("disabled", "masked"):
+        message = f"eip-agent.service is {unit_state}, so the agent will not start after a reboot"
+        yield warning("Service", message, ENABLE_AGENT)
+    elif unit_state:
+        yield ok("Service", f"eip-agent.service is {unit_state}")
 
 
-def check_here(view: ClusterView) -> Iterator[Finding]:
-    """Judges this node in Pacemaker's eyes."""
+def check_node_names(
+    view: ClusterView, lookup_error: str, configured_name: str
+) -> Iterator[Finding]:
+    """Check this node's name, and that the names of all members are valid in a report.
+
+    Args:
+        view: The cluster status that the doctor read.
+        lookup_error: The error from asking Pacemaker for this node's name, or "".
+        configured_name: The `node_name` setting.
+    """
+    if lookup_error:
+        message = f"cannot get this node's name from Pacemaker: {lookup_error}"
+        yield note("Node name", f"{message}; using {configured_name}")
+    elif view.node_name and view.node_name.lower() != configured_name.lower():
+        yield note(
+            "Node name", f"Pacemaker calls this node {view.node_name}, not {configured_name}"
+        )
+    if view.membership.invalid_names:
+        names = ", ".join(ascii(name) for name in view.membership.invalid_names)
+        remediation = "Use node names of at most 64 letters, digits, dots, hyphens and underscores."
+        yield warning("Node names", f"reports omit nodes with invalid names: {names}", remediation)
+
+
+def check_node_state(view: ClusterView) -> Iterator[Finding]:
+    """Check that Pacemaker considers this node online and healthy."""
+    check = "This node"
     if view.state == "offline":
-        text = "Pacemaker does not answer on this node"
-        yield failure("This node", text, "systemctl start pacemaker")
+        message = "Pacemaker is not responding on this node"
+        yield failure(check, message, "Run: systemctl start pacemaker")
     elif view.state == "unknown":
-        text = f"this node is not seen in Pacemaker: {view.error}"
-        yield failure("This node", text, "run doctor as root; correct `node_name`")
+        message = f"cannot find this node in Pacemaker's status: {view.error}"
+        yield failure(check, message, "Check `node_name`, and run the doctor as root.")
     elif view.state != "online":
-        text = f"this node is {view.state}: it takes nothing over"
-        todo = "pcs node unstandby, pcs node unmaintenance, pcs resource cleanup after a failure"
-        yield warning("This node", text, f"{todo}, or wait")
+        remediation = _STATE_REMEDIATIONS.get(view.state, "Wait until the node is online.")
+        yield warning(check, f"this node cannot take over in the state {view.state}", remediation)
     elif view.health_failures:
-        text = "Pacemaker's node health is red here: it takes nothing over"
-        yield warning("This node", text, "look at the health attributes: crm_mon -A")
+        message = "this node cannot take over because a node health attribute is red"
+        yield warning(check, message, "Run: crm_mon -1 -A")
     else:
-        yield ok("This node", "online in Pacemaker")
+        yield ok(check, "this node is online in Pacemaker")
 
 
-USER = "eip-agent"
-RIGHTS = "read xpath /cib write xpath /cib/configuration/constraints write xpath /cib/status"
-_NAMESPACE = "http://clusterlabs.org/ns/pacemaker/access/"
-_WRITTEN = ("configuration/constraints", "status")
-"""What the agent has Pacemaker change: it follows an order, and forgets a refused start."""
+def check_acls(cib: Cib) -> Iterator[Finding]:
+    """Check that Pacemaker's ACLs, if enabled, give the agent's user the access that it needs.
 
+    Pacemaker evaluates the ACLs itself: `cibadmin --show-access=namespace` prints the CIB with
+    elements in XML namespaces that end in `denied`, `readable` or `writable`.
 
-def judge_agents_sight(answer: Mapping[str, Any], view: ClusterView) -> Iterator[Finding]:
-    """Compares the running agent's own word with what the doctor was just shown."""
-    if is_outdated(answer):
-        return  # `check_agent` asks for a restart.
-    check = "The agent's view"
-    report = answer.get("report") or {}
-    theirs = report.get("pacemaker", {}).get("state", "unknown")
-    if blind := describe_problems(answer, "cluster_polls"):
-        todo = "if Pacemaker's ACLs are on, let the agent read the CIB; journalctl -u eip-agent"
-        yield failure(check, blind[0], todo)
-    elif report and theirs in ("unknown", "offline") and view.state not in ("unknown", "offline"):
-        text = f"you see this node {view.state}, but the agent sees it {theirs}"
-        yield failure(check, text, "journalctl -u eip-agent; look at Pacemaker's ACLs")
-    elif report and view.node_name and report.get("node_name") != view.node_name:
-        text = f"the agent reports as {report.get('node_name')}, but Pacemaker calls this node"
-        yield failure(check, f"{text} {view.node_name}", "systemctl restart eip-agent")
-    elif report:
-        yield ok(check, f"the agent sees Pacemaker as you do: this node is {theirs}")
-
-
-def judge_acls(cib: Cib) -> Iterator[Finding]:
-    """Judges what Pacemaker's ACLs let the agent do, by Pacemaker's own evaluation of them."""
+    Raises:
+        CommandError: A Pacemaker command failed.
+    """
     check = "Pacemaker ACLs"
     if not cib.get_option("enable-acl").lower().startswith(TRUE_VALUES):
         return
-    access = cib.run("cibadmin", "--query", "--user", USER, "--show-access=namespace")
-    marked = parse_xml(access.output, "cibadmin")
-    hidden = (e.tag for e in marked.iter() if e.tag.startswith(f"{{{_NAMESPACE}denied}}"))
-    denied = next(hidden, "").rpartition("}")[2]
-    refused = " and ".join(path for path in _WRITTEN if not _writable(marked, path))
-    if denied:
-        text = f"ACLs hide {denied} from the user {USER}, so the agent may misjudge a failover"
-        yield failure(check, text, _permit(cib))
-    elif refused:
-        text = f"ACLs let the user {USER} read, but not write {refused}:"
-        text += " it can neither carry out a switchover nor clean up a refused start"
-        yield failure(check, text, _permit(cib))
+    result = cib.run("cibadmin", "--query", "--user", _AGENT_USER, "--show-access=namespace")
+    annotated_cib = parse_xml(result.output, "cibadmin")
+    read_only = [path for path in _WRITTEN_CIB_SECTIONS if not _is_writable(annotated_cib, path)]
+    if denied_tag := _find_denied_tag(annotated_cib):
+        message = (
+            f"ACLs hide {denied_tag} from the user {_AGENT_USER}, so the agent may predict a"
+            " failover incorrectly"
+        )
+        yield failure(check, message, _build_acl_remediation(cib))
+    elif read_only:
+        message = (
+            f"the user {_AGENT_USER} can read but not write {' and '.join(read_only)}; the agent"
+            " needs write access to run a switchover and to clean up a refused start"
+        )
+        yield failure(check, message, _build_acl_remediation(cib))
     else:
-        yield ok(check, f"ACLs are on, and let the user {USER} read and write what it has to")
+        yield ok(check, f"ACLs are enabled, and the user {_AGENT_USER} has the required access")
 
 
-def _permit(cib: Cib) -> str:
-    """What to type so that the agent may do all: a user that has a role cannot be created again."""
-    role = cib.root.find(f"configuration/acls/acl_target[@id='{USER}']/role")
+def _find_denied_tag(annotated_cib: ET.Element) -> str:
+    """Return the tag of the first element that the user cannot read, or "" if there is none."""
+    prefix = "{" + _ACL_NAMESPACE + "denied}"
+    for element in annotated_cib.iter():
+        if element.tag.startswith(prefix):
+            return element.tag.removeprefix(prefix)
+    return ""
+
+
+def _is_writable(annotated_cib: ET.Element, path: str) -> bool:
+    """Return True if the user can write the element at `path`.
+
+    An element without an access namespace inherits the access of its parent.
+    """
+    elements_on_path = [annotated_cib]
+    for tag in path.split("/"):
+        elements_on_path += elements_on_path[-1].findall("{*}" + tag)
+    for element in reversed(elements_on_path):
+        if _ACL_NAMESPACE in element.tag:
+            return f"{_ACL_NAMESPACE}writable" in element.tag
+    return False
+
+
+def _build_acl_remediation(cib: Cib) -> str:
+    # pcs refuses to create an existing ACL user, so extend the user's role if there is one.
+    role = cib.root.find(f"configuration/acls/acl_target[@id='{_AGENT_USER}']/role")
     if role is not None:
-        return f"pcs acl permission add {role.get('id')} {RIGHTS}"
-    create = f"pcs acl role create eip-agent-role {RIGHTS}"
-    return f"{create}; pcs acl user create {USER} eip-agent-role"
-
-
-def judge_names(view: ClusterView, trouble: str, settings_name: str) -> Iterator[Finding]:
-    """Judges the nodes' names; `error` is why Pacemaker does not say this one's."""
-    check = "Node name"
-    if trouble:
-        text = f"Pacemaker does not say what it calls this node: {trouble}"
-        yield note(check, f"{text}; taken for {settings_name}")
-    elif view.node_name.lower() not in ("", settings_name.lower()):
-        yield note(check, f"Pacemaker calls this node {view.node_name}, not {settings_name}")
-    if view.membership.invalid_names:
-        text = f"a report cannot carry the names of {', '.join(map(ascii, view.membership.invalid_names))}"
-        todo = "give each node a name of at most 64 letters, digits, dots, dashes and underscores"
-        yield warning("Node names", text, todo)
-
-
-def _writable(marked: ET.Element, path: str) -> bool:
-    """Whether an element may be written: by its own mark, or else by the nearest one around it."""
-    around = [marked]
-    for part in path.split("/"):
-        around += around[-1].findall(f"{{*}}{part}")
-    marks = [each.tag for each in around if _NAMESPACE in each.tag]
-    return bool(marks) and f"{_NAMESPACE}writable" in marks[-1]
+        return f"Run: pcs acl permission add {role.get('id')} {_ACL_PERMISSIONS}"
+    return (
+        f"Run: pcs acl role create eip-agent-role {_ACL_PERMISSIONS};"
+        f" pcs acl user create {_AGENT_USER} eip-agent-role"
+    )

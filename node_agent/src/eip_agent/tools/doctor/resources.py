@@ -1,10 +1,8 @@
-"""Checks of the watched resources and of the alert.
+"""Checks of the resources that the agent watches, and of the alert that notifies the agent.
 
-Judges the watched resources as Pacemaker resolves them, and what its scheduler makes of them.
-
-Judges whether a Pacemaker alert tells the agent of each change at once.
-
-No tool of Pacemaker's resolves alerts: they are read from the CIB.
+The resource checks use Pacemaker's tools to get effective values. Two XML documents appear here:
+`cib.root` is the CIB itself, and `cib.status` is the output of `crm_mon` for that CIB. No
+Pacemaker tool evaluates alerts, so the alert check reads the CIB directly.
 """
 
 from __future__ import annotations
@@ -29,321 +27,471 @@ from eip_agent.pacemaker.crm_mon import (
 from eip_agent.pacemaker.scheduler import build_unknown_placements, predict_placements
 from eip_agent.state import Placement
 from eip_agent.system import CommandError
-from eip_agent.tools.doctor.findings import Finding, failure, note, ok, warning
-
-START_TIMEOUT_SECONDS, LEAST_START_TIMEOUT_SECONDS = 60.0, 20.0
-"""What a start should have, and what the arbiter's times need: see docs/timing.md."""
+from eip_agent.tools.doctor.findings import (
+    TEST_WITH_SWITCHOVER,
+    Finding,
+    failure,
+    note,
+    ok,
+    warning,
+)
 
 RESOURCE_AGENT = "ocf:eip-arbiter:eip"
-_LONGEST_INTERVAL_SECONDS = 60.0
+ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
+
+START_TIMEOUT_SECONDS = 60.0
+"""The recommended timeout of the resource agent's start operation."""
+MIN_START_TIMEOUT_SECONDS = 20.0
+"""The shortest start timeout in which the arbiter can decide. docs/timing.md derives the value."""
+_MAX_MONITOR_INTERVAL_SECONDS = 60.0
+
+STOP_UNEXPECTED_MIN_VERSION = (2, 1, 3)
+"""The first Pacemaker version that supports `multiple-active=stop_unexpected`."""
+
+# The spellings of a Boolean value that Pacemaker accepts.
 TRUE_VALUES = ("true", "yes", "on", "1", "y")
+_FALSE_VALUES = ("false", "no", "off", "0", "n")
+
+_ALERT_CHECK = "Pacemaker alert"
+_REQUIRED_ALERT_KINDS = ("nodes", "resources")
+_DEFAULT_SOCKET = Settings.socket
 
 
-def chances_of(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
-    """What Pacemaker's scheduler says of the watched resources; unknown where it does not."""
+# Failover prediction
+
+
+def try_predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
+    """Ask Pacemaker's scheduler where each watched resource would run after a failover.
+
+    `holders` maps each resource to the node that has its floating IP. If a command fails, every
+    placement is unknown and has the error as its reason.
+    """
     try:
         return predict_placements(cib, holders)
     except (CommandError, OSError) as error:
         return build_unknown_placements(cib.settings.resources, error)
 
 
-def judge_chance(name: str, chance: Placement, node: str, members: Collection[str]) -> Finding:
-    """Judges what the scheduler says of a resource on this node; what it does not say is no yes."""
-    check = f"Failover of {name}"
-    todo = f"crm_resource --why --resource {name}; pcs constraint"
-    if chance.could_run is False:
-        text = f"{node} cannot take {name} over: {chance.reason}"
-        return failure(check, text, todo)
-    if chance.could_run is None:
-        text = f"nobody knows whether {node} could take {name} over: {chance.reason}"
-        is_too_large = chance.reason_code is ReasonCode.CLUSTER_TOO_LARGE
-        todo = "prove it with a switchover" if is_too_large else ""
-        return warning(check, text, todo or "run doctor as root, where Pacemaker runs")
-    if chance.next_node is None:
-        text = f"{node} could run {name}; where it would go now is not known: {chance.reason}"
-        return warning(check, text, "look at corosync-quorumtool -s")
-    if not chance.next_node:
-        text = f"no node would take {name} over now: {chance.reason}"
-        return failure(check, text, f"{todo}; run doctor on the other nodes")
-    if members and chance.next_node not in members:
-        text = f"now it would go to {chance.next_node}, a remote node, where no address can go"
-        return failure(check, text, f"pcs constraint location {name} avoids {chance.next_node}")
-    text = f"Pacemaker's scheduler would run it here; now it would go to {chance.next_node}"
-    return ok(check, text)
+def check_placement(  # noqa: PLR0911 - one return per outcome
+    resource: str, placement: Placement, node: str, cluster_nodes: Collection[str]
+) -> Finding:
+    """Check that this node could run a resource, and that a failover would have a target.
 
-
-def judge_resource(cib: Cib, name: str, failed: Collection[str]) -> Iterator[Finding]:
-    """Judges one watched resource; `failed` is what has failed on this node."""
-    check = f"Resource {name}"
-    top = find_top_level(cib.status, name)
-    if top is None:
-        todo = f"pcs resource create {name} {RESOURCE_AGENT} op start timeout=60s monitor"
-        todo += " interval=10s meta multiple-active=block; or correct `resources`"
-        yield failure(check, "the agent watches it, but Pacemaker does not know it", todo)
-        return
-    copies = find_primitives(top, find_group_or_self(cib.status, name))
-    members = list(dict.fromkeys(map(get_base_name, copies)))
-    # Whether that keeps it from running here is the scheduler's answer.
-    for member in sorted(set(members).intersection(failed)):
-        todo = f"find the reason (crm_mon -1), then crm_resource --cleanup --resource {member}"
-        yield note(check, f"{member} has failed on this node", todo)
-    stickiness = cib.get_meta(name, "resource-stickiness")
-    # Without a value it is 1 for a clone.
-    if stickiness == "0" or (not stickiness and top.tag != "clone"):
-        text = "resource-stickiness is 0: the service moves back when a failed node returns"
-        of = _carrier(cib, name, "resource-stickiness") if stickiness else ""
-        todo = f"pcs resource meta {of}" if of else "pcs resource defaults update"
-        yield warning(check, text, f"{todo} resource-stickiness=INFINITY")
-    yield from _kept_from_running(cib, name, copies)
-    yield from _misplaced(cib, name, top)
-    ours = {get_base_name(e) for e in copies if e.get("resource_agent") == RESOURCE_AGENT}
-    if not ours:
-        yield note(check, f"watched as it is, without {RESOURCE_AGENT}")
-    for member in sorted(ours):
-        yield from _our_resource(cib, check, member)
-    for member in members:
-        if member not in ours and top.tag in ("resource", "group"):
-            yield from _restarted_twice(cib, member)
-    yield from _bans(cib, {name, get_base_name(top), *members})
-
-
-def _kept_from_running(cib: Cib, name: str, copies: list[ET.Element]) -> Iterator[Finding]:
-    """Parts that are disabled, blocked or not managed."""
-    check = f"Resource {name}"
-    disabled = {get_base_name(e) for e in copies if e.get("target_role", "").lower() == "stopped"}
-    parts = list(dict.fromkeys(map(get_base_name, copies)))
-    if disabled and parts[0] in disabled:
-        yield failure(check, "its target-role is Stopped", _enable(cib, parts[0]))
-    elif disabled:
-        text = f"{', '.join(sorted(disabled))} is disabled, and what follows it does not run"
-        yield note(check, text, f"{_enable(cib, min(disabled))}, unless that is meant")
-    for part in parts:
-        its = [e for e in copies if get_base_name(e) == part]
-        if any(e.get("blocked") == "true" for e in its):
-            text = f"Pacemaker has blocked {part}: it could not be stopped, or runs more than once"
-            todo = f"look at crm_mon -1, then crm_resource --cleanup --resource {part}"
-            yield failure(check, text, todo)
-        elif any(e.get("managed") == "false" for e in its):
-            text = f"Pacemaker does not manage {'it' if part == name else part}"
-            yield failure(check, text, _manage(cib, part))
-
-
-def _enable(cib: Cib, part: str) -> str:
-    """What to type where it counts: the group may be disabled, and not its member."""
-    of = _carrier(cib, part, "target-role")
-    return f"pcs resource enable {of}" if of else "pcs resource defaults update target-role="
-
-
-def _manage(cib: Cib, part: str) -> str:
-    if cib.get_meta(part, "maintenance").lower() in TRUE_VALUES:
-        name = "maintenance"
-    elif cib.get_meta(part, "is-managed").lower() not in ("", *TRUE_VALUES):
-        name = "is-managed"
-    else:
-        return "end the maintenance of the cluster or of the node that it runs on"
-    if of := _carrier(cib, part, name):
-        return f"crm_resource --resource {of} --meta --delete-parameter {name}"
-    return f"pcs resource defaults update {name}="
-
-
-def _carrier(cib: Cib, resource: str, name: str) -> str:
-    """The resource, group or clone whose own meta attribute counts; "" for the defaults."""
-    where = f"meta_attributes/nvpair[@name='{name}']"
-    for each in reversed(cib.root.findall("configuration/resources//*")):  # the innermost first
-        if each.find(where) is not None and any(e.get("id") == resource for e in each.iter()):
-            return each.get("id", "")
-    return resource if cib.root.find(f"configuration/rsc_defaults/{where}") is None else ""
-
-
-def _missing_limits(cib: Cib, name: str, top: ET.Element) -> Iterator[str]:
-    """What would keep a clone or a bundle to one node, as arguments of `pcs resource`."""
-    outer = get_base_name(top)
-    if top.tag == "clone" and _instances(top) > 1:
-        promoted = cib.get_meta(outer, "promoted-max") or cib.get_meta(outer, "master-max")
-        if top.get("multi_state") != "true":
-            yield f"meta {outer} clone-max=1"
-        elif promoted not in ("", "1"):
-            yield f"meta {outer} promoted-max=1"
-    if top.tag == "bundle" and len(top.findall("replica")) > 1:
-        container = next(iter(cib.root.find(f".//bundle[@id='{outer}']") or ()), None)
-        values = {} if container is None else container.attrib
-        # With promoted replicas only the primitive tells which one is promoted.
-        if values.get("promoted-max", values.get("masters")) != "1" or name == outer:
-            yield f"bundle update {outer} container replicas=1"
-
-
-def _instances(clone: ET.Element) -> int:
-    """How many copies a clone has; those that Pacemaker was told to remove are none."""
-    return sum(
-        child.tag in ("resource", "group")
-        and not any(e.get("orphaned") == "true" for e in child.iter("resource"))
-        for child in clone
+    Args:
+        resource: The name of the watched resource.
+        placement: The scheduler's prediction. An unknown result (None) never passes the check.
+        node: This node's name.
+        cluster_nodes: The names of all nodes except Pacemaker Remote nodes. Empty if unknown.
+    """
+    check = f"Failover of {resource}"
+    reason = placement.reason
+    target = placement.next_node
+    show_cause = (
+        f"Check the constraints and failures. Run: crm_resource --why --resource {resource}"
     )
+    if placement.could_run is False:
+        return failure(check, f"{node} cannot take over {resource}: {reason}", show_cause)
+    if placement.could_run is None:
+        message = f"cannot determine whether {node} could take over {resource}: {reason}"
+        if placement.reason_code is ReasonCode.CLUSTER_TOO_LARGE:
+            return warning(check, message, TEST_WITH_SWITCHOVER)
+        return warning(check, message, "Run the doctor as root while Pacemaker is running.")
+    if target is None:
+        message = f"{node} could run {resource}, but the failover target is unknown: {reason}"
+        return warning(check, message, "Run: corosync-quorumtool -s")
+    if not target:
+        message = f"no node would take over {resource}: {reason}"
+        return failure(check, message, "Run the doctor on the standby nodes to find the cause.")
+    if cluster_nodes and target not in cluster_nodes:
+        message = f"the failover target is {target}, a remote node, which cannot have a floating IP"
+        return failure(check, message, f"Run: pcs constraint location {resource} avoids {target}")
+    return ok(check, f"{node} could run {resource}; the failover target is {target}")
 
 
-def _misplaced(cib: Cib, name: str, top: ET.Element) -> Iterator[Finding]:
-    """A resource on several nodes, or on a remote or guest node, which has no agent."""
-    for limit in _missing_limits(cib, name, top):
-        text = "it runs on several nodes at once: no node is the one that its address belongs to"
-        yield warning(f"Resource {name}", text, f"pcs resource {limit}; or watch another")
-    nodes = {n.get("name", "") for n in cib.status.iterfind("nodes/node[@type='remote']")}
-    found = sorted(nodes & find_assigned_nodes(cib.status, name))
-    if found and top.tag != "bundle":
-        text = f"it runs on {', '.join(found)}, a remote node: no agent reports from there"
-        todo = f"pcs constraint location {name} avoids {found[0]}; or watch another"
-        yield warning(f"Resource {name}", text, todo)
+# Resource configuration
 
 
-def _restarted_twice(cib: Cib, name: str) -> Iterator[Finding]:
-    """A copy that runs on after its node's Corosync died is found when that node comes back."""
-    runs = re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", cib.get_option("dc-version"))
-    if runs and tuple(map(int, runs.groups())) < (2, 1, 3):
-        return  # it knows nothing better, as the doctor says of the version
-    if cib.get_meta(name, "multiple-active") in ("", "stop_start"):
-        text = "when a node returns that still runs it, Pacemaker restarts the good copy too"
-        todo = f"pcs resource meta {name} multiple-active=stop_unexpected"
-        yield warning(f"Resource {name}", text, todo)
+def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -> Iterator[Finding]:
+    """Check the configuration of a watched resource and of the other members of its group.
 
+    Args:
+        cib: A copy of the live CIB.
+        resource: The name of the watched resource.
+        failed_resources: The names of all resources that have failed on this node.
 
-def _our_resource(cib: Cib, check: str, name: str) -> Iterator[Finding]:
-    if cib.get_meta(name, "multiple-active") != "block":
-        text = "at the heal of a partition Pacemaker may restart or move the healthy copy"
-        yield warning(check, text, f"pcs resource update {name} meta multiple-active=block")
-    operations = _operations(cib, name)
-    if "start" not in operations:
-        text = "Pacemaker would start it nowhere now, so the timeout of its start is not known"
-        yield note(check, text, "run doctor again once it can")
+    Raises:
+        CommandError: A Pacemaker command failed.
+    """
+    check = f"Resource {resource}"
+    # The outermost group, clone or bundle that contains the resource, or the resource itself.
+    top_level = find_top_level(cib.status, resource)
+    if top_level is None:
+        message = f"the `resources` setting lists {resource}, but Pacemaker has no such resource"
+        remediation = (
+            f"Run: pcs resource create {resource} {RESOURCE_AGENT} op start timeout=60s monitor"
+            " interval=10s meta multiple-active=block"
+        )
+        yield failure(check, message, remediation)
         return
-    yield _start(check, name, _seconds(operations["start"], "timeout"))
-    interval = _seconds(operations.get("monitor", {}), "interval")
-    if not 0 < interval <= _LONGEST_INTERVAL_SECONDS:
-        text = f"its monitor's interval is {f'{interval:g}s' if interval else 'not set'}"
-        yield warning(check, text, f"pcs resource update {name} op monitor interval=10s")
+    members = _find_members(cib, resource, top_level)
+    # A past failure is only a note. `check_placement` reports whether it prevents a failover.
+    for member in sorted(set(members).intersection(failed_resources)):
+        remediation = f"Fix the cause first. Then run: crm_resource --cleanup --resource {member}"
+        yield note(check, f"{member} has failed on this node", remediation)
+    yield from _check_stickiness(cib, resource, top_level)
+    yield from _check_enabled(cib, check, members)
+    yield from _check_managed(cib, check, members)
+    yield from _check_runs_on_one_cluster_node(cib, resource, top_level)
+
+    ip_resources = {
+        member
+        for member, instances in members.items()
+        if any(instance.get("resource_agent") == RESOURCE_AGENT for instance in instances)
+    }
+    if not ip_resources:
+        yield note(check, f"the floating IP follows {resource} without {RESOURCE_AGENT}")
+    for member in sorted(ip_resources):
+        yield from _check_ip_resource(cib, check, member)
+    for member in members:
+        if member not in ip_resources and top_level.tag in ("resource", "group"):
+            yield from _check_service_multiple_active(cib, member)
+    yield from _check_constraints(cib, {resource, get_base_name(top_level), *members})
 
 
-def _operations(cib: Cib, name: str) -> dict[str, Mapping[str, str]]:
-    """What the scheduler gives to each operation if a resource moves; empty if it could not."""
-    for after in cib.simulate(find_assigned_nodes(cib.status, name)):
-        found: dict[str, Mapping[str, str]] = {}
-        for action in after.read_graph().iter("rsc_op"):
-            task, values = action.get("operation", ""), action.find("attributes")
-            if values is None or name not in map(get_base_name, action.iterfind("primitive")):
+def _find_members(cib: Cib, resource: str, top_level: ET.Element) -> dict[str, list[ET.Element]]:
+    """Map the name of each primitive in the resource's group to its `crm_mon` elements.
+
+    The names are in the group's order, and a cloned primitive has one element per instance. A
+    primitive outside a group is the only member.
+    """
+    members: dict[str, list[ET.Element]] = {}
+    for instance in find_primitives(top_level, find_group_or_self(cib.status, resource)):
+        members.setdefault(get_base_name(instance), []).append(instance)
+    return members
+
+
+def _check_stickiness(cib: Cib, resource: str, top_level: ET.Element) -> Iterator[Finding]:
+    configured = cib.get_meta(resource, "resource-stickiness")
+    pacemaker_default = "1" if top_level.tag == "clone" else "0"
+    stickiness = configured or pacemaker_default
+    if stickiness != "0":
+        return
+    owner = _find_attribute_owner(cib, resource, "resource-stickiness") if configured else ""
+    command = f"pcs resource meta {owner}" if owner else "pcs resource defaults update"
+    message = "resource-stickiness is 0, so the service moves back when a failed node returns"
+    yield warning(f"Resource {resource}", message, f"Run: {command} resource-stickiness=INFINITY")
+
+
+def _check_enabled(
+    cib: Cib, check: str, members: Mapping[str, list[ET.Element]]
+) -> Iterator[Finding]:
+    """Check for disabled members. If the first member is disabled, the whole group is stopped."""
+    disabled = sorted(
+        member
+        for member, instances in members.items()
+        if any(instance.get("target_role", "").lower() == "stopped" for instance in instances)
+    )
+    if not disabled:
+        return
+    first_member = next(iter(members))
+    if first_member in disabled:
+        message = f"{first_member} is disabled: its target-role is Stopped"
+        yield failure(check, message, f"Run: {_build_enable_command(cib, first_member)}")
+    else:
+        message = f"{', '.join(disabled)} is disabled, so later members of the group do not run"
+        command = _build_enable_command(cib, disabled[0])
+        yield note(check, message, f"If this is unintended, run: {command}")
+
+
+def _build_enable_command(cib: Cib, resource: str) -> str:
+    """Return the command that removes `target-role` where it is set, which may be the group."""
+    if owner := _find_attribute_owner(cib, resource, "target-role"):
+        return f"pcs resource enable {owner}"
+    return "pcs resource defaults update target-role="
+
+
+def _check_managed(
+    cib: Cib, check: str, members: Mapping[str, list[ET.Element]]
+) -> Iterator[Finding]:
+    """Check for blocked or unmanaged members, which Pacemaker does not move."""
+    for member, instances in members.items():
+        if any(instance.get("blocked") == "true" for instance in instances):
+            message = f"{member} is blocked: it failed to stop, or it is active on multiple nodes"
+            remediation = (
+                f"Fix the cause first. Then run: crm_resource --cleanup --resource {member}"
+            )
+            yield failure(check, message, remediation)
+        elif any(instance.get("managed") == "false" for instance in instances):
+            message = f"Pacemaker does not manage {member}"
+            yield failure(check, message, _build_unmanaged_remediation(cib, member))
+
+
+def _build_unmanaged_remediation(cib: Cib, resource: str) -> str:
+    if cib.get_meta(resource, "maintenance").lower() in TRUE_VALUES:
+        attribute = "maintenance"
+    elif cib.get_meta(resource, "is-managed").lower() not in ("", *TRUE_VALUES):
+        attribute = "is-managed"
+    else:
+        return f"End maintenance mode for the cluster or for the node that runs {resource}."
+    if owner := _find_attribute_owner(cib, resource, attribute):
+        return f"Run: crm_resource --resource {owner} --meta --delete-parameter {attribute}"
+    return f"Run: pcs resource defaults update {attribute}="
+
+
+def _find_attribute_owner(cib: Cib, resource: str, attribute: str) -> str:
+    """Return the ID of the primitive, group or clone that sets a resource's meta attribute.
+
+    The result is "" if the value comes from the resource defaults. If the source is not found,
+    the result is the resource itself.
+    """
+    nvpair_path = f"meta_attributes/nvpair[@name='{attribute}']"
+    # The innermost value takes precedence, and reverse document order visits it first.
+    for element in reversed(cib.root.findall("configuration/resources//*")):
+        sets_attribute = element.find(nvpair_path) is not None
+        if sets_attribute and any(inner.get("id") == resource for inner in element.iter()):
+            return element.get("id", "")
+    if cib.root.find(f"configuration/rsc_defaults/{nvpair_path}") is not None:
+        return ""
+    return resource
+
+
+def _check_runs_on_one_cluster_node(
+    cib: Cib, resource: str, top_level: ET.Element
+) -> Iterator[Finding]:
+    """Check that a resource runs neither on multiple nodes nor on a remote or guest node."""
+    check = f"Resource {resource}"
+    condition = "If the agent should watch this resource"
+    if command := _build_instance_limit_command(cib, resource, top_level):
+        message = f"{resource} runs on multiple nodes, but its floating IP can follow only one"
+        yield warning(check, message, f"{condition}, run: {command}")
+    remote_nodes = {
+        node.get("name", "") for node in cib.status.iterfind("nodes/node[@type='remote']")
+    }
+    hosts = sorted(remote_nodes & find_assigned_nodes(cib.status, resource))
+    # Every bundle replica is a guest node, but the agent on its host reports it.
+    if hosts and top_level.tag != "bundle":
+        message = f"{resource} runs on {', '.join(hosts)}, a remote node, which has no agent"
+        command = f"pcs constraint location {resource} avoids {hosts[0]}"
+        yield warning(check, message, f"{condition}, run: {command}")
+
+
+def _build_instance_limit_command(cib: Cib, resource: str, top_level: ET.Element) -> str:
+    """Return the command that limits a clone or bundle to one active node, or "" if not needed."""
+    top_id = get_base_name(top_level)
+    if top_level.tag == "clone" and _count_instances(top_level) > 1:
+        is_promotable = top_level.get("multi_state") == "true"
+        if not is_promotable:
+            return f"pcs resource meta {top_id} clone-max=1"
+        max_promoted = cib.get_meta(top_id, "promoted-max") or cib.get_meta(top_id, "master-max")
+        if max_promoted not in ("", "1"):
+            return f"pcs resource meta {top_id} promoted-max=1"
+    if top_level.tag == "bundle" and len(top_level.findall("replica")) > 1:
+        container = cib.root.find(f".//bundle[@id='{top_id}']/*")  # <docker> or <podman>
+        options = {} if container is None else container.attrib
+        has_one_promoted = options.get("promoted-max", options.get("masters")) == "1"
+        # Only the bundle's primitive shows which replica is promoted, so watching the bundle
+        # itself does not identify one node.
+        if not has_one_promoted or resource == top_id:
+            return f"pcs resource bundle update {top_id} container replicas=1"
+    return ""
+
+
+def _count_instances(clone: ET.Element) -> int:
+    """Count a clone's instances, except for orphans, which Pacemaker is about to remove."""
+    count = 0
+    for child in clone:
+        is_orphan = any(primitive.get("orphaned") == "true" for primitive in child.iter("resource"))
+        if child.tag in ("resource", "group") and not is_orphan:
+            count += 1
+    return count
+
+
+def _check_ip_resource(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
+    """Check the options and operations of a primitive that uses `RESOURCE_AGENT`."""
+    run_update = f"Run: pcs resource update {resource}"
+    if cib.get_meta(resource, "multiple-active") != "block":
+        message = f"when a partition heals, Pacemaker may restart or move the healthy {resource}"
+        yield warning(check, message, f"{run_update} meta multiple-active=block")
+    operations = _simulate_failover_operations(cib, resource)
+    if not operations:
+        message = f"the start timeout was not checked because no node could take over {resource}"
+        yield note(check, message, "Run the doctor again when a standby node is available.")
+        return
+    yield _check_start_timeout(check, resource, _get_seconds(operations["start"], "timeout"))
+    interval_seconds = _get_seconds(operations.get("monitor", {}), "interval")
+    if not 0 < interval_seconds <= _MAX_MONITOR_INTERVAL_SECONDS:
+        interval = f"{interval_seconds:g}s" if interval_seconds else "not set"
+        message = f"the monitor interval is {interval}"
+        yield warning(check, message, f"{run_update} op monitor interval=10s")
+
+
+def _simulate_failover_operations(cib: Cib, resource: str) -> dict[str, Mapping[str, str]]:
+    """Simulate the failure of the resource's node, and return the operations that would follow.
+
+    Returns:
+        The effective attributes of each operation, by name, in the transition that starts the
+        resource. The result is empty if no transition starts it.
+    """
+    for next_cib in cib.simulate(find_assigned_nodes(cib.status, resource)):
+        operations: dict[str, Mapping[str, str]] = {}
+        for action in next_cib.read_graph().iter("rsc_op"):
+            attributes = action.find("attributes")
+            targets = [get_base_name(primitive) for primitive in action.iterfind("primitive")]
+            if attributes is None or resource not in targets:
                 continue
-            # A probe is a monitor without an interval.
-            if task != "monitor" or _seconds(values.attrib, "interval"):
-                found[task] = values.attrib
-        if "start" in found:
-            return found
+            operation = action.get("operation", "")
+            is_probe = operation == "monitor" and not _get_seconds(attributes.attrib, "interval")
+            if not is_probe:
+                operations[operation] = attributes.attrib
+        if "start" in operations:
+            return operations
     return {}
 
 
-def _start(check: str, name: str, seconds: float) -> Finding:
-    todo, timeout = f"pcs resource update {name} op start timeout=60s", f"{seconds:g}s"
-    if seconds < LEAST_START_TIMEOUT_SECONDS:
-        text = f"its start's timeout is {timeout}: it gives up before the arbiter has decided"
-        return failure(check, text, todo)
-    if seconds < START_TIMEOUT_SECONDS:
-        text = f"its start's timeout is {timeout}: enough for a grant, but a move that cuts this"
-        return warning(check, f"{text} node's own way to AWS takes longer", todo)
-    return ok(check, f"start timeout {timeout}")
+def _get_seconds(operation_attributes: Mapping[str, str], name: str) -> float:
+    """Return an operation's "timeout" or "interval" in seconds, or 0 if it is not set."""
+    milliseconds = operation_attributes.get(f"CRM_meta_{name}", "")
+    return int(milliseconds) / 1000 if milliseconds.isdigit() else 0.0
 
 
-def _seconds(operation: Mapping[str, str], name: str) -> float:
-    """What the scheduler gives to the executor, always in milliseconds."""
-    text = operation.get(f"CRM_meta_{name}", "")
-    return int(text) / 1000 if text.isdigit() else 0.0
+def _check_start_timeout(check: str, resource: str, timeout_seconds: float) -> Finding:
+    message = f"the start timeout is {timeout_seconds:g}s"
+    remediation = f"Run: pcs resource update {resource} op start timeout=60s"
+    if timeout_seconds < MIN_START_TIMEOUT_SECONDS:
+        message += ", so a start can time out before the arbiter decides"
+        return failure(check, message, remediation)
+    if timeout_seconds < START_TIMEOUT_SECONDS:
+        message += ", which is too short if the move interrupts this node's connection to AWS"
+        return warning(check, message, remediation)
+    return ok(check, message)
 
 
-def _bans(cib: Cib, names: set[str]) -> Iterator[Finding]:
-    """Constraints that keep a resource off a node, and what a move by hand left behind."""
+def _check_service_multiple_active(cib: Cib, resource: str) -> Iterator[Finding]:
+    """Check `multiple-active` of a resource that runs together with the floating IP.
+
+    If Corosync crashes on a node, the resource keeps running there. When that node rejoins,
+    Pacemaker finds the resource active on two nodes, and by default stops it on both.
+    """
+    if match := re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", cib.get_option("dc-version")):
+        version = tuple(int(part) for part in match.groups())
+        if version < STOP_UNEXPECTED_MIN_VERSION:
+            return  # This version has no better option, which the version check reports.
+    if cib.get_meta(resource, "multiple-active") in ("", "stop_start"):
+        message = (
+            f"if a node rejoins while still running {resource}, Pacemaker also restarts the"
+            " healthy instance"
+        )
+        remediation = f"Run: pcs resource meta {resource} multiple-active=stop_unexpected"
+        yield warning(f"Resource {resource}", message, remediation)
+
+
+def _check_constraints(cib: Cib, resources: set[str]) -> Iterator[Finding]:
+    """Report the bans of these resources, and constraints that remain from a manual move."""
     check = "Pacemaker constraints"
     for ban in cib.status.iterfind("bans/ban"):
-        name, node = ban.get("resource", "?"), ban.get("node", "?")
-        constraint = _constraint_of(cib, ban.get("id", "?"))
-        if name in names and constraint != OUTVOTED_CONSTRAINT:  # which nobody should delete
-            role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
-            text = f"{constraint} keeps {role}{name} off {node}"
-            if constraint.startswith("cli-ban"):
-                text += ", left by a move by hand"
-                yield warning(check, text, f"crm_resource --clear --resource {name}")
-            else:
-                yield note(check, text, f"pcs constraint delete {constraint}, unless that is meant")
+        resource = ban.get("resource", "?")
+        constraint_id = _find_constraint_id(cib, ban.get("id", "?"))
+        # The quorum device needs its constraint, so never suggest deleting it.
+        if resource not in resources or constraint_id == OUTVOTED_CONSTRAINT:
+            continue
+        role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
+        message = f"{constraint_id} bans {role}{resource} from {ban.get('node', '?')}"
+        if constraint_id.startswith("cli-ban"):
+            message += " and remains from a manual move"
+            yield warning(check, message, f"Run: crm_resource --clear --resource {resource}")
+        else:
+            remediation = f"If this is unintended, run: pcs constraint delete {constraint_id}"
+            yield note(check, message, remediation)
     for location in cib.root.iterfind("configuration/constraints/rsc_location"):
-        name, left = location.get("rsc", "?"), location.get("id", "")
-        if name in names and left.startswith("cli-prefer"):
-            text = f"a move by hand left the constraint {left}"
-            yield warning(check, text, f"crm_resource --clear --resource {name}")
+        resource = location.get("rsc", "?")
+        constraint_id = location.get("id", "")
+        if resource in resources and constraint_id.startswith("cli-prefer"):
+            message = f"the constraint {constraint_id} remains from a manual move"
+            yield warning(check, message, f"Run: crm_resource --clear --resource {resource}")
 
 
-def _constraint_of(cib: Cib, shown: str) -> str:
-    """The constraint's id; of one with rules `crm_mon` shows the rule's."""
-    around = cib.root.find(f"configuration/constraints/rsc_location/rule[@id='{shown}']/..")
-    return shown if around is None else around.get("id", shown)
+def _find_constraint_id(cib: Cib, ban_id: str) -> str:
+    """Return a ban's constraint ID. For a rule-based constraint, `crm_mon` shows the rule's ID."""
+    constraint = cib.root.find(f"configuration/constraints/rsc_location/rule[@id='{ban_id}']/..")
+    return ban_id if constraint is None else constraint.get("id", ban_id)
 
 
-ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
-_NAME, _DEFAULT_SOCKET = "/eip-agent-alert", Settings.socket
-_ALERT_CHECK = "Pacemaker alert"
-_WANTED = ("nodes", "resources")
-_FALSE = ("false", "no", "off", "0", "n")
+# Alert configuration
 
 
-def judge_alerts(alerts: ET.Element | None, socket: str) -> Finding:
-    """Judges the CIB's section `alerts`; `socket` is the path of the agent's.
+def check_alerts(alerts: ET.Element | None, socket_path: str) -> Finding:
+    """Check that at least one Pacemaker alert notifies the agent of changes.
 
-    One alert that reaches the agent is enough; otherwise the best of ours says what is wrong.
+    Args:
+        alerts: The CIB's `alerts` section, or None if the CIB has none.
+        socket_path: The path of the agent's socket.
     """
-    ours = [a for a in alerts or () if a.tag == "alert" and a.get("path", "").endswith(_NAME)]
-    found = [_judge(alert, socket) for alert in ours]
-    if not found:
-        text = "no alert tells the agent of changes: it sees them seconds later, when it looks"
-        return warning(_ALERT_CHECK, text, f"pcs alert create id=eip-agent path={ALERT_AGENT}")
-    return min(found, key=lambda finding: finding.level == "warning")
+    findings = [
+        _check_alert(alert, socket_path)
+        for alert in alerts or ()
+        if alert.tag == "alert" and alert.get("path", "").endswith("/eip-agent-alert")
+    ]
+    if not findings:
+        message = "no alert notifies the agent, so it detects changes only at its next poll"
+        remediation = f"Run: pcs alert create id=eip-agent path={ALERT_AGENT}"
+        return warning(_ALERT_CHECK, message, remediation)
+    working_alerts = [finding for finding in findings if finding.level != "warning"]
+    return working_alerts[0] if working_alerts else findings[0]
 
 
-def _judge(alert: ET.Element, socket: str) -> Finding:
-    name = alert.get("id", "?")
-    for text, todo in _faults(alert, name, socket):
-        return warning(
-            _ALERT_CHECK, f"{text}: the agent sees changes seconds later, when it looks", todo
-        )
-    if not alert.findall("recipient") and socket != _DEFAULT_SOCKET:
-        text = f"{name} tells {_DEFAULT_SOCKET}, but the agent's socket is {socket}"
-        return note(_ALERT_CHECK, text, f"pcs alert recipient add {name} value={socket}")
-    return ok(_ALERT_CHECK, f"{name} tells the agent of each change at once")
+def _check_alert(alert: ET.Element, socket_path: str) -> Finding:
+    alert_id = alert.get("id", "?")
+    problem = _find_alert_problem(alert) or _find_recipient_problem(alert, socket_path)
+    if problem:
+        description, command = problem
+        message = f"alert {alert_id} {description}; the agent detects changes only at its next poll"
+        return warning(_ALERT_CHECK, message, f"Run: {command}")
+    if not alert.findall("recipient") and socket_path != _DEFAULT_SOCKET:
+        message = f"alert {alert_id} notifies {_DEFAULT_SOCKET}, but the agent uses {socket_path}"
+        remediation = f"Run: pcs alert recipient add {alert_id} value={socket_path}"
+        return note(_ALERT_CHECK, message, remediation)
+    return ok(_ALERT_CHECK, f"alert {alert_id} notifies the agent of each change immediately")
 
 
-def _faults(alert: ET.Element, name: str, socket: str) -> Iterator[tuple[str, str]]:
-    """What keeps an alert from the agent, and its remedy; the weightiest first."""
+def _find_alert_problem(alert: ET.Element) -> tuple[str, str] | None:
+    """Return (description, command to fix it) for the alert's most serious problem, or None."""
+    alert_id = alert.get("id", "?")
     path = alert.get("path", "")
     if path != ALERT_AGENT and not os.access(path, os.X_OK):
-        text = f"{name} runs {path}, which cannot be run on this node"
-        yield text, f"pcs alert update {name} path={ALERT_AGENT}"
-    if _is_off(alert):
-        yield f"{name} is switched off", f"pcs alert update {name} meta enabled=true"
-    if left_out := _left_out(alert.find("select")):
-        text = f"{name} leaves out alerts of {' and '.join(left_out)}"
-        yield text, f"cibadmin --delete --xpath \"//alert[@id='{name}']/select\""
+        description = f"runs {path}, which is not executable on this node"
+        return description, f"pcs alert update {alert_id} path={ALERT_AGENT}"
+    if _is_disabled(alert):
+        return "is disabled", f"pcs alert update {alert_id} meta enabled=true"
+    selected = {element.tag for element in alert.iterfind("select/*")}
+    missing = [kind for kind in _REQUIRED_ALERT_KINDS if f"select_{kind}" not in selected]
+    if selected and missing:  # An alert without a filter receives all required kinds.
+        description = f"filters out events for {' and '.join(missing)}"
+        return description, f"cibadmin --delete --xpath \"//alert[@id='{alert_id}']/select\""
+    return None
+
+
+def _find_recipient_problem(alert: ET.Element, socket_path: str) -> tuple[str, str] | None:
+    """Return (description, command to fix it) if the alert has recipients but none of them works.
+
+    The alert agent treats a recipient's value as the path of the agent's socket.
+    """
     recipients = alert.findall("recipient")
-    if any(r.get("value") == socket and not _is_off(r) for r in recipients):
-        return
-    for recipient in recipients:
-        value, identity = recipient.get("value", ""), recipient.get("id", "?")
-        if value == socket:
-            text = f"{name} has the recipient {value}, which is switched off"
-            yield text, f"pcs alert recipient update {identity} meta enabled=true"
-        else:
-            text = f"{name} has the recipient {value!a}, which is taken for the agent's socket"
-            yield text, f"pcs alert recipient remove {identity}; it needs an alert of its own"
+    enabled_values = [
+        recipient.get("value") for recipient in recipients if not _is_disabled(recipient)
+    ]
+    if not recipients or socket_path in enabled_values:
+        return None
+    value = recipients[0].get("value", "")
+    recipient_id = recipients[0].get("id", "?")
+    if value == socket_path:
+        description = f"has the recipient {value}, which is disabled"
+        return description, f"pcs alert recipient update {recipient_id} meta enabled=true"
+    description = (
+        f"has the recipient {value!a}, which is not the agent's socket and needs its own alert"
+    )
+    return description, f"pcs alert recipient remove {recipient_id}"
 
 
-def _left_out(select: ET.Element | None) -> list[str]:
-    """What a filter keeps back of what the agent wants to know; without one all of it is told."""
-    if select is None or not len(select):
-        return []
-    return [kind for kind in _WANTED if select.find(f"select_{kind}") is None]
-
-
-def _is_off(element: ET.Element) -> bool:
-    pairs = element.iterfind("meta_attributes/nvpair")
-    return any(p.get("name") == "enabled" and p.get("value", "").lower() in _FALSE for p in pairs)
+def _is_disabled(alert_or_recipient: ET.Element) -> bool:
+    nvpairs = alert_or_recipient.iterfind("meta_attributes/nvpair[@name='enabled']")
+    return any(nvpair.get("value", "").lower() in _FALSE_VALUES for nvpair in nvpairs)

@@ -44,7 +44,12 @@ from eip_agent.pacemaker.crm_mon import (
     parse_crm_mon,
 )
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
-from eip_agent.tools.doctor.cluster import SYNC_TIMEOUT, TWO_NODES, UNIT, without_vote
+from eip_agent.tools.doctor.cluster import (
+    QDEVICE_SYNC_TIMEOUT_MS,
+    QDEVICE_UNIT_PATH,
+    TWO_NODES,
+    find_nodes_without_device_vote,
+)
 from eip_agent.tools.setup.plan import (
     MAINTENANCE_MODE_XPATH,
     Command,
@@ -308,7 +313,7 @@ _DEVICE_SECTION = [
     "device {",
     f"  model: {QDEVICE_MODEL}",
     "  votes: 1",
-    f"  sync_timeout: {SYNC_TIMEOUT}",
+    f"  sync_timeout: {QDEVICE_SYNC_TIMEOUT_MS}",
     "}",
 ]
 _REPLACED_QUORUM_OPTIONS = re.compile(
@@ -392,7 +397,7 @@ class QuorumDeviceSetup(Setup):
         unit_draft = Path(self._temp_dir, "unit")
         unit_draft.write_text(PLACEHOLDER_UNIT)
         # corosync.conf is not copied to the other node, because each node needs the unit first.
-        commands = [["install", "-m", "644", str(unit_draft), UNIT]]
+        commands = [["install", "-m", "644", str(unit_draft), QDEVICE_UNIT_PATH]]
         commands += self._plan_conf_update(old_conf, new_conf) + _RELOAD_COMMANDS + cib_commands
         preamble = _format_diff(old_conf, new_conf)
         if options.get(get_fencing_option_name(cib.status)) == "true":
@@ -421,7 +426,7 @@ class QuorumDeviceSetup(Setup):
 
         commands.append(build_shell_command(self._shell, "sync_corosync_conf"))
         if _has_placeholder_unit():
-            commands.append(["rm", UNIT])
+            commands.append(["rm", QDEVICE_UNIT_PATH])
         commands += _RELOAD_COMMANDS
         return Plan(final_commands=commands, preamble=_format_diff(old_conf, new_conf))
 
@@ -497,7 +502,7 @@ def _check_both_nodes_vote() -> None:
         OtherNodeError: Only the other node's agent does not cast the vote.
         CommandError: This node's agent does not cast the vote, or the other node is unreachable.
     """
-    nodes = without_vote(_read_quorum_status())
+    nodes = find_nodes_without_device_vote(_read_quorum_status())
     if not nodes:
         return
     names = " and ".join(nodes)
@@ -531,7 +536,7 @@ def _is_qdevice_loaded() -> bool:
 
 def _has_placeholder_unit() -> bool:
     """Return True if corosync-qdevice.service is the unit that setup installed."""
-    path = Path(UNIT)
+    path = Path(QDEVICE_UNIT_PATH)
     return path.is_file() and path.read_text("latin-1") == PLACEHOLDER_UNIT
 
 
