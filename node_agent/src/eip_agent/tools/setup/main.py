@@ -151,7 +151,7 @@ class Setup:
             cib=cib.root,
             resources=self._settings.resources,
             addresses=status.get("addresses", {}),
-            shell=self._shell,
+            cluster_shell=self._shell,
             default_nic=_find_default_nic(),
             options=dict(self._arguments.option),
             cluster_id=self._settings.cluster_id,

@@ -338,8 +338,12 @@ class Planner:
         Raises:
             SetupError: The cluster is in a maintenance mode that setup did not enable.
         """
-        enable = build_shell_command(self.builder.shell, "set_maintenance_mode", value="true")
-        disable = build_shell_command(self.builder.shell, "set_maintenance_mode", value="false")
+        enable = build_shell_command(
+            self.builder.cluster_shell, "set_maintenance_mode", value="true"
+        )
+        disable = build_shell_command(
+            self.builder.cluster_shell, "set_maintenance_mode", value="false"
+        )
         commands = []
         if not marker:
             if is_in_maintenance_mode(self.builder.cib):
@@ -394,7 +398,7 @@ class CommandBuilder:
         resources: The IDs of the IP resources.
         addresses: The floating IP of each resource, from the agent's status response. The builder
             and the planner read `address`, `allocation_id`, `private_ip_index` and `active_node`.
-        shell: The cluster shell, `pcs` or `crm`.
+        cluster_shell: `pcs` or `crm`.
         default_nic: The network interface of this node's default route, or "" if there is none.
         options: The parameters from `--option`, for local resources or for stock agents.
         cluster_id: The arbiter's name for the cluster, for use in messages.
@@ -403,7 +407,7 @@ class CommandBuilder:
     cib: ET.Element
     resources: Sequence[str]
     addresses: Mapping[str, Mapping[str, Any]]
-    shell: str
+    cluster_shell: str
     default_nic: str = ""
     options: Mapping[str, str] = field(default_factory=dict)
     cluster_id: str = ""
@@ -747,7 +751,7 @@ class CommandBuilder:
         return self.cib.findall(f"configuration/alerts/alert[@path='{ALERT_AGENT}']")
 
     def _build(self, action: str, **fields: str | list[str]) -> Command:
-        return build_shell_command(self.shell, action, **fields)
+        return build_shell_command(self.cluster_shell, action, **fields)
 
 
 # Properties of the cluster, of resources and of floating IPs
