@@ -83,10 +83,8 @@ def main() -> None:
 
 def acquire_lock() -> None:
     """Wait until no other installer is running. The lock is held until this process exits."""
-    lock_fd, deadline = (
-        os.open(LOCK_PATH, os.O_CREAT, 0o600),
-        time.monotonic() + LOCK_TIMEOUT_SECONDS,
-    )
+    lock_fd = os.open(LOCK_PATH, os.O_CREAT, 0o600)
+    deadline = time.monotonic() + LOCK_TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         try:
             return fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
