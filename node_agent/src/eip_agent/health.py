@@ -1,11 +1,20 @@
-"""Local health checks of systemd units, TCP ports and HTTP endpoints."""
+"""Local health checks of systemd units, TCP ports and HTTP endpoints.
+
+The node is red (unhealthy) while any check is failing, and green otherwise. `HealthMonitor` writes
+that value to the cluster manager, which can then move resources off a red node.
+
+To add a kind of check:
+
+1. Write a function like `check_tcp`, and add a loop for it to `build_checks`.
+2. Add a field to `config.Settings`, and include it wherever `health_tcp` is used.
+3. Document the setting in eip-agent.conf and its man page.
+"""
 
 from __future__ import annotations
 
 import logging
 import socket
 import time
-from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import Callable, Optional, Protocol
@@ -17,16 +26,21 @@ from eip_agent.system import HttpHeadReader, run_command
 
 logger = Logger(__name__)
 
-GREEN, RED = "green", "red"
-_ASK_AGAIN_SECONDS, _IDLE_SECONDS = 5.0, 3600.0
+GREEN = "green"
+RED = "red"
 
+_READ_RETRY_SECONDS = 5.0
+"""Delay before retrying a failed read of the stored health, for example during boot."""
+_IDLE_SECONDS = 3600.0
+"""Interval between runs if no checks are configured, so that the thread stays idle."""
 _MAX_RESPONSE_HEAD_BYTES = 65536
-
-_ACTIVE, _NOT_ACTIVE = 0, (3, 4)
-"""How `systemctl is-active` ends: 4 for a unit that there is not. Without systemd it ends by 1."""
+"""Limit on the bytes read from an HTTP server, in case its response never ends."""
+_UNIT_ACTIVE_EXIT_CODE = 0
+_UNIT_INACTIVE_EXIT_CODES = (3, 4)
+"""`systemctl is-active` exits with 3 for an inactive unit and with 4 for an unknown unit."""
 
 Check = Callable[[float], Optional[bool]]
-"""One check: takes the seconds it may last, tells whether all is well; None if it could not ask."""
+"""A check takes a timeout in seconds. It returns whether it passed, or None if it cannot run."""
 
 
 class HealthOutput(Protocol):
@@ -43,126 +57,140 @@ class HealthOutput(Protocol):
 
 
 class Hysteresis:
-    """What a check's outcomes amount to: red after so many bad ones in a row, green after good."""
+    """The state of one check, which changes only after several consecutive results.
+
+    Args:
+        failures: Consecutive failures that turn a green check red.
+        successes: Consecutive successes that turn a red check green.
+        red: Whether the check is initially red.
+    """
 
     def __init__(self, failures: int, successes: int, *, red: bool) -> None:
-        self._needed = {True: failures, False: successes}
-        self._against = 0
+        self._failure_threshold = failures
+        self._success_threshold = successes
+        self._streak = 0  # Consecutive results that contradict the current state.
         self.red = red
 
-    def take(self, *, good: bool) -> bool:
-        """Takes one outcome in; tells whether the judgement changed."""
-        if good is not self.red:
-            self._against = 0
+    def record(self, *, passed: bool) -> bool:
+        """Record one result, and return True if the state changed."""
+        confirms_state = not passed if self.red else passed
+        if confirms_state:
+            self._streak = 0
             return False
-        self._against += 1
-        if self._against < self._needed[not self.red]:
+        self._streak += 1
+        threshold = self._success_threshold if self.red else self._failure_threshold
+        if self._streak < threshold:
             return False
-        self.red, self._against = not self.red, 0
+        self.red, self._streak = not self.red, 0
         return True
 
 
 class HealthMonitor:
-    """Runs the configured checks one after the other, and tells Pacemaker the outcome."""
+    """Runs the configured checks in sequence and writes the node's health to the output."""
 
     def __init__(self, settings: Settings, output: HealthOutput) -> None:
         self._settings, self._output = settings, output
-        self._checks = checks(settings)
-        self._judged: dict[str, Hysteresis] = {}
-        self._begun = False
-        self._unasked: set[str] = set()
+        self._checks = build_checks(settings)
+        self._states: dict[str, Hysteresis] = {}
+        self._initialized = False
+        self._unavailable_checks: set[str] = set()
 
     @property
     def failing(self) -> list[str]:
-        """The checks that make this node red."""
-        return [name for name, judged in self._judged.items() if judged.red]
+        """The names of the checks that are red."""
+        return [name for name, state in self._states.items() if state.red]
 
     def step(self) -> float:
-        """Checks everything once; returns the seconds until the next time."""
-        if not self._begun and not self._begin():
-            return _ASK_AGAIN_SECONDS
+        """Run every check once, and return the seconds until the next run."""
+        if not self._initialized and not self._restore_state():
+            return _READ_RETRY_SECONDS
         for name, check in self._checks.items():
-            good = check(self._settings.health_timeout_seconds)
-            self._note_unasked(name, unasked=good is None)
-            if good is None:
-                continue  # what is missing is no evidence: the judgement stands
-            if self._judged[name].take(good=good):
-                level = NOTICE if good else logging.WARNING
-                logger.log(level, "Health check state changed", check=name, healthy=good)
+            passed = check(self._settings.health_timeout_seconds)
+            if passed is None:
+                # A check that cannot run is no evidence of a failure. Log only the first attempt.
+                if name not in self._unavailable_checks:
+                    logger.warning(
+                        "Cannot run health check; keeping its previous state", check=name
+                    )
+                self._unavailable_checks.add(name)
+                continue
+            self._unavailable_checks.discard(name)
+            if self._states[name].record(passed=passed):
+                level = NOTICE if passed else logging.WARNING
+                logger.log(level, "Health check state changed", check=name, healthy=passed)
         if not self._checks:
             return _IDLE_SECONDS
         self._output.write(RED if self.failing else GREEN)
         return self._settings.health_seconds
 
-    def _note_unasked(self, name: str, *, unasked: bool) -> None:
-        if unasked and name not in self._unasked:
-            logger.warning("Cannot run health check; keeping its previous state", check=name)
-        (self._unasked.add if unasked else self._unasked.discard)(name)
+    def _restore_state(self) -> bool:
+        """Initialize every check from the stored health. Return False if the read fails.
 
-    def _begin(self) -> bool:
-        """Goes on from what Pacemaker remembers of an earlier agent here, once it answers.
-
-        A node that was red must not be called well for want of an answer.
+        Assuming green instead would make a red node look healthy whenever its agent restarts.
         """
         previous = self._output.read()
         if previous is None:
             return False
-        self._begun = True
+        self._initialized = True
         red = previous == RED
-        needed = self._settings.health_failures, self._settings.health_successes
-        self._judged = {name: Hysteresis(*needed, red=red) for name in self._checks}
+        thresholds = self._settings.health_failures, self._settings.health_successes
+        self._states = {name: Hysteresis(*thresholds, red=red) for name in self._checks}
         if not self._checks and previous:
+            # All checks were removed from the configuration, so the stored value is obsolete.
             self._output.delete()
         return True
 
 
-def checks(settings: Settings) -> dict[str, Check]:
-    """The configured checks by a name for people."""
-    found: dict[str, Check] = {}
+def build_checks(settings: Settings) -> dict[str, Check]:
+    """Return the configured checks, keyed by the name that appears in logs and reports."""
+    checks: dict[str, Check] = {}
     for unit in settings.health_units:
-        found[f"unit {unit}"] = partial(
-            _is_active, ["systemctl", "is-active", "--quiet", "--", unit]
-        )
-    for place in settings.health_tcp:
-        host, _, port = place.rpartition(":")
-        found[f"tcp {place}"] = partial(connects, host.strip("[]"), int(port))
+        checks[f"unit {unit}"] = partial(check_unit, unit)
+    for endpoint in settings.health_tcp:
+        host, _, port = endpoint.rpartition(":")
+        checks[f"tcp {endpoint}"] = partial(check_tcp, host.strip("[]"), int(port))
     for url in settings.health_http:
-        found[url] = _http(url)
-    return found
+        checks[url] = _build_http_check(url)
+    return checks
 
 
-def _is_active(command: Sequence[str], seconds: float) -> bool | None:
-    """What systemd says of a unit; None where it said nothing, or could not be asked."""
-    status = run_command(command, seconds).status
-    return None if status not in (_ACTIVE, *_NOT_ACTIVE) else status == _ACTIVE
+def check_unit(unit: str, timeout_seconds: float) -> bool | None:
+    """Return whether a systemd unit is active, or None if systemd cannot be queried."""
+    exit_code = run_command(
+        ["systemctl", "is-active", "--quiet", "--", unit], timeout_seconds
+    ).status
+    if exit_code == _UNIT_ACTIVE_EXIT_CODE:
+        return True
+    return False if exit_code in _UNIT_INACTIVE_EXIT_CODES else None
 
 
-def _http(url: str) -> Check:
+def _build_http_check(url: str) -> Check:
+    """Return a check that sends a GET request to an http:// URL."""
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     # Some servers, such as Envoy, reject HTTP/1.0.
-    ask_for = (
+    request = (
         f"GET {path} HTTP/1.1\r\nHost: {parts.netloc}\r\nUser-Agent: eip-agent\r\n"
         "Accept: */*\r\nConnection: close\r\n\r\n"
     )
     host, port = parts.hostname or "", parts.port or 80
-    return lambda seconds: answers(host, port, ask_for.encode(), seconds)
+    return lambda timeout_seconds: check_http(host, port, request.encode(), timeout_seconds)
 
 
-def connects(host: str, port: int, seconds: float) -> bool:
-    """Whether a TCP connection comes about in time."""
+def check_tcp(host: str, port: int, timeout_seconds: float) -> bool:
+    """Return True if the port accepts a TCP connection within the timeout."""
     try:
-        with socket.create_connection((host, port), seconds):
+        with socket.create_connection((host, port), timeout_seconds):
             return True
     except OSError:
         return False
 
 
-def answers(host: str, port: int, request: bytes, seconds: float) -> bool:
-    """Whether an HTTP server answers 2xx or 3xx in time; the rest of the answer is not read."""
-    deadline = time.monotonic() + seconds
+def check_http(host: str, port: int, request: bytes, timeout_seconds: float) -> bool:
+    """Return True if the response has status 2xx or 3xx and arrives within the timeout."""
+    deadline = time.monotonic() + timeout_seconds
     try:
-        with socket.create_connection((host, port), seconds) as connection:
+        with socket.create_connection((host, port), timeout_seconds) as connection:
             connection.sendall(request)
             reader = HttpHeadReader(
                 connection, deadline - time.monotonic(), _MAX_RESPONSE_HEAD_BYTES

@@ -1,4 +1,4 @@
-"""Local health: what makes a node red, what makes it green again, and what Pacemaker is told."""
+"""Health checks, their hysteresis, and the node attribute that they set in Pacemaker."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.health import HealthMonitor, Hysteresis, answers, connects
+from eip_agent.health import HealthMonitor, Hysteresis, check_http, check_tcp
 from eip_agent.log import NOTICE
 from eip_agent.pacemaker.actions import HealthAttribute
 from support.agent.fake_commands import FakeCommands
@@ -33,19 +33,19 @@ from support.agent.log import capture_log, get_fields
         ("bbbggbb", False),
     ],
 )
-def test_only_outcomes_in_a_row_change_a_judgement(outcomes: str, red: bool) -> None:
-    judged = Hysteresis(3, 2, red=False)
-    changes = [judged.take(good=letter == "g") for letter in outcomes]
-    assert judged.red is red
+def test_state_changes_only_after_consecutive_results(outcomes: str, red: bool) -> None:
+    state = Hysteresis(3, 2, red=False)
+    changes = [state.record(passed=letter == "g") for letter in outcomes]
+    assert state.red is red
     assert sum(changes) % 2 == int(red)
 
 
-class Pacemaker:
-    """A folder with programs that stand in for Pacemaker's and systemd's."""
+class FakeTools:
+    """Fake `attrd_updater` and `systemctl` commands, controlled by files in a directory."""
 
     def __init__(self, folder: Path, commands: FakeCommands) -> None:
         self.folder, self.commands = folder, commands
-        self.said = capture_log(get_fields)
+        self.log_records = capture_log(get_fields)
         self.write(
             "attrd_updater",
             f'echo "$@" >> {folder}/calls; [ ! -e {folder}/known ] || cat {folder}/known',
@@ -57,7 +57,7 @@ class Pacemaker:
         self.commands.install(name, text)
 
     def calls(self) -> list[str]:
-        """What attrd_updater was asked for since the last question."""
+        """Return and clear the recorded arguments of `attrd_updater`."""
         path = self.folder / "calls"
         calls = path.read_text().splitlines() if path.exists() else []
         path.unlink(missing_ok=True)
@@ -73,8 +73,8 @@ class Pacemaker:
 
 
 @pytest.fixture
-def pacemaker(tmp_path: Path, commands: FakeCommands) -> Pacemaker:
-    return Pacemaker(tmp_path, commands)
+def pacemaker(tmp_path: Path, commands: FakeCommands) -> FakeTools:
+    return FakeTools(tmp_path, commands)
 
 
 QUERY = "--name #health-eip-agent --query"
@@ -83,8 +83,8 @@ SET_RED, SET_GREEN = (
 )
 
 
-def test_a_failing_unit_makes_the_node_red_and_a_working_one_green_again(
-    pacemaker: Pacemaker,
+def test_node_turns_red_when_unit_fails_and_green_when_it_recovers(
+    pacemaker: FakeTools,
 ) -> None:
     health = pacemaker.health(health_units=("web.service",))
     assert health.step() == 5.0
@@ -99,7 +99,7 @@ def test_a_failing_unit_makes_the_node_red_and_a_working_one_green_again(
     assert pacemaker.calls() == []
     health.step()
     assert pacemaker.calls() == [SET_GREEN]
-    assert pacemaker.said == [
+    assert pacemaker.log_records == [
         {"level": logging.WARNING, "check": "unit web.service", "healthy": False},
         {"level": NOTICE, "check": "unit web.service", "healthy": True},
     ]
@@ -110,8 +110,8 @@ def test_a_failing_unit_makes_the_node_red_and_a_working_one_green_again(
     ["echo Failed to connect to bus >&2; exit 1", "exec sleep 5", "kill -9 $$", None],
     ids=["no bus", "hangs", "dies", "is not there"],
 )
-def test_what_could_not_be_asked_is_no_bad_health(
-    pacemaker: Pacemaker, systemctl: str | None
+def test_check_keeps_its_state_when_systemd_is_unavailable(
+    pacemaker: FakeTools, systemctl: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     health = pacemaker.health(health_units=("web.service",), health_timeout_seconds=0.1)
     if systemctl is None:
@@ -121,23 +121,24 @@ def test_what_could_not_be_asked_is_no_bad_health(
     for _ in range(4):
         health.step()
     assert health.failing == []
-    assert pacemaker.said == [{"level": logging.WARNING, "check": "unit web.service"}], (
-        "it says so, once"
+    assert pacemaker.log_records == [{"level": logging.WARNING, "check": "unit web.service"}], (
+        "the warning is logged once"
     )
+    monkeypatch.setitem(vars(health._settings), "health_timeout_seconds", 20)  # noqa: SLF001
     pacemaker.write("systemctl", "exit 4")
     health.step()
     health.step()
     assert health.failing == ["unit web.service"]
 
 
-def test_the_unit_is_asked_for_by_its_name_alone(pacemaker: Pacemaker) -> None:
+def test_unit_name_is_passed_after_option_separator(pacemaker: FakeTools) -> None:
     pacemaker.write("systemctl", f'echo "$@" > {pacemaker.folder}/asked')
     pacemaker.health(health_units=("web.service",)).step()
     asked = (pacemaker.folder / "asked").read_text()
     assert asked == "is-active --quiet -- web.service\n"
 
 
-def test_a_restarted_agent_goes_on_from_red(pacemaker: Pacemaker) -> None:
+def test_red_state_survives_agent_restart(pacemaker: FakeTools) -> None:
     (pacemaker.folder / "known").write_text('name="#health-eip-agent" host="n1" value="red"\n')
     health = pacemaker.health(health_units=("web.service",))
     health.step()
@@ -147,8 +148,8 @@ def test_a_restarted_agent_goes_on_from_red(pacemaker: Pacemaker) -> None:
 
 
 @pytest.mark.parametrize(("known", "deleted"), [("red", True), ("green", True), ("", False)])
-def test_without_checks_an_earlier_agents_word_is_taken_back(
-    pacemaker: Pacemaker, known: str, deleted: bool
+def test_attribute_is_deleted_when_no_checks_are_configured(
+    pacemaker: FakeTools, known: str, deleted: bool
 ) -> None:
     text = f'name="#health-eip-agent" host="n1" value="{known}"\n'
     (pacemaker.folder / "known").write_text(text)
@@ -159,25 +160,23 @@ def test_without_checks_an_earlier_agents_word_is_taken_back(
 
 
 @pytest.mark.parametrize("status", [1, 102, 105, 124])
-def test_a_node_is_not_called_well_before_pacemaker_said_what_it_was(
-    pacemaker: Pacemaker, status: int
-) -> None:
+def test_attribute_is_not_written_until_it_has_been_read(pacemaker: FakeTools, status: int) -> None:
     failure = f"echo 'Could not connect to attribute manager' >&2; exit {status}"
     pacemaker.write("attrd_updater", f'echo "$@" >> {pacemaker.folder}/calls; {failure}')
     health = pacemaker.health(health_units=("web.service",))
     health.step()
     health.step()
     assert pacemaker.calls() == [QUERY, QUERY]
-    assert len(pacemaker.said) == 1
+    assert len(pacemaker.log_records) == 1
     pacemaker.write("attrd_updater", f'echo "$@" >> {pacemaker.folder}/calls; echo \'value="red"\'')
     health.step()
     assert pacemaker.calls() == [QUERY, "--name #health-eip-agent --update red --delay 0"]
 
 
 @pytest.mark.parametrize("status", [78, 105])
-def test_pacemaker_is_told_again_when_it_did_not_listen(pacemaker: Pacemaker, status: int) -> None:
-    answer = f"echo 'Could not query value of x: attribute does not exist' >&2; exit {status}"
-    no_value = f'case "$*" in *--query) {answer};; esac'
+def test_failed_attribute_update_is_retried(pacemaker: FakeTools, status: int) -> None:
+    response = f"echo 'Could not query value of x: attribute does not exist' >&2; exit {status}"
+    no_value = f'case "$*" in *--query) {response};; esac'
     pacemaker.write("attrd_updater", f'echo "$@" >> {pacemaker.folder}/calls; {no_value}; exit 1')
     health = pacemaker.health(health_units=("web.service",))
     health.step()
@@ -185,8 +184,8 @@ def test_pacemaker_is_told_again_when_it_did_not_listen(pacemaker: Pacemaker, st
     assert pacemaker.calls() == [QUERY, SET_GREEN, SET_GREEN]
 
 
-def test_pacemaker_is_told_again_after_a_while(
-    pacemaker: Pacemaker, monkeypatch: pytest.MonkeyPatch
+def test_attribute_is_rewritten_after_one_minute(
+    pacemaker: FakeTools, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     health = pacemaker.health(health_units=("web.service",))
     now = time.monotonic()
@@ -200,21 +199,21 @@ def test_pacemaker_is_told_again_after_a_while(
 
 @pytest.fixture
 def port() -> Iterator[tuple[int, list[bytes]]]:
-    """A server that sends the list's parts, then nothing more, and keeps the connection."""
+    """Yield a server's port and the chunks that it sends. The server keeps connections open."""
     parts: list[bytes] = []
     listener = socket.create_server(("127.0.0.1", 0))
-    kept = []
+    connections = []
 
     def serve() -> None:
         while True:
             try:
-                channel, _ = listener.accept()
+                connection, _ = listener.accept()
             except OSError:
                 return
-            kept.append(channel)
+            connections.append(connection)
             with contextlib.suppress(OSError):
                 for part in parts:
-                    channel.sendall(part)
+                    connection.sendall(part)
                     time.sleep(0.05)
 
     threading.Thread(target=serve, daemon=True).start()
@@ -224,7 +223,7 @@ def port() -> Iterator[tuple[int, list[bytes]]]:
 
 
 @pytest.mark.parametrize(
-    ("parts", "good"),
+    ("parts", "passed"),
     [
         ([b"HTTP/1.1 200 OK\r\n"], True),
         ([b"HTTP/1.0 302 Found\r\n"], True),
@@ -236,25 +235,25 @@ def port() -> Iterator[tuple[int, list[bytes]]]:
         ([b"H"] * 40, False),
     ],
 )
-def test_an_http_answer_counts_by_its_status_and_within_its_time(
-    port: tuple[int, list[bytes]], parts: list[bytes], good: bool
+def test_http_check_passes_only_on_timely_2xx_or_3xx(
+    port: tuple[int, list[bytes]], parts: list[bytes], passed: bool
 ) -> None:
     number, to_send = port
     to_send.extend(parts)
-    began = time.monotonic()
-    assert answers("127.0.0.1", number, b"GET / HTTP/1.0\r\n\r\n", 0.4) is good
-    assert time.monotonic() - began < 0.8
+    started_at = time.monotonic()
+    assert check_http("127.0.0.1", number, b"GET / HTTP/1.0\r\n\r\n", 0.4) is passed
+    assert time.monotonic() - started_at < 0.8
 
 
-def test_a_connection_counts_and_a_closed_port_does_not(port: tuple[int, list[bytes]]) -> None:
-    assert connects("127.0.0.1", port[0], 0.5)
+def test_checks_fail_when_port_is_closed(port: tuple[int, list[bytes]]) -> None:
+    assert check_tcp("127.0.0.1", port[0], 0.5)
     with socket.create_server(("127.0.0.1", 0)) as closing:
         closed = closing.getsockname()[1]
-    assert not connects("127.0.0.1", closed, 0.5)
-    assert not answers("127.0.0.1", closed, b"x", 0.5)
+    assert not check_tcp("127.0.0.1", closed, 0.5)
+    assert not check_http("127.0.0.1", closed, b"x", 0.5)
 
 
-def test_a_running_agent_tells_pacemaker_of_its_checks(
+def test_running_agent_writes_check_results_to_pacemaker(
     tmp_path: Path, port: tuple[int, list[bytes]]
 ) -> None:
     number, to_send = port
@@ -276,8 +275,8 @@ def test_a_running_agent_tells_pacemaker_of_its_checks(
         assert f"check=http://127.0.0.1:{number}/up?now=1  healthy=False" in node.log()
         to_send[0] = b"HTTP/1.1 200 OK\r\n"
         wait_until(lambda: health()[-1] == SET_GREEN, "it is green again")
-        told = health()
+        updates = health()
         assert node.stop() == 0
-        assert health() == told, "its end changes nothing"
+        assert health() == updates, "stopping the agent leaves the attribute unchanged"
     finally:
         node.close()

@@ -1,4 +1,4 @@
-"""The metrics over HTTP: what a scraper gets, and that a hostile client gets nowhere."""
+"""The HTTP metrics endpoint, with normal and hostile clients."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from support.agent.log import capture_log, format_without_details
 
 @pytest.fixture(scope="module")
 def port() -> int:
-    """A port at which the endpoint answers."""
+    """Start the endpoint and return its port."""
     with socket.socket() as probe:
         probe.bind((metrics.LOOPBACK, 0))
         free: int = probe.getsockname()[1]
-    serving = (free, lambda: b"# EOF\n")
-    threading.Thread(target=metrics.serve, args=serving, daemon=True).start()
+    arguments = (free, lambda: b"# EOF\n")
+    threading.Thread(target=metrics.serve, args=arguments, daemon=True).start()
     wait_until(lambda: is_open(free), "it listens")
     return free
 
@@ -30,17 +30,17 @@ def is_open(port: int) -> bool:
         return client.connect_ex((metrics.LOOPBACK, port)) == 0
 
 
-def ask(port: int, method: str = "GET", path: str = "/metrics") -> tuple[int, bytes]:
+def send_request(port: int, method: str = "GET", path: str = "/metrics") -> tuple[int, bytes]:
     connection = http.client.HTTPConnection(metrics.LOOPBACK, port, timeout=20)
     connection.request(method, path)
-    answer = connection.getresponse()
-    return answer.status, answer.read()
+    response = connection.getresponse()
+    return response.status, response.read()
 
 
-def test_a_scraper_gets_the_metrics_and_nothing_else_is_there(port: int) -> None:
-    assert ask(port) == (200, b"# EOF\n")
-    assert ask(port, path="/")[0] == 404
-    assert ask(port, method="POST")[0] == 501
+def test_endpoint_serves_only_get_metrics(port: int) -> None:
+    assert send_request(port) == (200, b"# EOF\n")
+    assert send_request(port, path="/")[0] == 404
+    assert send_request(port, method="POST")[0] == 501
 
 
 @pytest.mark.parametrize(
@@ -53,26 +53,26 @@ def test_a_scraper_gets_the_metrics_and_nothing_else_is_there(port: int) -> None
         b"POST /metrics HTTP/1.1\r\nContent-Length: 999999999\r\n\r\n" + b"x" * 50_000,
     ],
 )
-def test_a_client_that_never_ends_its_request_delays_the_next_one_only(
+def test_incomplete_request_only_delays_next_client(
     port: int, sent: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(metrics, "REQUEST_SECONDS", 0.2)
+    monkeypatch.setattr(metrics, "REQUEST_TIMEOUT_SECONDS", 0.2)
     with socket.create_connection((metrics.LOOPBACK, port)) as hostile:
         hostile.settimeout(20)
-        with contextlib.suppress(OSError):  # it may be hung up on by then
+        with contextlib.suppress(OSError):  # The server may already have disconnected.
             hostile.sendall(sent)
-        assert ask(port) == (200, b"# EOF\n")
+        assert send_request(port) == (200, b"# EOF\n")
 
 
-def test_a_port_that_is_taken_is_said_and_ends_nothing() -> None:
+def test_error_is_logged_when_port_is_in_use() -> None:
     lines = capture_log(format_without_details)
     with socket.socket() as taken:
         taken.bind((metrics.LOOPBACK, 0))
         taken.listen()
         number = taken.getsockname()[1]
-        serving = number, lambda: b""
-        threading.Thread(target=metrics.serve, args=serving, daemon=True).start()
-        wait_until(lambda: lines, "it says so")
+        arguments = number, lambda: b""
+        threading.Thread(target=metrics.serve, args=arguments, daemon=True).start()
+        wait_until(lambda: lines, "the error is logged")
     assert lines == [f"Operation failed  operation=serve_metrics  address=127.0.0.1:{number}"]
 
 

@@ -1,4 +1,4 @@
-"""What the metrics say of a node; what is unknown is left out."""
+"""Metric values for a given node state. Unknown values are omitted."""
 
 from __future__ import annotations
 
@@ -7,24 +7,33 @@ from itertools import chain
 
 import pytest
 from eip_agent.log import CallStatus
-from eip_agent.metrics import METRICS, exposition, of_calls, of_cluster, of_record, of_resources
+from eip_agent.metrics import (
+    METRICS,
+    collect_calls,
+    collect_cluster,
+    collect_registration,
+    collect_resources,
+    format_metrics,
+)
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, Placement
 from support.agent.metrics import ACTIVE_NODE, ADDRESS, PEER, STATUS
 from support.agent.records import with_fields
 
 
-def said(s: NodeState) -> dict[str, int]:
-    """The exported values by metric and labels, as `quorate` or `peer_reachable n2`."""
+def collect_values(state: NodeState) -> dict[str, int]:
+    """Return the values, keyed by name and label, such as `quorate` or `peer_reachable n2`."""
     values: dict[str, int] = {}
-    for name, labels, value in chain(of_record(s), of_cluster(s), of_resources(s, ["eip"])):
+    for name, labels, value in chain(
+        collect_registration(state), collect_cluster(state), collect_resources(state, ["eip"])
+    ):
         if value is not None:
             shown = [text for key, text in labels.items() if key in ("state", "peer")]
             values[" ".join([name, *shown])] = int(value)
     return values
 
 
-def test_the_active_node_of_a_whole_cluster() -> None:
-    assert said(ACTIVE_NODE) == {
+def test_active_node_of_healthy_cluster_exports_all_values() -> None:
+    assert collect_values(ACTIVE_NODE) == {
         "registered": 1,
         "pacemaker_state online": 1,
         "pacemaker_state standby": 0,
@@ -47,13 +56,13 @@ def test_the_active_node_of_a_whole_cluster() -> None:
     }
 
 
-def test_a_node_that_knows_nothing_says_nothing() -> None:
-    assert said(NodeState("n1", "i-0aaaaaaaaaaaaaaa1", 100.0)) == {}
+def test_initial_state_exports_no_values() -> None:
+    assert collect_values(NodeState("n1", "i-0aaaaaaaaaaaaaaa1", 100.0)) == {}
 
 
-def test_without_pacemaker_the_rest_is_still_said() -> None:
-    s = with_fields(ACTIVE_NODE, pacemaker=ClusterView(), corosync__links=None)
-    assert said(s) == {
+def test_address_metrics_remain_without_pacemaker() -> None:
+    state = with_fields(ACTIVE_NODE, pacemaker=ClusterView(), corosync__links=None)
+    assert collect_values(state) == {
         "registered": 1,
         "address_held": 1,
         "address_term": 3,
@@ -61,63 +70,81 @@ def test_without_pacemaker_the_rest_is_still_said() -> None:
     }
 
 
-def test_a_state_that_cannot_be_read_is_soon_no_evidence_of_who_holds_the_address() -> None:
+def test_arbiter_metrics_expire_when_reads_fail() -> None:
     for age, known in ((59.0, True), (61.0, False)):
-        s = with_fields(ACTIVE_NODE, errors__status_read="no answer", arbiter__read_at=100.0 - age)
-        assert ("address_held" in said(s), "registered" in said(s)) == (known, known)
-        assert said(s)["address_associated"] == 1, "the metadata service says that"
+        state = with_fields(
+            ACTIVE_NODE, errors__status_read="no response", arbiter__read_at=100.0 - age
+        )
+        assert ("address_held" in collect_values(state), "registered" in collect_values(state)) == (
+            known,
+            known,
+        )
+        assert collect_values(state)["address_associated"] == 1, "this value comes from IMDS"
 
 
-def test_what_an_earlier_agent_left_on_disk_is_not_how_it_is_now() -> None:
-    assert "address_held" not in said(with_fields(ACTIVE_NODE, arbiter__read_at=NEVER))
+def test_status_cached_on_disk_is_not_exported() -> None:
+    assert "address_held" not in collect_values(with_fields(ACTIVE_NODE, arbiter__read_at=NEVER))
 
 
-def test_a_peer_that_left_cleanly_is_neither_seen_nor_lost() -> None:
+def test_peer_is_omitted_after_clean_shutdown_and_unreachable_when_lost() -> None:
     view = with_fields(
         ACTIVE_NODE.pacemaker, membership__members=("n1",), membership__shut_down=frozenset({"n2"})
     )
-    assert "peer_reachable n2" not in said(dataclasses.replace(ACTIVE_NODE, pacemaker=view))
+    assert "peer_reachable n2" not in collect_values(
+        dataclasses.replace(ACTIVE_NODE, pacemaker=view)
+    )
     view = with_fields(
         ACTIVE_NODE.pacemaker, membership__members=("n1",), membership__lost=frozenset({"n2"})
     )
-    assert said(dataclasses.replace(ACTIVE_NODE, pacemaker=view))["peer_reachable n2"] == 0
+    assert (
+        collect_values(dataclasses.replace(ACTIVE_NODE, pacemaker=view))["peer_reachable n2"] == 0
+    )
 
 
 @pytest.mark.parametrize(
-    ("chance", "shown"),
+    ("placement", "shown"),
     [(Placement(), None), (Placement(next_node=""), 0), (Placement(next_node="n2"), 1)],
 )
-def test_readiness_is_unknown_unless_pacemaker_could_be_asked(
-    chance: Placement, shown: int | None
+def test_failover_possible_is_omitted_when_placement_is_unknown(
+    placement: Placement, shown: int | None
 ) -> None:
-    s = with_fields(ACTIVE_NODE, readiness__placements={"eip": chance})
-    assert said(s).get("failover_possible") == shown
+    state = with_fields(ACTIVE_NODE, readiness__placements={"eip": placement})
+    assert collect_values(state).get("failover_possible") == shown
 
 
-def test_a_start_that_waits_and_an_instance_that_the_control_plane_does_not_have() -> None:
+def test_waiting_start_on_unregistered_instance_is_pending() -> None:
     other = dataclasses.replace(ADDRESS, holder=PEER)
     status = dataclasses.replace(STATUS, addresses={"eip": other})
-    words = {"eip": LastAction("starting", 90.0)}
-    s = with_fields(
-        ACTIVE_NODE, arbiter__status=status, last_actions=words, arbiter__unregistered_since=80.0
+    last_actions = {"eip": LastAction("starting", 90.0)}
+    state = with_fields(
+        ACTIVE_NODE,
+        arbiter__status=status,
+        last_actions=last_actions,
+        arbiter__unregistered_since=80.0,
     )
-    assert (said(s)["address_pending"], said(s)["address_held"], said(s)["registered"]) == (1, 0, 0)
+    assert (
+        collect_values(state)["address_pending"],
+        collect_values(state)["address_held"],
+        collect_values(state)["registered"],
+    ) == (1, 0, 0)
 
 
-def test_calls_that_were_never_made_are_left_out() -> None:
+def test_calls_are_omitted_until_attempted() -> None:
     never, failed, worked = (CallStatus("Calling") for _ in range(3))
-    failed.record_failure("timeout", "no answer")
+    failed.record_failure("timeout", "no response")
     worked.succeeded_at = 95.0
-    found = list(of_calls({"a": never, "b": failed, "c": worked}, 100.0, 5000.0))
-    assert found == [
+    samples = list(collect_calls({"a": never, "b": failed, "c": worked}, 100.0, 5000.0))
+    assert samples == [
         ("call_success", {"call": "b"}, False),
         ("call_success", {"call": "c"}, True),
         ("last_success_timestamp_seconds", {"call": "c"}, 4995.0),
     ]
 
 
-def test_a_label_cannot_break_out_of_its_quotes() -> None:
-    text = exposition({"node_name": 'a"b\\c\nd'}, [("quorate", {}, True), ("registered", {}, None)])
+def test_label_values_are_escaped() -> None:
+    text = format_metrics(
+        {"node_name": 'a"b\\c\nd'}, [("quorate", {}, True), ("registered", {}, None)]
+    )
     assert text == (
         f"# HELP eip_agent_quorate {METRICS['quorate']}\n# TYPE eip_agent_quorate gauge\n"
         'eip_agent_quorate{node_name="a\\"b\\\\c\\nd"} 1\n# EOF\n'
