@@ -86,10 +86,13 @@ def format_metrics(common_labels: Mapping[str, str], samples: Iterable[Sample]) 
     for name, labels, value in samples:
         if value is not None:
             all_labels = {**common_labels, **labels}.items()
-            pairs = ",".join(f'{key}="{text.translate(_LABEL_ESCAPES)}"' for key, text in all_labels)
+            pairs = ",".join(
+                f'{key}="{text.translate(_LABEL_ESCAPES)}"' for key, text in all_labels
+            )
             lines[name].append(f"{PREFIX}{name}{{{pairs}}} {round(value)}\n")
     families = (
-        f"# HELP {PREFIX}{name} {METRICS[name]}\n# TYPE {PREFIX}{name} gauge\n{''.join(sample_lines)}"
+        f"# HELP {PREFIX}{name} {METRICS[name]}\n# TYPE {PREFIX}{name} gauge\n"
+        + "".join(sample_lines)
         for name, sample_lines in lines.items()
         if sample_lines
     )

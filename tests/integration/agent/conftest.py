@@ -1,4 +1,4 @@
-"""A node with AWS and Pacemaker as fakes, closed after its test."""
+"""Fixtures that provide a fake node and fake system commands."""
 
 from __future__ import annotations
 

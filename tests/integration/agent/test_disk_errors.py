@@ -1,4 +1,4 @@
-"""A disk that is full or cannot be read holds nothing up and loses no answer."""
+"""The agent keeps running and responding when the disk is full or inaccessible."""
 
 from __future__ import annotations
 
@@ -15,33 +15,33 @@ from support.agent.log import capture_log, format_without_details, get_fields
 from unit.agent.test_report_fields import ME
 
 
-def test_a_handler_that_fails_is_answered_and_said_once(tmp_path: Path) -> None:
-    said = capture_log(lambda record: (record.msg, get_fields(record)["reason"]))
+def test_handler_error_is_returned_and_logged_once(tmp_path: Path) -> None:
+    logged = capture_log(lambda record: (record.msg, get_fields(record)["reason"]))
 
-    def fails(*_: object) -> Any:
+    def raise_disk_full(*_: object) -> Any:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     path = str(tmp_path / "s")
-    ControlServer(path, fails).start()
-    with socket.socket(socket.AF_UNIX) as channel:
-        channel.settimeout(5)
-        channel.connect(path)
-        channel.sendall(b'{"op":"monitor"}\n')
-        answer = json.loads(channel.recv(4096))
+    ControlServer(path, raise_disk_full).start()
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(5)
+        connection.connect(path)
+        connection.sendall(b'{"op":"monitor"}\n')
+        response = json.loads(connection.recv(4096))
     reason = "OSError: [Errno 28] No space left on device"
-    assert answer == {"outcome": "error", "error_code": "internal_error", "reason": reason}
-    assert said == [("Internal error while handling a request", reason)]
+    assert response == {"outcome": "error", "error_code": "internal_error", "reason": reason}
+    assert logged == [("Internal error while handling a request", reason)]
 
 
-def test_a_word_that_cannot_be_kept_counts_all_the_same() -> None:
-    said = capture_log(format_without_details)
-    board = StateStore("n1", ME, RuntimeFiles("/nowhere"))
-    board.set_last_action("eip", LastAction("stopped", 1.0))
-    assert board.snapshot().last_actions["eip"].state == "stopped"
-    assert said == ["Cannot save the last resource action"]
+def test_last_action_applies_even_if_it_cannot_be_saved() -> None:
+    logged = capture_log(format_without_details)
+    store = StateStore("n1", ME, RuntimeFiles("/nowhere"))
+    store.set_last_action("eip", LastAction("stopped", 1.0))
+    assert store.snapshot().last_actions["eip"].state == "stopped"
+    assert logged == ["Cannot save the last resource action"]
 
 
-def test_an_agent_starts_though_its_state_folder_cannot_be_made(tmp_path: Path) -> None:
+def test_agent_starts_when_state_directory_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     node = FakeNode(tmp_path)
     try:

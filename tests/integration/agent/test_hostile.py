@@ -1,4 +1,4 @@
-"""No answer and no question, whatever its bytes and however slowly they come, stops the agent."""
+"""The agent survives malformed, oversized and slow requests and responses."""
 
 from __future__ import annotations
 
@@ -31,84 +31,84 @@ from eip_contract.validation import parse_json_object
 from integration.agent.aws.test_client import KEYS, settings
 from needs import needed
 from support.agent.fake_node import ME, FakeNode, wait_until
-from support.agent.hostile import KINDS, Attack, build_response, dripping, endless
+from support.agent.hostile import MUTATIONS, Fuzzer, build_response, endless_response, slow_response
 from unit.agent.test_report_fields import report
 
 pytestmark = pytest.mark.long
 
-DICE = random.Random(1)  # noqa: S311 - no secret
+RNG = random.Random(1)  # noqa: S311 - not used for security
 
 
-def test_a_running_agent_outlives_them_all(node: FakeNode) -> None:
+def test_agent_survives_fuzzing(node: FakeNode) -> None:
     node.write_config(status_seconds=0.05, read_seconds=0.3)
     node.start()
-    attack = Attack(node, seed=7)
-    attack.go_on(600)
-    assert set(attack.thrown) == {kind.__name__ for kind in KINDS} | {"question"}
+    fuzzer = Fuzzer(node, seed=7)
+    fuzzer.run(600)
+    assert set(fuzzer.input_counts) == {kind.__name__ for kind in MUTATIONS} | {"request"}
     reports = len(node.region.reports)
-    wait_until(lambda: len(node.region.reports) > reports, "it reports on, once it is answered")
+    wait_until(lambda: len(node.region.reports) > reports, "reporting resumes")
     assert "Traceback" not in node.log()
 
 
-@pytest.mark.parametrize("kind", [dripping, endless])
-def test_the_whole_of_an_answer_has_one_time_and_one_size(node: FakeNode, kind: Any) -> None:
-    node.region.rewrite_response = lambda status, body: kind(status, body, DICE)
-    channel = HttpConnection(node.url, connect_seconds=1.0, read_seconds=0.5)
+@pytest.mark.parametrize("kind", [slow_response, endless_response])
+def test_response_time_and_size_are_limited(node: FakeNode, kind: Any) -> None:
+    node.region.rewrite_response = lambda status, body: kind(status, body, RNG)
+    connection = HttpConnection(node.url, connect_seconds=1.0, read_seconds=0.5)
     for _ in range(4):
-        began = time.monotonic()
+        started_at = time.monotonic()
         with pytest.raises(AwsError):
-            channel.request("GET", "/latest/meta-data/", None, {})
-        # A second more than it may take, for a busy machine: it would drip for longer.
-        assert time.monotonic() - began < 1.5
+            connection.request("GET", "/latest/meta-data/", None, {})
+        # Allow an extra second for a busy machine. The full response would take much longer.
+        assert time.monotonic() - started_at < 1.5
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_every_wrong_answer_is_one_kind_of_error(node: FakeNode, kind: Any) -> None:
-    clock, keyring = AwsClock(), CredentialCache(ImdsClient(node.url), KEYS)
-    node.region.rewrite_response = lambda status, body: kind(status, body, DICE)
-    service = ImdsClient(node.url)
-    exchange = AwsArbiterClient(settings(node), keyring, clock)
-    asks = (
-        service.identity,
-        service.credentials,
-        service.public_ips,
-        service.interfaces,
-        lambda: exchange.get_status(consistent=True),
-        lambda: exchange.put_report("x", report()),
+@pytest.mark.parametrize("kind", MUTATIONS)
+def test_malformed_responses_raise_only_aws_error(node: FakeNode, kind: Any) -> None:
+    clock, credentials = AwsClock(), CredentialCache(ImdsClient(node.url), KEYS)
+    node.region.rewrite_response = lambda status, body: kind(status, body, RNG)
+    imds = ImdsClient(node.url)
+    arbiter = AwsArbiterClient(settings(node), credentials, clock)
+    calls = (
+        imds.identity,
+        imds.credentials,
+        imds.public_ips,
+        imds.interfaces,
+        lambda: arbiter.get_status(consistent=True),
+        lambda: arbiter.put_report("x", report()),
     )
-    for _ in range(1 if kind is dripping else 8):
-        for ask in asks:
+    for _ in range(1 if kind is slow_response else 8):
+        for call in calls:
             with suppress(AwsError):
-                ask()
+                call()
 
 
-def test_nesting_is_told_before_it_is_followed() -> None:
+def test_deeply_nested_json_is_rejected() -> None:
     assert parse_json_object('{"a": "[[[[[[[[\\"[[[", "b": [[1]]}') == {
         "a": '[[[[[[[["[[[',
         "b": [[1]],
     }
     for text in (b"[" * 1_000_000, b'{"a":' * 100_000, "[" * 65 + "]" * 65, "[]", "", "\ud800"):
-        with pytest.raises(ValueError):  # noqa: PT011 - its kind is what counts
+        with pytest.raises(ValueError):  # noqa: PT011 - only the type matters
             parse_json_object(text)
 
 
-def test_slow_questions_keep_nobody_out(node: FakeNode) -> None:
+def test_slow_clients_do_not_block_other_clients(node: FakeNode) -> None:
     node.start()
     slow = [socket.socket(socket.AF_UNIX) for _ in range(100)]
     try:
-        for channel in slow:
-            channel.connect(str(node.socket))
-            channel.send(b"{")
+        for connection in slow:
+            connection.connect(str(node.socket))
+            connection.send(b"{")
         assert node.status()["outcome"] == "ok"
         assert node.run_action("monitor").returncode == 7
     finally:
-        for channel in slow:
-            channel.close()
+        for connection in slow:
+            connection.close()
 
 
 @contextmanager
-def planted(path: Path, parts: Iterator[bytes]) -> Iterator[None]:
-    """Somebody else's socket in the agent's place, which answers like this."""
+def fake_agent_socket(path: Path, parts: Iterator[bytes]) -> Iterator[None]:
+    """Listen on the agent's socket path, and send `parts` to clients."""
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(path))
     listener.listen(8)
@@ -116,10 +116,10 @@ def planted(path: Path, parts: Iterator[bytes]) -> Iterator[None]:
     def serve() -> None:
         with suppress(OSError):
             while True:
-                channel, _ = listener.accept()
+                connection, _ = listener.accept()
                 with suppress(OSError):
                     for part in parts:
-                        channel.sendall(part)
+                        connection.sendall(part)
 
     threading.Thread(target=serve, daemon=True).start()
     try:
@@ -129,49 +129,49 @@ def planted(path: Path, parts: Iterator[bytes]) -> Iterator[None]:
         listener.close()
 
 
-def slowly() -> Iterator[bytes]:
-    """A word that never ends."""
+def slow_stream() -> Iterator[bytes]:
+    """Yield an endless line, one byte at a time."""
     while True:
         yield b"x"
         time.sleep(0.2)
 
 
-def quickly() -> Iterator[bytes]:
-    """The same, as fast as it is taken."""
+def fast_stream() -> Iterator[bytes]:
+    """Yield an endless line as fast as the client reads."""
     while True:
         yield b"x" * 65_536
 
 
-@pytest.mark.parametrize("parts", [slowly, quickly])
-def test_the_resource_agent_waits_for_no_answer_without_an_end(node: FakeNode, parts: Any) -> None:
+@pytest.mark.parametrize("parts", [slow_stream, fast_stream])
+def test_resource_agent_abandons_endless_response(node: FakeNode, parts: Any) -> None:
     node.socket.parent.mkdir()
-    mark = node.folder / "rsctmp/eip-arbiter-eip.state"
-    mark.parent.mkdir()
-    mark.touch()
-    with planted(node.socket, parts()):
-        began = time.monotonic()
-        assert node.run_action("monitor").returncode == 0, "no answer is no evidence"
+    state_file = node.folder / "rsctmp/eip-arbiter-eip.state"
+    state_file.parent.mkdir()
+    state_file.touch()
+    with fake_agent_socket(node.socket, parts()):
+        started_at = time.monotonic()
+        assert node.run_action("monitor").returncode == 0, "a timeout is not a failure"
         assert node.run_action("stop").returncode == 0
-        assert time.monotonic() - began < 10, "both have 20 s by the documentation's advice"
+        assert time.monotonic() - started_at < 10, "the recommended timeout is 20 s per action"
     assert (node.socket.parent / "released.eip").is_file()
 
 
-def test_without_a_place_for_its_socket_the_node_reports_and_listens_once_there_is_one(
+def test_agent_reports_and_retries_when_socket_cannot_be_created(
     node: FakeNode,
 ) -> None:
-    in_the_way = node.socket
-    in_the_way.mkdir(parents=True)
+    blocking_directory = node.socket
+    blocking_directory.mkdir(parents=True)
     node.start()
     assert "Operation failed  operation=listen_on_socket" in node.log()
     assert node.region.reports[-1].instance_id == ME
-    in_the_way.rmdir()
+    blocking_directory.rmdir()
     wait_until(
         lambda: "Operation recovered  operation=listen_on_socket" in node.log(), "it listens"
     )
     assert node.status()["outcome"] == "ok"
 
 
-def test_each_line_has_its_priority_in_the_journal(node: FakeNode) -> None:
+def test_log_lines_have_journal_priorities(node: FakeNode) -> None:
     node.region.cluster_exists = False
     node.region.behavior = "throttle"
     log = node.folder / "agent.log"
@@ -179,51 +179,53 @@ def test_each_line_has_its_priority_in_the_journal(node: FakeNode) -> None:
     found = log.stat()
     node.extra_environment["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}"
     node.start()
-    wait_until(lambda: "Operation failed  operation=publish_report" in node.log(), "it says so")
+    wait_until(
+        lambda: "Operation failed  operation=publish_report" in node.log(), "the error is logged"
+    )
     for line in node.log().splitlines():
         assert line.startswith("<4>" if "Operation failed" in line else "<6>"), line
 
 
-@pytest.mark.parametrize("parts", [slowly, quickly])
-def test_whoever_asks_for_the_status_waits_for_no_answer_without_an_end(
+@pytest.mark.parametrize("parts", [slow_stream, fast_stream])
+def test_status_client_abandons_endless_response(
     tmp_path: Path, parts: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("eip_agent.tools.status._RESPONSE_TIMEOUT_SECONDS", 1.0)
     with (
-        planted(tmp_path / "s", parts()),
+        fake_agent_socket(tmp_path / "s", parts()),
         pytest.raises(AgentUnavailableError),
         query_agent("status", str(tmp_path / "s")),
     ):
         pass
 
 
-def test_a_number_without_an_end_is_an_unreadable_answer(node: FakeNode) -> None:
-    def answer(status: int, body: bytes) -> Iterator[bytes]:
+def test_infinite_number_in_response_is_rejected(node: FakeNode) -> None:
+    def response(status: int, body: bytes) -> Iterator[bytes]:
         yield build_response(status, body.replace(b'{"N": "1"}', b'{"N": 1e999}', 1))
 
-    node.region.rewrite_response = answer
-    exchange = AwsArbiterClient(
+    node.region.rewrite_response = response
+    arbiter = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
     with pytest.raises(AwsError, match="cannot be read"):
-        exchange.get_status(consistent=True)
+        arbiter.get_status(consistent=True)
 
 
-def test_keys_are_renewed_by_awss_time(node: FakeNode) -> None:
+def test_credentials_expire_by_aws_clock(node: FakeNode) -> None:
     clock = AwsClock()
     clock.synchronize(
         email.utils.formatdate(time.time() + 3600, usegmt=True)
-    )  # ours is an hour behind
-    soon = dataclasses.replace(KEYS, expires_at=int(time.time()) + 3700)
-    keyring = CredentialCache(ImdsClient(node.url), soon, clock)
-    keyring.refresh()
-    assert keyring.current() != soon
+    )  # The local clock is an hour behind.
+    expiring = dataclasses.replace(KEYS, expires_at=int(time.time()) + 3700)
+    credentials = CredentialCache(ImdsClient(node.url), expiring, clock)
+    credentials.refresh()
+    assert credentials.current() != expiring
 
 
-def test_the_library_is_not_asked_while_nobody_but_a_stranger_listens(
+def test_library_is_not_called_while_corosync_is_stopped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It would wait for ever for one that takes the connection and says nothing."""
+    """The library would block forever on a listener that never responds."""
     monkeypatch.setattr(corosync, "is_corosync_stopped", lambda: True)
     library = Mock()
     monkeypatch.setattr("ctypes.CDLL", lambda _name: library)
@@ -231,14 +233,14 @@ def test_the_library_is_not_asked_while_nobody_but_a_stranger_listens(
     assert library.mock_calls == []
 
 
-def test_an_agent_whose_log_has_ended_goes_on_or_ends_as_a_whole(
+def test_closed_log_neither_raises_nor_prevents_fatal_exit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def closed(_text: str) -> int:
         raise BrokenPipeError
 
-    ended: list[int] = []
-    monkeypatch.setattr(os, "_exit", ended.append)
+    exit_codes: list[int] = []
+    monkeypatch.setattr(os, "_exit", exit_codes.append)
     monkeypatch.setattr(sys.stdout, "write", closed)
     monkeypatch.setattr(sys.stderr, "write", closed)
     monkeypatch.setattr(PACKAGE_LOGGER, "handlers", [])
@@ -247,10 +249,10 @@ def test_an_agent_whose_log_has_ended_goes_on_or_ends_as_a_whole(
     failed = threading.ExceptHookArgs((ValueError, ValueError("x"), None, None))
     with suppress(OSError):
         _die(failed)
-    assert ended == [EX_SOFTWARE]
+    assert exit_codes == [EX_SOFTWARE]
 
 
-def test_who_squats_on_corosyncs_name_is_not_corosync() -> None:
+def test_unprivileged_listener_is_not_mistaken_for_corosync() -> None:
     needed("root", there=os.geteuid() == 0)
     name = f"eip-squat-{os.getpid()}"
     code = (

@@ -52,7 +52,7 @@ def fake_server(*responses: list[bytes]) -> Iterator[tuple[str, list[bytes]]]:
 
 
 def is_healthy(url: str) -> bool | None:
-    return health.checks(Settings(health_http=(url,)))[url](30.0)
+    return health.build_checks(Settings(health_http=(url,)))[url](30.0)
 
 
 @pytest.mark.parametrize("name", [*SUCCESSES, *FAILURES])

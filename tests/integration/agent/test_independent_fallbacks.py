@@ -76,32 +76,32 @@ def test_addresses_are_read_while_a_credentials_request_is_in_progress(
 
     monkeypatch.setattr(_Handler, "do_GET", block_on_credentials)
     node.region.public_ips = [PUBLIC_IP]
-    service = ImdsClient(node.url)
+    imds = ImdsClient(node.url)
 
     def read_credentials() -> None:
         with contextlib.suppress(AwsError):
-            service.credentials()
+            imds.credentials()
 
     thread = threading.Thread(target=read_credentials)
     thread.start()
     try:
         assert received.wait(30)
-        assert service.public_ips() == (PUBLIC_IP,)
+        assert imds.public_ips() == (PUBLIC_IP,)
     finally:
         release.set()
         thread.join()
 
 
 def test_imds_is_read_again_after_it_returned_an_invalid_token(node: FakeNode) -> None:
-    service = ImdsClient(node.url)
+    imds = ImdsClient(node.url)
     node.region.token = "<html>\r\nProxy error\r\n</html>"
     with pytest.raises(AwsError):
-        service.public_ips()
+        imds.public_ips()
     node.region.token, node.region.public_ips = "token", [PUBLIC_IP]
-    assert service.public_ips() == (PUBLIC_IP,)
+    assert imds.public_ips() == (PUBLIC_IP,)
 
 
-def examine(node: FakeNode, **changes: str) -> dict[str, str]:
+def run_aws_checks(node: FakeNode, **changes: str) -> dict[str, str]:
     """Run the doctor's checks of AWS, and return each check's level."""
     values: dict[str, Any] = {"endpoint_url": node.url, "function_url": node.url, **changes}
     settings = Settings(cluster_id="web", metadata_endpoint=node.url, **values)
@@ -111,18 +111,18 @@ def examine(node: FakeNode, **changes: str) -> dict[str, str]:
 
 def test_doctor_checks_credentials_when_tags_cannot_be_read(node: FakeNode) -> None:
     node.region.metadata_faults = {"tags/instance/": (500, "")}
-    levels = examine(node)
+    levels = run_aws_checks(node)
     assert [levels.get(check) for check in ("Credentials", "Table", "Function URL")] == ["ok"] * 3
 
 
 def test_doctor_checks_the_function_url_when_both_endpoints_are_unreachable(node: FakeNode) -> None:
-    levels = examine(node, endpoint_url="http://127.0.0.1:1")
+    levels = run_aws_checks(node, endpoint_url="http://127.0.0.1:1")
     assert (levels["EventBridge endpoint"], levels.get("Function URL")) == ("failure", "ok")
 
 
 def test_doctor_does_not_blame_the_function_url_for_missing_credentials(node: FakeNode) -> None:
     node.region.metadata_faults = BROKEN_ROLES["detached"]
-    levels = examine(node)
+    levels = run_aws_checks(node)
     assert (levels["Credentials"], levels["Function URL"]) == ("failure", "note")
 
 
@@ -135,7 +135,7 @@ def test_break_glass_prints_the_move_when_imds_and_corosync_hang(node: FakeNode,
     node.region.metadata_faults, node.region.behavior = {path: None}, "hang"
     (node.folder / "cfgtool").write_text("#!/bin/sh\nexec sleep 600\n")
     command = [node.python, "-m", "eip_agent", "break-glass", "--config", str(node.config)]
-    done = subprocess.run(
+    result = subprocess.run(
         command, env=node.environment(), capture_output=True, text=True, timeout=60, check=True
     )
-    assert "aws ec2 associate-address" in done.stdout
+    assert "aws ec2 associate-address" in result.stdout

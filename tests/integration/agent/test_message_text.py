@@ -52,14 +52,14 @@ def replace_text(node: FakeNode, text: str) -> None:
 def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:
     """Return the exit code, and the level and the remediation of each check of a call."""
     command = [node.python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
-    done = subprocess.run(
+    result = subprocess.run(
         command, env=node.environment(), capture_output=True, timeout=100, check=False
     )
-    findings = json.loads(done.stdout)["findings"]
-    return done.returncode, {
-        each["check"]: (each["level"], each["remediation"])
-        for each in findings
-        if each["check"] in CALL_CHECKS
+    findings = json.loads(result.stdout)["findings"]
+    return result.returncode, {
+        finding["check"]: (finding["level"], finding["remediation"])
+        for finding in findings
+        if finding["check"] in CALL_CHECKS
     }
 
 

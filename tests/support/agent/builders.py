@@ -1,4 +1,4 @@
-"""What tests of the agent's parts share: fakes of Pacemaker and the journal, and a view."""
+"""Builders and fakes for unit tests of resource actions and failure cleanup."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from support.agent.records import with_fields
 
 
 class FakeCrmResource:
-    """Notes what crm_resource is asked for; fails while `error` says so."""
+    """Records calls of `crm_resource`. The calls fail while `error` is set."""
 
     def __init__(self) -> None:
         self.calls: list[str] = []
@@ -34,6 +34,7 @@ class FakeCrmResource:
 
 
 def failed_start_state(now: float, **changes: Any) -> NodeState:
+    """Return the state at `now` of a node whose start failed and that may try again."""
     refused = with_view(resources__failed_here=frozenset({"eip"}))
     base = sight(
         arbiter__status=status(PEER, replies={ME: Reply(UNBLOCKED, 1, 9)}),
@@ -45,26 +46,26 @@ def failed_start_state(now: float, **changes: Any) -> NodeState:
 
 
 def build_request_handler(
-    board: StateStore,
-    clean_up: FailureCleanup,
+    store: StateStore,
+    cleanup: FailureCleanup,
     kind: type[ResourceStateMachine] = ResourceStateMachine,
 ) -> RequestHandler:
-    """The shipped operations; a fake reporter takes reports and sends none."""
+    """Return a real request handler whose reporter sends nothing."""
     reporter: Any = SimpleNamespace(
         next_report_number=(1, 1), tick=lambda: 1.0, flush=lambda _seconds: None
     )
-    source = PacemakerSource(board, Settings(), MagicMock(), reporter=reporter, clock=AwsClock())
-    source._cleanup = clean_up  # noqa: SLF001 - the test inspects the cleanup
+    source = PacemakerSource(store, Settings(), MagicMock(), reporter=reporter, clock=AwsClock())
+    source._cleanup = cleanup  # noqa: SLF001 - the test inspects the cleanup
     return RequestHandler(
-        board,
+        store,
         Settings(),
         reporter=reporter,
         publisher=SimpleNamespace(),  # type: ignore[arg-type]
-        resources=kind(board, Settings(), reporter, source.on_failure),
+        resources=kind(store, Settings(), reporter, source.on_failure),
         source=source,
     )
 
 
 def build_failure_cleanup(folder: Path, run: ToolRunner) -> FailureCleanup:
-    """The shipped clean-up of an agent that starts with this run folder."""
+    """Return the failure cleanup of a new agent whose runtime directory is `folder`."""
     return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, 0.0)

@@ -1,6 +1,6 @@
-"""A scripted stand-in for AWS, the metadata service and Pacemaker's commands around a real agent.
+"""Fakes of AWS, instance metadata (IMDS) and the cluster commands for testing a real agent.
 
-All of it is fake: the "arbiter" here grants and refuses as a test says, and decides nothing.
+The fake arbiter has no failover logic. It grants or refuses claims as the test specifies.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SOURCE_DIRS = "layers/contract/src", "node_agent/src"
 
 @dataclass
 class FakeRegion:
-    """What the fake AWS says; tests change it while agents run."""
+    """The state of the fake AWS services. Tests may change it while the agent runs."""
 
     holder: str | None = None
     term: int = 1
@@ -44,45 +44,47 @@ class FakeRegion:
     grants_claims: bool = True
     failover_request: dict[str, Any] | None = None
     reply_reason: str = ""
-    """What a start is told while it waits."""
+    """The reason code in the arbiter's reply to a waiting start."""
     findings_json: str = ""
-    """What the per-minute check has written, as JSON."""
+    """The findings of the arbiter's periodic check, as JSON."""
     cluster_exists: bool = True
     untagged: bool = False
     peer_seq: int = 5
     resource: str = "eip"
     public_ips: list[str] = field(default_factory=list)
     behavior: str = "ok"
+    """How AWS handles requests: `ok`, `drop`, `hang`, `throttle` or `reject`."""
     unreachable_services: tuple[str, ...] = ()
-    """Of `events`, `dynamodb` and `url` those that drop each request."""
+    """The services that drop every request: any of `events`, `dynamodb` and `url`."""
     processes_reports: bool = True
-    """Whether a function runs: EventBridge takes reports all the same."""
+    """Whether the arbiter processes reports. EventBridge accepts them either way."""
     metadata_up: bool = True
     metadata_faults: dict[str, tuple[int, str] | None] = field(default_factory=dict)
     """The status and body that IMDS returns for paths with a given suffix. None hangs."""
     metadata_sends_date: bool = True
     aws_sends_date: bool = True
     stored_report_number: tuple[int, int] | None = None
-    """The last report of this node in the table, where it is none of this agent's."""
+    """Overrides the incarnation and sequence number that the table stores for this node."""
 
     private_ip_index: int = 0
-    """`NO_PRIVATE_IP` for an overlay address."""
+    """`NO_PRIVATE_IP` for an overlay IP."""
 
     clock_offset_seconds: float = 0.0
     token: str = "token"
     queued_public_ips: list[list[str]] = field(default_factory=list)
-    """What the metadata service says of public addresses before it says `public_ips`."""
+    """Address lists that IMDS returns, one per read, before it returns `public_ips`."""
     reports: list[NodeReport] = field(default_factory=list)
     function_url_reports: list[NodeReport] = field(default_factory=list)
-    """Those of `reports` that came by the function's URL."""
+    """The reports that arrived via the function URL."""
     reads: list[bool] = field(default_factory=list)
     metadata_reads: int = 0
-    """How often it was asked for the public addresses."""
+    """The number of IMDS requests for the public addresses."""
     rewrite_response: Callable[[int, bytes], Iterator[bytes]] | None = None
-    """Makes of a status and a body the bytes that are sent instead of an honest answer."""
+    """Takes a response's status and body, and yields the raw bytes to send instead."""
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def build_item(self) -> dict[str, Any]:
+        """Return the cluster's status as a DynamoDB item."""
         last = self.reports[-1] if self.reports else None
         records = {PEER: {"i": 1, "s": self.peer_seq, "n": "n2"}}
         if last is not None and not self.untagged:
@@ -96,17 +98,17 @@ class FakeRegion:
             "pub": PUBLIC_IP,
             "i": self.private_ip_index,
             "o": self.failover_request,
-            "an": self._answers(last) if last else {},
+            "an": self._build_replies(last) if last else {},
         }
         places = {ME: ("eni-0aaaaaaaaaaaaaaa1", "10.0.0.10"), PEER: ("eni-0b", "10.0.1.10")}
         members = {i: {"e": eni, "ip": [ip], "ta": True} for i, (eni, ip) in places.items()}
         item = {"v": 1, "m": members, "r": records, "a": {self.resource: address}}
         return {name: to_attribute(value) for name, value in item.items()}
 
-    def _answers(self, last: NodeReport) -> dict[str, Any]:
-        """A banned node may start again unless it has lost its peer."""
-        said = last.resources.get(self.resource)
-        if said is None or said.claim is None:
+    def _build_replies(self, last: NodeReport) -> dict[str, Any]:
+        """Return the reply to a claim. A refused node may retry unless it has lost its peer."""
+        resource_state = last.resources.get(self.resource)
+        if resource_state is None or resource_state.claim is None:
             return {}
         reason = self.reply_reason if last.awaiting else "partition" if last.suspects else "free"
         return {ME: [reason, last.incarnation, last.seq, 0]} if reason else {}
@@ -120,14 +122,14 @@ class FakeRegion:
             "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
             "detail": json.loads(entry["Detail"]),
         }
-        self._take_report(parse_envelope(event).report)
+        self._process_report(parse_envelope(event).report)
 
     def receive_via_function_url(self, detail: Mapping[str, Any]) -> None:
         report = parse_report(detail)
         self.function_url_reports.append(report)
-        self._take_report(report)
+        self._process_report(report)
 
-    def _take_report(self, report: NodeReport) -> None:
+    def _process_report(self, report: NodeReport) -> None:
         if not self.processes_reports:
             return
         with self.lock:
@@ -137,6 +139,7 @@ class FakeRegion:
                 self.public_ips = [PUBLIC_IP] if self.phase == "settled" else []
 
     def grant(self, holder: str | None) -> None:
+        """Assign the address to `holder` in a new term, and update IMDS to match."""
         with self.lock:
             self.holder, self.term = holder, self.term + 1
             self.public_ips = [PUBLIC_IP] if holder == ME else []
@@ -147,16 +150,16 @@ class _Handler(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
     region: FakeRegion
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - its base's name
-        """Keeps quiet."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - inherited name
+        """Suppress the access log."""
 
     def date_time_string(self, timestamp: float | None = None) -> str:
-        dates = (
+        sends_date = (
             self.region.aws_sends_date
             if self.command == "POST"
             else self.region.metadata_sends_date
         )
-        if not dates:
+        if not sends_date:
             return ""
         at = time.time() if timestamp is None else timestamp
         return super().date_time_string(at + self.region.clock_offset_seconds)
@@ -200,27 +203,27 @@ class _Handler(BaseHTTPRequestHandler):
             if self.path.endswith(suffix):
                 return self._send(*response) if response else time.sleep(3)
         base = "/latest/meta-data/"
-        asked = self.path.endswith("public-ipv4s")
-        self.region.metadata_reads += asked
-        first = (
+        is_public_ip_read = self.path.endswith("public-ipv4s")
+        self.region.metadata_reads += is_public_ip_read
+        queued = (
             self.region.queued_public_ips.pop(0)
-            if asked and self.region.queued_public_ips
+            if is_public_ip_read and self.region.queued_public_ips
             else None
         )
-        ips = "\n".join(self.region.public_ips if first is None else first)
+        ips = "\n".join(self.region.public_ips if queued is None else queued)
         document = {
             "instanceId": ME,
             "region": "eu-central-1",
             "accountId": "123456789012",
             "availabilityZone": "eu-central-1a",
         }
-        keys = {
+        credentials = {
             "AccessKeyId": "AK",
             "SecretAccessKey": "SK",
             "Token": "T",
             "Expiration": "2999-01-01T00:00:00Z",
         }
-        answers = {
+        responses = {
             "/latest/dynamic/instance-identity/document": json.dumps(document),
             f"{base}services/partition": "aws",
             f"{base}network/interfaces/macs/": "02:00:00:00:00:01/",
@@ -229,22 +232,22 @@ class _Handler(BaseHTTPRequestHandler):
             f"{base}network/interfaces/macs/02:00:00:00:00:01/interface-id": f"eni-{ME[2:]}",
             f"{base}services/domain": "amazonaws.com",
             f"{base}iam/security-credentials/": "node",
-            f"{base}iam/security-credentials/node": json.dumps(keys),
+            f"{base}iam/security-credentials/node": json.dumps(credentials),
         }
         if ips:
             associations = f"{base}network/interfaces/macs/02:00:00:00:00:01/ipv4-associations/"
-            answers[associations] = "\n".join(f"{ip}/" for ip in ips.split())
-            answers |= {f"{associations}{ip}": "10.0.0.10" for ip in ips.split()}
+            responses[associations] = "\n".join(f"{ip}/" for ip in ips.split())
+            responses |= {f"{associations}{ip}": "10.0.0.10" for ip in ips.split()}
         if not self.region.metadata_up:
             return self._send(503, "")
-        text = answers.get(self.path)
+        text = responses.get(self.path)
         return self._send(200 if text else 404, text or "")
 
     def _send(self, status: int, text: str) -> None:
         body = text.encode()
         if self.region.rewrite_response is not None:
             self.close_connection = True
-            with contextlib.suppress(OSError):  # it may well hang up on us
+            with contextlib.suppress(OSError):  # The client may disconnect.
                 for part in self.region.rewrite_response(status, body):
                     self.wfile.write(part)
             return
@@ -255,7 +258,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 class FakeNode:
-    """A folder with a real agent's settings, fake cluster commands, and the fake AWS around it."""
+    """A real agent in a temporary directory, with fake cluster commands and fake AWS services."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.region = folder, FakeRegion()
@@ -274,16 +277,16 @@ class FakeNode:
         self.links_up = True
         self.write_cluster()
         for name in ("crm_mon", "crm_resource", "cfgtool", "corosync-quorumtool", "attrd_updater"):
-            self._command(name)
-        # A scheduler that leaves everything as it is: no node that fails is missed.
+            self._install_command(name)
+        # The fake scheduler plans no changes, even when a node fails.
         for name in ("cibadmin", "crm_simulate"):
-            self._command(name)
+            self._install_command(name)
         parts = "<crm_config/><nodes/><resources/><constraints/>"
         cib = f"<cib validate-with='x'><configuration>{parts}</configuration><status/></cib>"
         self._replace("cibadmin.out", cib)
         self.write_config()
 
-    def write_config(self, **more: object) -> None:
+    def write_config(self, **overrides: object) -> None:
         values = {
             "cluster_id": "classic",
             "bus": "eip-arbiter",
@@ -299,7 +302,7 @@ class FakeNode:
             "status_seconds": 0.5,
             "link_seconds": 0.1,
             "corosync_cfgtool": self.folder / "cfgtool",
-            **more,
+            **overrides,
         }
         lines = [f"{name} = {value}" for name, value in values.items()]
         self.config.write_text("[agent]\n" + "\n".join(lines) + "\n")
@@ -309,16 +312,16 @@ class FakeNode:
         (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (self.folder / name).chmod(0o755)
 
-    def _command(self, name: str) -> None:
+    def _install_command(self, name: str) -> None:
         path = self.folder / name
-        noted = name in ("crm_resource", "attrd_updater")
-        log = f'echo "$@" >> {self.folder}/{name}.calls' if noted else ":"
-        tied = 'case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac'
-        path.write_text(f"#!/bin/sh\n{tied}\n{log}\n[ ! -e {path}.out ] || cat {path}.out\n")
+        records_calls = name in ("crm_resource", "attrd_updater")
+        log = f'echo "$@" >> {self.folder}/{name}.calls' if records_calls else ":"
+        stack_query = 'case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac'
+        path.write_text(f"#!/bin/sh\n{stack_query}\n{log}\n[ ! -e {path}.out ] || cat {path}.out\n")
         path.chmod(0o755)
 
     def write_cluster(self, **changes: Any) -> None:
-        """Changes what the fake cluster commands print."""
+        """Set the given attributes and regenerate the output of the fake cluster commands."""
         self.__dict__.update(changes)
         places = ['<node name="n1" id="1"/>'] if self.resource_state != "Stopped" else []
         places += ['<node name="n2" id="2"/>'] if self.peer_runs else []
@@ -350,6 +353,7 @@ class FakeNode:
         return {"PATH": command_path, "PYTHONPATH": paths, **self.extra_environment}
 
     def start(self) -> None:
+        """Start the agent. Wait until it is ready and, if AWS is reachable, has sent a report."""
         with (self.folder / "agent.log").open("ab") as log:
             self.process = subprocess.Popen(
                 [self.python, "-m", "eip_agent", "run", "--config", str(self.config)],
@@ -365,9 +369,10 @@ class FakeNode:
     def log(self) -> str:
         return (self.folder / "agent.log").read_text()
 
-    def stop(self, number: int = signal.SIGTERM) -> int:
+    def stop(self, signal_number: int = signal.SIGTERM) -> int:
+        """Stop the agent, clear its log, and return its exit code."""
         assert self.process is not None
-        self.process.send_signal(number)
+        self.process.send_signal(signal_number)
         status = self.process.wait(10)
         self.process = None
         with (self.folder / "agent.log").open("a") as log:
@@ -382,7 +387,7 @@ class FakeNode:
         self._server.server_close()
 
     def run_action(self, action: str, **environment: str) -> subprocess.CompletedProcess[str]:
-        """Runs the resource agent as Pacemaker would."""
+        """Run an action of the resource agent as Pacemaker would."""
         return subprocess.run(
             [RESOURCE_AGENT, action],
             env=self.ocf_environment() | environment,
@@ -405,18 +410,18 @@ class FakeNode:
 
     def status(self) -> dict[str, Any]:
         command = [self.python, "-m", "eip_agent", "status", "--json"]
-        done = subprocess.run(
+        result = subprocess.run(
             [*command, "--config", str(self.config)],
             env=self.environment(),
             capture_output=True,
             check=True,
             timeout=20,
         )
-        answer: dict[str, Any] = json.loads(done.stdout)
-        return answer
+        response: dict[str, Any] = json.loads(result.stdout)
+        return response
 
     def calls(self, program: str = "crm_resource") -> list[str]:
-        """What a program was asked for."""
+        """Return the arguments of each recorded call of a fake command."""
         path = self.folder / f"{program}.calls"
         return path.read_text().splitlines() if path.exists() else []
 

@@ -13,7 +13,7 @@ from eip_agent.system import CommandResult, System
 
 
 class FakeCommands(System):
-    """A system on which a function answers every command."""
+    """A system on which a callback provides the result of every command."""
 
     def __init__(self, respond: Callable[[Sequence[str]], CommandResult]) -> None:
         self._respond = respond

@@ -1,7 +1,7 @@
-"""Answers and questions that nobody sends in good faith, thrown at a running agent.
+"""Fuzz a running agent with malformed HTTP responses and socket requests.
 
-`make hostile INPUTS=100000 ARGS="--python python3.13"` does that for as long as it takes; the tests
-do it shortly.
+The tests do a short run. For a long run, use `make hostile INPUTS=100000`. Add `ARGS="--python
+python3.13"` to select the agent's interpreter.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from typing import Any
 
 from support.agent.fake_node import FakeNode
 
-MOST_MEMORY_BYTES = 64 * 1024 * 1024
-"""What the agent itself may have; the unit leaves room for the cluster's commands beside it."""
+MAX_MEMORY_BYTES = 64 * 1024 * 1024
+"""Limit for the agent process. The systemd unit allows more, for the cluster commands."""
 
-MOST_SECONDS = 3.0
-"""A question over the socket is answered in this time, on a machine that is busy with the test."""
+RESPONSE_TIMEOUT_SECONDS = 3.0
+"""Time limit for a socket request, with a margin for the load that the fuzzer causes."""
 
-_ASKERS = 8
-_ODD: tuple[Any, ...] = (
+_CLIENT_THREADS = 8
+_UNEXPECTED_VALUES: tuple[Any, ...] = (
     None,
     True,
     0,
@@ -47,21 +47,21 @@ _ODD: tuple[Any, ...] = (
 
 
 def build_response(status: int, body: bytes, *headers: str) -> bytes:
-    """One answer as it should be, but for what is in it."""
+    """Return a well-formed HTTP response with the given body."""
     lines = [f"HTTP/1.1 {status} OK", f"Content-Length: {len(body)}", *headers, "", ""]
     return "\r\n".join(lines).encode("latin-1", "replace") + body
 
 
-def dripping(status: int, body: bytes, _dice: random.Random) -> Iterator[bytes]:
-    """One byte now and then: each comes in time, and the answer never."""
+def slow_response(status: int, body: bytes, _rng: random.Random) -> Iterator[bytes]:
+    """Yield single bytes, so that each read succeeds but the whole response is too slow."""
     for byte in build_response(status, body):
         yield bytes([byte])
         time.sleep(0.2)
 
 
-def endless(status: int, _body: bytes, dice: random.Random) -> Iterator[bytes]:
-    """A body, a header or a greeting without an end."""
-    begin, more = dice.choice(
+def endless_response(status: int, _body: bytes, rng: random.Random) -> Iterator[bytes]:
+    """Yield an endless body, header list, or series of `100 Continue` responses."""
+    begin, more = rng.choice(
         (
             (f"HTTP/1.1 {status} OK\r\n\r\n", b"x" * 65_536),
             (f"HTTP/1.1 {status} OK\r\nTransfer-Encoding: chunked\r\n\r\n", b"4\r\n[[[[\r\n" * 999),
@@ -74,148 +74,158 @@ def endless(status: int, _body: bytes, dice: random.Random) -> Iterator[bytes]:
         yield more
 
 
-def boastful(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
-    """A length that is none of the body's."""
-    length = dice.choice(("-1", "99999999999999", "x", str(len(body) + 1), "0"))
+def wrong_length(status: int, body: bytes, rng: random.Random) -> Iterator[bytes]:
+    """Yield a response whose Content-Length does not match its body."""
+    length = rng.choice(("-1", "99999999999999", "x", str(len(body) + 1), "0"))
     yield f"HTTP/1.1 {status} OK\r\nContent-Length: {length}\r\n\r\n".encode() + body
 
 
-def nested(status: int, _body: bytes, dice: random.Random) -> Iterator[bytes]:
-    """Brackets that a reader follows to the end of its stack."""
+def deeply_nested(status: int, _body: bytes, rng: random.Random) -> Iterator[bytes]:
+    """Yield JSON that is nested deeply enough to overflow a recursive parser."""
     yield build_response(
-        status, dice.choice((b"[", b'{"a":', b'{"Item":{"M":')) * dice.choice((99, 60_000))
+        status, rng.choice((b"[", b'{"a":', b'{"Item":{"M":')) * rng.choice((99, 60_000))
     )
 
 
-def broken(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
-    """An honest answer with some bytes changed, or without its end."""
+def corrupted_bytes(status: int, body: bytes, rng: random.Random) -> Iterator[bytes]:
+    """Yield the response with random bytes changed, and sometimes truncated."""
     text = bytearray(build_response(status, body))
-    for _ in range(dice.randint(1, 8)):
-        text[dice.randrange(len(text))] = dice.randrange(256)
-    yield bytes(text[: dice.randint(0, len(text))] if dice.random() < 0.3 else text)
+    for _ in range(rng.randint(1, 8)):
+        text[rng.randrange(len(text))] = rng.randrange(256)
+    yield bytes(text[: rng.randint(0, len(text))] if rng.random() < 0.3 else text)
 
 
-def confused(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
-    """Valid JSON in which one value is of another kind."""
+def wrong_json_type(status: int, body: bytes, rng: random.Random) -> Iterator[bytes]:
+    """Yield valid JSON in which one value has an unexpected type."""
     try:
         value = json.loads(body)
     except ValueError:
-        value = dice.choice(_ODD)
-    yield build_response(status, json.dumps(swapped(value, dice)).encode())
+        value = rng.choice(_UNEXPECTED_VALUES)
+    yield build_response(status, json.dumps(replace_random_value(value, rng)).encode())
 
 
-def misdated(status: int, body: bytes, dice: random.Random) -> Iterator[bytes]:
-    """An honest answer from another time, or with another status."""
+def wrong_date(status: int, body: bytes, rng: random.Random) -> Iterator[bytes]:
+    """Yield the original body with an invalid date and a random status."""
     dates = ("Sat, 01 Jan 0001 00:00:00 GMT", "Fri, 31 Dec 9999 23:59:59 -9999", "?", "\xff")
-    status = dice.choice((status, 100, 204, 301, 401, 418, 599))
-    yield build_response(status, body, f"Date: {dice.choice(dates)}")
+    status = rng.choice((status, 100, 204, 301, 401, 418, 599))
+    yield build_response(status, body, f"Date: {rng.choice(dates)}")
 
 
-KINDS = (dripping, endless, boastful, nested, broken, confused, misdated)
+MUTATIONS = (
+    slow_response,
+    endless_response,
+    wrong_length,
+    deeply_nested,
+    corrupted_bytes,
+    wrong_json_type,
+    wrong_date,
+)
 
 
-def swapped(value: Any, dice: random.Random) -> Any:
-    """The value with something in it, at any depth, put in place of what was there."""
-    if isinstance(value, dict) and value and dice.random() < 0.9:
-        key = dice.choice(sorted(value))
-        return {**value, key: swapped(value[key], dice)}
-    if isinstance(value, list) and value and dice.random() < 0.9:
-        at = dice.randrange(len(value))
-        return [*value[:at], swapped(value[at], dice), *value[at + 1 :]]
-    return dice.choice(_ODD)
+def replace_random_value(value: Any, rng: random.Random) -> Any:
+    """Return a copy with one element, at any depth, replaced by an unexpected value."""
+    if isinstance(value, dict) and value and rng.random() < 0.9:
+        key = rng.choice(sorted(value))
+        return {**value, key: replace_random_value(value[key], rng)}
+    if isinstance(value, list) and value and rng.random() < 0.9:
+        index = rng.randrange(len(value))
+        return [*value[:index], replace_random_value(value[index], rng), *value[index + 1 :]]
+    return rng.choice(_UNEXPECTED_VALUES)
 
 
 @dataclass
-class Attack:
-    """A running agent, and what was thrown at it.
+class Fuzzer:
+    """Sends malformed input to a running agent.
 
-    Args:
-        node: its agent runs, and its AWS and metadata service are ours.
-        seed: of all that is random.
-        honest_share: so many answers are left as they are, else little of the agent is reached.
+    Attributes:
+        node: The node whose agent is under test.
+        seed: The random seed.
+        valid_fraction: Fraction of responses left intact, so that the agent makes progress.
+        input_counts: The number of inputs sent, by kind.
+        slowest_seconds: The longest time that a status request took.
     """
 
     node: FakeNode
     seed: int
-    honest_share: float = 0.3
-    thrown: Counter[str] = field(default_factory=Counter)
+    valid_fraction: float = 0.3
+    input_counts: Counter[str] = field(default_factory=Counter)
     slowest_seconds: float = 0.0
 
     def __post_init__(self) -> None:
-        """Begins to lie."""
-        self._dice = random.Random(self.seed)  # noqa: S311 - no secret
-        self.node.region.rewrite_response = self._mangle
+        """Start mutating the responses of the fake AWS services."""
+        self._rng = random.Random(self.seed)  # noqa: S311 - not used for security
+        self.node.region.rewrite_response = self._mutate
 
-    def _mangle(self, status: int, body: bytes) -> Iterator[bytes]:
-        if self._dice.random() < self.honest_share:
+    def _mutate(self, status: int, body: bytes) -> Iterator[bytes]:
+        if self._rng.random() < self.valid_fraction:
             yield build_response(status, body)
             return
-        kind = self._dice.choice(KINDS)
-        self.thrown[kind.__name__] += 1
-        yield from kind(status, body, self._dice)
+        kind = self._rng.choice(MUTATIONS)
+        self.input_counts[kind.__name__] += 1
+        yield from kind(status, body, self._rng)
 
-    def ask(self) -> None:
-        """One odd question over the socket, and whether the next honest one is answered."""
-        self.thrown["question"] += 1
-        dice = self._dice
-        honest = {"op": dice.choice(("monitor", "stop", "start")), "resource": "eip"}
-        question = json.dumps(swapped({**honest, "timeout_ms": 5}, dice)).encode()
-        if dice.random() < 0.3:
-            question = bytes(dice.randrange(256) for _ in range(dice.randint(0, 40)))
-        with self._connected() as channel:
-            channel.sendall(question[:4000] + b"\n")
-            if dice.random() < 0.5:
-                channel.recv(65_536)
+    def send_request(self) -> None:
+        """Send one malformed request to the agent's socket."""
+        self.input_counts["request"] += 1
+        rng = self._rng
+        valid_request = {"op": rng.choice(("monitor", "stop", "start")), "resource": "eip"}
+        request = json.dumps(replace_random_value({**valid_request, "timeout_ms": 5}, rng)).encode()
+        if rng.random() < 0.3:
+            request = bytes(rng.randrange(256) for _ in range(rng.randint(0, 40)))
+        with self._connect() as connection:
+            connection.sendall(request[:4000] + b"\n")
+            if rng.random() < 0.5:
+                connection.recv(65_536)
 
-    def _connected(self) -> socket.socket:
-        """A connection, once the agent takes one: in a flood everybody waits for a turn."""
-        deadline = time.monotonic() + MOST_SECONDS
+    def _connect(self) -> socket.socket:
+        """Connect to the agent's socket, retrying while its backlog is full."""
+        deadline = time.monotonic() + RESPONSE_TIMEOUT_SECONDS
         while True:
-            channel = socket.socket(socket.AF_UNIX)
-            channel.settimeout(MOST_SECONDS)
+            connection = socket.socket(socket.AF_UNIX)
+            connection.settimeout(RESPONSE_TIMEOUT_SECONDS)
             try:
-                channel.connect(str(self.node.socket))
+                connection.connect(str(self.node.socket))
             except BlockingIOError:
-                channel.close()
-                assert time.monotonic() < deadline, "nobody gets a turn"
+                connection.close()
+                assert time.monotonic() < deadline, "the agent does not accept connections"
                 time.sleep(0.02)
                 continue
-            return channel
+            return connection
 
     def check(self) -> None:
-        """The agent lives, answers in its time, and stays within its memory."""
+        """Assert that the agent is running, responsive and within its memory limit."""
         process = self.node.process
         assert process is not None
         assert process.poll() is None, (
-            f"it ended by {process.returncode}: {self.node.log()[-3000:]}"
+            f"the agent exited with {process.returncode}: {self.node.log()[-3000:]}"
         )
-        began = time.monotonic()
-        with self._connected() as channel:
-            channel.sendall(b'{"op":"status"}\n')
-            answer = json.loads(channel.makefile("rb").readline())
-        assert answer["outcome"] == "ok", answer
-        self.slowest_seconds = max(self.slowest_seconds, time.monotonic() - began)
-        assert self.memory_bytes() < MOST_MEMORY_BYTES, self.memory_bytes()
+        started_at = time.monotonic()
+        with self._connect() as connection:
+            connection.sendall(b'{"op":"status"}\n')
+            response = json.loads(connection.makefile("rb").readline())
+        assert response["outcome"] == "ok", response
+        self.slowest_seconds = max(self.slowest_seconds, time.monotonic() - started_at)
+        assert self.memory_bytes() < MAX_MEMORY_BYTES, self.memory_bytes()
 
     def memory_bytes(self) -> int:
-        """The most memory that the agent has had so far."""
+        """Return the agent's peak resident memory."""
         assert self.node.process is not None
         text = Path(f"/proc/{self.node.process.pid}/status").read_text()
         (line,) = [line for line in text.splitlines() if line.startswith("VmHWM:")]
         return int(line.split()[1]) * 1024
 
-    def go_on(self, inputs: int) -> None:
-        """Throws so many inputs, and checks now and then."""
-        with ThreadPoolExecutor(_ASKERS) as askers:
-            while sum(self.thrown.values()) < inputs:
-                for asked in [askers.submit(self.ask) for _ in range(_ASKERS * 10)]:
-                    asked.result()
+    def run(self, inputs: int) -> None:
+        """Send at least `inputs` inputs, and check the agent after each batch."""
+        with ThreadPoolExecutor(_CLIENT_THREADS) as pool:
+            while sum(self.input_counts.values()) < inputs:
+                for future in [pool.submit(self.send_request) for _ in range(_CLIENT_THREADS * 10)]:
+                    future.result()
                 self.check()
         self.node.region.rewrite_response = None
 
 
 def main() -> int:
-    """Runs the command line and returns its exit status."""
+    """Run the fuzzer and return the exit code."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--inputs", type=int, default=100_000)
     parser.add_argument("--seed", type=int, default=1)
@@ -224,21 +234,21 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         node = FakeNode(Path(folder))
         node.python = arguments.python
-        # As often as the settings allow, so that most of it is answers and not questions.
+        # Use the shortest allowed intervals, so that most inputs are HTTP responses.
         node.write_config(
             status_seconds=0.01, fast_report_seconds=0.1, claim_seconds=0.1, read_seconds=0.2
         )
         try:
             node.start()
-            attack = Attack(node, arguments.seed)
-            attack.go_on(arguments.inputs)
-            memory = attack.memory_bytes() / 1024 / 1024
+            fuzzer = Fuzzer(node, arguments.seed)
+            fuzzer.run(arguments.inputs)
+            memory = fuzzer.memory_bytes() / 1024 / 1024
         finally:
             node.close()
-    kinds = ", ".join(f"{count} {kind}" for kind, count in attack.thrown.most_common())
-    times = f"its slowest answer took {attack.slowest_seconds:.2f} s"
-    sys.stdout.write(f"{sum(attack.thrown.values())} inputs ({kinds}): the agent lives; ")
-    sys.stdout.write(f"{times}, it had {memory:.0f} MB at the most\n")
+    kinds = ", ".join(f"{count} {kind}" for kind, count in fuzzer.input_counts.most_common())
+    times = f"slowest response {fuzzer.slowest_seconds:.2f} s"
+    sys.stdout.write(f"{sum(fuzzer.input_counts.values())} inputs ({kinds}): the agent OK, ")
+    sys.stdout.write(f"{times}, peak memory {memory:.0f} MB\n")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""An active node that knows everything, all that its agent exports, and how it is scraped."""
+"""The state of a healthy active node, and helpers that export and scrape metrics."""
 
 from __future__ import annotations
 
@@ -64,30 +64,30 @@ ACTIVE_NODE = NodeState(
 
 
 def export_metrics(folder: Path) -> str:
-    """The text that is scraped."""
-    board = StateStore("n1", ME, RuntimeFiles(str(folder)))
-    late = board.snapshot().now - ACTIVE_NODE.now
-    facts = {
+    """Return the metrics that an agent in the state `ACTIVE_NODE` exports."""
+    store = StateStore("n1", ME, RuntimeFiles(str(folder)))
+    time_shift = store.snapshot().now - ACTIVE_NODE.now
+    fields = {
         field.name: getattr(ACTIVE_NODE, field.name) for field in dataclasses.fields(NodeState)
     }
     update_store(
-        board,
-        **facts,
-        poll__read_at=ACTIVE_NODE.poll.read_at + late,
-        readiness__checked_at=ACTIVE_NODE.readiness.checked_at + late,
-        arbiter__read_at=ACTIVE_NODE.arbiter.read_at + late,
+        store,
+        **fields,
+        poll__read_at=ACTIVE_NODE.poll.read_at + time_shift,
+        readiness__checked_at=ACTIVE_NODE.readiness.checked_at + time_shift,
+        arbiter__read_at=ACTIVE_NODE.arbiter.read_at + time_shift,
     )
-    for outcome in (
-        board.eventbridge_calls,
-        board.function_url_calls,
-        board.status_reads,
-        board.cluster_polls,
+    for call in (
+        store.eventbridge_calls,
+        store.function_url_calls,
+        store.status_reads,
+        store.cluster_polls,
     ):
-        outcome.record_success()
-    board.imds_reads.record_success()
+        call.record_success()
+    store.imds_reads.record_success()
     clock = AwsClock()
     clock.synchronize("Sun, 22 Nov 2026 21:00:00 GMT")
-    exporter = Exporter(board, Settings(cluster_id="web"), clock)
+    exporter = Exporter(store, Settings(cluster_id="web"), clock)
     return exporter.text().decode()
 
 
@@ -99,9 +99,9 @@ def free_port() -> int:
 
 
 def scrape(port: int) -> str:
-    """What `/metrics` has there; empty while nobody answers."""
+    """Return the body of /metrics, or an empty string if the request fails."""
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20) as answer:
-            return str(answer.read().decode())
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20) as response:
+            return str(response.read().decode())
     except OSError:
         return ""

@@ -1,4 +1,4 @@
-"""What survives a restart, and what a lost or damaged file does."""
+"""The files in /run that preserve state across agent restarts."""
 
 from __future__ import annotations
 
@@ -13,51 +13,51 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_a_file_is_replaced_from_many_threads_at_once(tmp_path: Path) -> None:
-    path, failed = str(tmp_path / "x"), []
+def test_concurrent_replacements_succeed_and_leave_one_file(tmp_path: Path) -> None:
+    path, errors = str(tmp_path / "x"), []
 
     def replace(number: int) -> None:
         try:
             for _ in range(100):
                 replace_file(path, str(number))
         except OSError as error:
-            failed.append(error)
+            errors.append(error)
 
     threads = [threading.Thread(target=replace, args=(number,)) for number in range(4)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert not failed
-    assert [each.name for each in tmp_path.iterdir()] == ["x"]
+    assert not errors
+    assert [entry.name for entry in tmp_path.iterdir()] == ["x"]
 
 
-def test_words_survive_but_a_waiting_start_has_to_be_said_again(tmp_path: Path) -> None:
-    words = RuntimeFiles(str(tmp_path))
+def test_last_actions_are_restored_except_for_waiting_starts(tmp_path: Path) -> None:
+    files = RuntimeFiles(str(tmp_path))
     granted = LastAction("started", 5.0, (1, 2), 7, "203.0.113.7", "t1")
-    words.save(
+    files.save(
         {"eip": granted, "web": LastAction("starting", 5.0), "old": LastAction("stopped", 5.0)}
     )
-    loaded = words.load(99.0)
+    loaded = files.load(99.0)
     assert loaded == {
         "eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7", table_id="t1"),
         "old": LastAction("stopped", 99.0),
     }
     older = {"eip": {"state": "started", "term": 7, "public_ip": "203.0.113.7"}}
     (tmp_path / "words.json").write_text(json.dumps(older))
-    assert words.load(99.0) == {"eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7")}
+    assert files.load(99.0) == {"eip": LastAction("started", 99.0, term=7, public_ip="203.0.113.7")}
     (tmp_path / "words.json").write_text("{")
-    assert words.load(99.0) == {}
+    assert files.load(99.0) == {}
 
 
 @pytest.mark.parametrize("kind", ["released", "failed"])
-def test_a_note_is_read_once(tmp_path: Path, kind: str) -> None:
+def test_flag_is_cleared_only_once(tmp_path: Path, kind: str) -> None:
     (tmp_path / f"{kind}.eip").touch()
-    words = RuntimeFiles(str(tmp_path))
+    files = RuntimeFiles(str(tmp_path))
     others = {"released": "failed", "failed": "released"}
-    assert not words.clear_flag(others[kind], "eip")
-    assert words.clear_flag(kind, "eip")
-    assert not words.clear_flag(kind, "eip")
+    assert not files.clear_flag(others[kind], "eip")
+    assert files.clear_flag(kind, "eip")
+    assert not files.clear_flag(kind, "eip")
 
 
 def test_stored_keys_stay_the_same_and_unknown_keys_are_ignored(tmp_path: Path) -> None:
