@@ -1,14 +1,10 @@
-"""A private copy of the CIB, and `crm_simulate` runs on it.
+"""Runs Pacemaker's tools on a private copy of the CIB (the cluster's configuration and status).
 
-A copy of the CIB, and what Pacemaker's own tools make of it. The live cluster is not touched.
+`Cib` queries a copy with Pacemaker's own tools, so that Pacemaker resolves rules, templates,
+defaults, multiple attribute sets and legacy names. `Simulation` applies a failure `Scenario` to the
+copy with `crm_simulate` and reads the result with `crm_mon`. The live cluster is never modified.
 
-Rules, templates, defaults, several sets of one thing and former names are for Pacemaker to resolve.
-Each question raises `CommandError` if a tool fails, and `OSError` if the folder does.
-
-Lets Pacemaker's scheduler play what would follow on one copy of the CIB.
-
-`crm_simulate` takes nodes away from the copy, and what is left is read as any output of `crm_mon`.
-Nothing here touches the live cluster.
+All queries raise `CommandError` if a tool fails, and `OSError` if a file is inaccessible.
 """
 
 from __future__ import annotations
@@ -33,19 +29,29 @@ from eip_agent.pacemaker.crm_mon import (
 )
 from eip_agent.system import CommandError, CommandResult, check_command
 
-_MOST_TRANSITIONS = 4
-"""What has to start first may be promoted, or followed, in a transition of its own."""
+_MAX_TRANSITIONS = 4
+"""A failover can take several transitions, for example to start, promote and start dependents."""
 
-_FEW, _MANY = 50, 150
-"""The scheduler's time grows with the square of the resources: 1 s for 100, 23 s for 400."""
-_PRUNED = ("resources", "constraints", "tags")
-_REFERRING = ("configuration/*/*", "id-ref"), (".//acl_permission", "reference")
-_NAMING = ("id", "rsc", "with-rsc", "first", "then", "template", "id-ref")
-_MATTERS = re.compile(r'"stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|<bundle|rsc-pattern')
-"""What counts without a constraint: fencing, other nodes, other movers of addresses, patterns."""
+# The scheduler's run time is quadratic in the number of primitives: 1 s for 100, 23 s for 400.
+_PRUNE_ABOVE_PRIMITIVES = 50
+_MAX_SIMULATED_PRIMITIVES = 150
 
-_UNSET = (6, 105)
-"""How a query ends whose value is not set."""
+_REQUIRED_SECTIONS = ("crm_config", "nodes", "resources", "constraints")
+_PRUNABLE_SECTIONS = ("resources", "constraints", "tags")
+_ID_ATTRIBUTES = ("id", "rsc", "with-rsc", "first", "then", "template", "id-ref")
+"""The XML attributes that define an ID or refer to one."""
+_EXTERNAL_REFERENCES = (("configuration/*/*", "id-ref"), (".//acl_permission", "reference"))
+"""(XPath, attribute) of references whose targets must be kept for a pruned CIB to be valid."""
+_ALWAYS_RELEVANT = re.compile(
+    r'"stonith"|type="(remote|eip|aws[\w-]*)"|remote-node|<bundle|rsc-pattern'
+)
+"""Matches entries that are never pruned: fencing devices, resources that define nodes or move IPs,
+and constraints that select resources by pattern."""
+
+_EXIT_VALUE_NOT_SET = (6, 105)
+"""The exit statuses of `crm_attribute` and `crm_resource` for a value that is not set."""
+_RC_OK = "0"
+_RC_PENDING = "193"
 
 
 class ClusterTooLargeError(CommandError):
@@ -53,312 +59,352 @@ class ClusterTooLargeError(CommandError):
 
 
 class Cib:
-    """One file in a folder that nobody else may read, since a CIB has passwords."""
+    """A copy of the CIB in a file. The directory must be private, because a CIB holds passwords.
+
+    Attributes:
+        settings: The agent's settings, which name this node and the resources that it watches.
+        path: The file, `<folder>/<name>.xml`.
+    """
 
     def __init__(
         self, settings: Settings, folder: str, name: str, root: ET.Element | None = None
     ) -> None:
-        self.settings, self._folder = settings, folder
+        self.settings = settings
+        self._folder = folder
         self.path = os.path.join(folder, f"{name}.xml")
-        if root is not None:  # else `crm_simulate` writes it
+        if root is not None:  # Otherwise, `crm_simulate` writes the file later.
             ET.ElementTree(root).write(self.path, encoding="utf-8")
             self.root = root
 
     @classmethod
     def copy_live(cls, settings: Settings, folder: str) -> Cib:
-        """A copy of what the cluster has now; of a large one, what bears on the resources."""
+        """Copy the live CIB. If it is large, omit resources unrelated to `settings.resources`."""
         root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
-        if _size(root) > _FEW:
-            _leave_out_unrelated(root, settings.resources)
+        if _count_primitives(root) > _PRUNE_ABOVE_PRIMITIVES:
+            _prune_unrelated_resources(root, settings.resources)
         return cls(settings, folder, "cib", root)
 
     @cached_property
     def root(self) -> ET.Element:
-        """The CIB itself, for what no tool resolves."""
-        return _simulated(self.path)
+        """The raw `<cib>` element, for data that no Pacemaker tool can query."""
+        return _read_simulation_output(self.path)
 
     @cached_property
     def crm_mon(self) -> str:
-        """What `crm_mon` prints of it."""
+        """The XML text that `crm_mon` prints for this copy."""
         return self.run("crm_mon", "-1", "--output-as=xml").output
 
     @cached_property
     def status(self) -> ET.Element:
-        """The same, parsed."""
+        """The parsed output of `crm_mon` for this copy."""
         return parse_xml(self.crm_mon, "crm_mon")
 
     def run(self, program: str, *arguments: str, good: Collection[int] = (0,)) -> CommandResult:
-        """Has one of Pacemaker's tools read this copy."""
-        places = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
-        return check_command(program, *arguments, good=good, environment=places)
+        """Run a Pacemaker tool on this copy. `good` lists the exit statuses that mean success."""
+        variables = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
+        return check_command(program, *arguments, good=good, environment=variables)
 
     def get_option(self, name: str) -> str:
-        """A cluster option; empty where it is not set."""
-        return self._value("crm_attribute", "--type=crm_config", "--query", "--quiet", "-n", name)
+        """Return the value of a cluster option, or "" if it is not set."""
+        return self._query("crm_attribute", "--type=crm_config", "--query", "--quiet", "-n", name)
 
     def get_parameter(self, resource: str, name: str, *options: str) -> str:
-        """A resource's parameter in force; empty where it is not set."""
-        query = "--resource", resource, *options, "--get-parameter", name
-        return self._value("crm_resource", *query)
+        """Return the effective value of a resource parameter, or "" if it is not set."""
+        arguments = "--resource", resource, *options, "--get-parameter", name
+        return self._query("crm_resource", *arguments)
 
     def get_meta(self, resource: str, name: str) -> str:
-        """The same for a meta attribute."""
+        """Return the effective value of a resource's meta attribute, or "" if it is not set."""
         return self.get_parameter(resource, name, "--meta")
 
     def with_attributes(self, name: str, values: Mapping[str, Mapping[str, str]]) -> Cib:
-        """Another copy under that name, in which nodes have these attributes."""
-        changed = copy.deepcopy(self.root)
+        """Return a new copy, `<name>.xml`, with node attributes set: {node: {attribute: value}}."""
+        root = copy.deepcopy(self.root)
         for node, attributes in values.items():
-            _set_attributes(changed, node, attributes, f"eip-agent-{name}-{node}")
-        return Cib(self.settings, self._folder, name, changed)
+            _set_node_attributes(root, node, attributes, set_id=f"eip-agent-{name}-{node}")
+        return Cib(self.settings, self._folder, name, root)
 
-    def simulate(self, failed: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
-        """The CIB after each transition if these nodes failed; each lasts until the next one."""
-        if (size := _size(self.root)) > _MANY:
+    def simulate(self, failed_nodes: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
+        """Simulate node failures, and yield the CIB after each of the following transitions.
+
+        The files are reused, so read each result before requesting the next.
+
+        Raises:
+            ClusterTooLargeError: The simulation would take too long.
+        """
+        if (count := _count_primitives(self.root)) > _MAX_SIMULATED_PRIMITIVES:
             raise ClusterTooLargeError(
                 "the cluster is too large to ask Pacemaker's scheduler: "
-                f"{size} resources bear on each other, {_MANY} may"
+                f"{count} resources are related, and the limit is {_MAX_SIMULATED_PRIMITIVES}"
             )
-        before, failing = self, [f"--node-fail={node}" for node in sorted(failed)]
+        before = self
+        failure_options = [f"--node-fail={node}" for node in sorted(failed_nodes)]
         options = "--simulate", f"--quorum={'true' if quorate else 'false'}"
-        for number in range(_MOST_TRANSITIONS):
+        for number in range(_MAX_TRANSITIONS):
             after = Cib(self.settings, self._folder, f"after-{number % 2}")
-            files = f"--xml-file={before.path}", f"--save-output={after.path}"
-            graph = f"--save-graph={after.path}.graph"
-            before.run("crm_simulate", *options, *files, graph, *failing)
+            file_options = f"--xml-file={before.path}", f"--save-output={after.path}"
+            graph_option = f"--save-graph={after.path}.graph"
+            before.run("crm_simulate", *options, *file_options, graph_option, *failure_options)
             yield after
-            before, failing = after, []
+            before = after
+            failure_options = []  # The nodes fail only in the first transition.
 
     def read_graph(self) -> ET.Element:
-        """What Pacemaker did in the transition that led to this copy."""
-        return _simulated(f"{self.path}.graph")
+        """Return the transition graph that produced this copy, which must come from `simulate`."""
+        return _read_simulation_output(f"{self.path}.graph")
 
-    def _value(self, program: str, *arguments: str) -> str:
-        done = self.run(program, *arguments, good=(0, *_UNSET))
-        return done.output.strip() if done.status == 0 else ""
-
-
-def parse_xml(text: str, command: str) -> ET.Element:
-    """The XML that a command printed; anything else is no answer."""
-    try:
-        return ET.fromstring(text)  # noqa: S314 - Pacemaker's own
-    except ET.ParseError:
-        raise CommandError(f"{command} prints no XML: {' '.join(text.split())[:60]}") from None
-
-
-def _size(cib: ET.Element) -> int:
-    return len(cib.findall("configuration/resources//primitive"))
-
-
-def _leave_out_unrelated(cib: ET.Element, watched: Iterable[str]) -> None:
-    """Removes what nothing ties to the watched resources, unless they compete for capacity."""
-    if cib.find("configuration/nodes//utilization") is not None:
-        return
-    sections = [s for s in cib.iterfind("configuration/*") if s.tag in _PRUNED]
-    left = {
-        part: {each.get(key, "") for each in part.iter() for key in _NAMING} - {""}
-        for section in sections
-        for part in section
-    }
-    kept = {
-        *watched,
-        *(each.get(key, "") for path, key in _REFERRING for each in cib.findall(path)),
-    }
-    kept.update(*(left[part] for part in left if _MATTERS.search(ET.tostring(part, "unicode"))))
-    while tied := [part for part, names in left.items() if names & kept]:
-        kept.update(*map(left.pop, tied))
-    for section in sections:
-        section[:] = [part for part in section if part not in left]
-    gone = set[str]().union(*left.values())
-    for known in cib.iter("lrm_resources"):
-        known[:] = [each for each in known if get_base_name(each) not in gone]
-
-
-def _simulated(path: str) -> ET.Element:
-    with open(path, encoding="utf-8") as file:
-        return parse_xml(file.read(), "crm_simulate")
-
-
-def _set_attributes(cib: ET.Element, node: str, values: Mapping[str, str], identity: str) -> None:
-    """Gives a node attributes instead of those that it has by the same names."""
-    nodes = cib.find("configuration/nodes")
-    found = [each for each in cib.iterfind("configuration/nodes/node") if each.get("uname") == node]
-    if not found and nodes is not None:
-        found = [ET.SubElement(nodes, "node", id=node, uname=node, type="remote")]
-    passing = [e for e in cib.iterfind("status/node_state") if e.get("uname") == node]
-    for around in (*found, *passing):
-        for those in around.iter("instance_attributes"):
-            for pair in [pair for pair in those if pair.get("name") in values]:
-                those.remove(pair)
-    for each in found[:1]:
-        own = ET.SubElement(each, "instance_attributes", id=identity)
-        for number, (name, value) in enumerate(sorted(values.items())):
-            ET.SubElement(own, "nvpair", id=f"{identity}-{number}", name=name, value=value)
-
-
-_SECTIONS = ("crm_config", "nodes", "resources", "constraints")
-_FENCING = "stonith:"
-_NOT_FAILED = ("0", "193")
-"""How a start ended well, or has not ended."""
+    def _query(self, program: str, *arguments: str) -> str:
+        result = self.run(program, *arguments, good=(0, *_EXIT_VALUE_NOT_SET))
+        return result.output.strip() if result.status == 0 else ""
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """What is supposed.
+    """Node and resource failures to simulate.
 
-    `failed` are members that fail, `aside` other nodes that take no part. `banned` are resources,
-    each with the node on which it has failed for good.
+    Attributes:
+        failed: The cluster nodes that fail.
+        quorate: Whether the remaining nodes have quorum.
+        standby_nodes: The nodes to put in standby mode, so that they run no resources.
+        banned: (resource, node) pairs for starts that fail permanently.
     """
 
     failed: frozenset[str]
     quorate: bool
-    aside: frozenset[str] = frozenset()
+    standby_nodes: frozenset[str] = frozenset()
     banned: frozenset[tuple[str, str]] = frozenset()
 
 
 @dataclass(frozen=True)
 class SimulationResult:
-    """What the cluster comes to; nodes of any kind.
+    """The final state of the cluster in a scenario. Nodes include remote and guest nodes.
 
-    `running` has for each resource where it runs, and `hoped` where it would if the copies that
-    only start now were promoted, which no simulation can know: a copy gives itself the score by
-    which it is promoted, but not before it runs. `fenced` are the nodes that Pacemaker fences on
-    the way, `devices` tells where fencing devices run.
+    Attributes:
+        running: By resource, the nodes on which it runs (or is promoted, if it is promotable).
+        running_if_promoted: Like `running`, but assuming that newly started clone instances can be
+            promoted. A simulation cannot determine that, because a resource agent sets the
+            promotion score only after the instance has really started.
+        fenced: The nodes that Pacemaker fences during the simulation.
+        devices: By fencing device, the nodes on which it runs.
     """
 
     running: Mapping[str, frozenset[str]]
-    hoped: Mapping[str, frozenset[str]]
+    running_if_promoted: Mapping[str, frozenset[str]]
     fenced: frozenset[str]
     devices: Mapping[str, frozenset[str]]
 
 
 class Simulation:
-    """What becomes of the resources `names` in each case; `now` is what `crm_mon` shows now."""
+    """Simulates where the given resources run in different scenarios.
 
-    def __init__(self, cib: Cib, now: ET.Element, names: Collection[str]) -> None:
-        self.cib, self.now, self._names = cib, now, names
-        self._known: dict[Scenario, SimulationResult] = {}
+    Attributes:
+        cib: The CIB from which each scenario starts.
+        initial_status: The parsed output of `crm_mon` for that CIB.
+    """
 
-    def after(self, case: Scenario) -> SimulationResult:
-        """What the cluster comes to in a case."""
-        if case not in self._known:
-            self._known[case] = self._play(case)
-        return self._known[case]
+    def __init__(self, cib: Cib, initial_status: ET.Element, resources: Collection[str]) -> None:
+        self.cib = cib
+        self.initial_status = initial_status
+        self._resources = resources
+        self._results: dict[Scenario, SimulationResult] = {}
 
-    def _play(self, case: Scenario) -> SimulationResult:
-        values = {node: {"standby": "on"} for node in case.aside}
-        for name, node in case.banned:
-            values.setdefault(node, {})[f"fail-count-{name}#start_0"] = "INFINITY"
-            # Not so long ago that it has expired.
-            values[node][f"last-failure-{name}#start_0"] = str(int(time.time()))
-        supposed = self.cib.with_attributes("supposed", values) if values else self.cib
-        after, fenced = self._converged(supposed, case)
-        hoped = self._places(self._promoted(after, case).status, case)
+    def run(self, scenario: Scenario) -> SimulationResult:
+        """Return the final state of the cluster in a scenario. Results are cached."""
+        if scenario not in self._results:
+            self._results[scenario] = self._run_uncached(scenario)
+        return self._results[scenario]
+
+    def _run_uncached(self, scenario: Scenario) -> SimulationResult:
+        attributes = {node: {"standby": "on"} for node in scenario.standby_nodes}
+        for name, node in scenario.banned:
+            attributes.setdefault(node, {})[f"fail-count-{name}#start_0"] = "INFINITY"
+            # Use the current time, so that `failure-timeout` does not expire the failure.
+            attributes[node][f"last-failure-{name}#start_0"] = str(int(time.time()))
+        initial = self.cib.with_attributes("supposed", attributes) if attributes else self.cib
+        final, fenced = self._run_until_stable(initial, scenario)
+        promoted = self._promote_new_instances(final, scenario)
         return SimulationResult(
-            self._places(after.status, case), hoped, fenced, devices(after.status)
+            running=self._locate_resources(final.status, scenario),
+            running_if_promoted=self._locate_resources(promoted.status, scenario),
+            fenced=fenced,
+            devices=_find_fencing_devices(final.status),
         )
 
-    def _promoted(self, after: Cib, case: Scenario) -> Cib:
-        """What follows if the copies that only start now get a score for their promotion."""
+    def _run_until_stable(self, cib: Cib, scenario: Scenario) -> tuple[Cib, frozenset[str]]:
+        """Run transitions until no resource moves. Return the final CIB and the fenced nodes."""
+        options = get_cluster_options(self.initial_status)
+        is_fencing_enabled = options.get(get_fencing_option_name(self.initial_status)) == "true"
+        fenced = frozenset[str]()
+        previous_state = None
+        for result in cib.simulate(scenario.failed, scenario.quorate):
+            if is_fencing_enabled:
+                fenced |= _find_fenced_nodes(result.read_graph())
+            state = self._locate_resources(result.status, scenario), find_unpromoted(result.status)
+            if state == previous_state:
+                return result, fenced
+            previous_state = state
+        raise CommandError("crm_simulate did not reach a stable state")
+
+    def _promote_new_instances(self, cib: Cib, scenario: Scenario) -> Cib:
+        """Give newly started clone instances a promotion score, and continue the simulation.
+
+        Return `cib` unchanged if there are no such instances, or if all resources already run.
+        """
         scores: dict[str, dict[str, str]] = {}
-        for name, node in find_unpromoted(after.status) - find_unpromoted(self.now):
-            if node not in find_running_nodes(self.now, name):
+        for name, node in find_unpromoted(cib.status) - find_unpromoted(self.initial_status):
+            was_demoted = node in find_running_nodes(self.initial_status, name)
+            if not was_demoted:
                 scores.setdefault(node, {})[f"master-{name}"] = "1"
-        if not scores or all(find_running_nodes(after.status, name) for name in self._names):
-            return after
-        scored = after.with_attributes("hoped", scores)
-        return self._converged(scored, Scenario(frozenset(), case.quorate))[0]
+        if not scores or all(find_running_nodes(cib.status, name) for name in self._resources):
+            return cib
+        no_new_failures = Scenario(failed=frozenset(), quorate=scenario.quorate)
+        final, _ = self._run_until_stable(cib.with_attributes("hoped", scores), no_new_failures)
+        return final
 
-    def _places(self, shown: ET.Element, case: Scenario) -> dict[str, frozenset[str]]:
-        """What cannot be fenced looks as if it ran on where it failed."""
-        return {name: find_running_nodes(shown, name) - case.failed for name in self._names}
+    def _locate_resources(
+        self, status: ET.Element, scenario: Scenario
+    ) -> dict[str, frozenset[str]]:
+        # Exclude failed nodes: Pacemaker shows their resources as running until they are fenced.
+        return {
+            name: find_running_nodes(status, name) - scenario.failed for name in self._resources
+        }
 
-    def _converged(self, cib: Cib, case: Scenario) -> tuple[Cib, frozenset[str]]:
-        """The CIB once nothing is left to do, and the nodes that are fenced on the way."""
-        before, fenced = None, frozenset[str]()
-        for after in cib.simulate(case.failed, case.quorate):
-            if get_cluster_options(self.now).get(get_fencing_option_name(self.now)) == "true":
-                fenced |= _fenced(after.read_graph())
-            places = self._places(after.status, case), find_unpromoted(after.status)
-            if places == before:
-                return after, fenced
-            before = places
-        raise CommandError("crm_simulate comes to no end")
+
+def parse_xml(text: str, command: str) -> ET.Element:
+    """Parse the output of `command`. Raise `CommandError` if the output is not XML."""
+    try:
+        return ET.fromstring(text)  # noqa: S314 - trusted output of Pacemaker
+    except ET.ParseError:
+        raise CommandError(f"{command} did not return XML: {' '.join(text.split())[:60]}") from None
 
 
 def check_cib_complete(cib: ET.Element) -> None:
-    """Refuses a CIB that is not whole: from a part the scheduler would be wrong.
-
-    Of an element that ACLs hide and a part of which they show, there is nothing but the name.
-    """
+    """Raise `CommandError` if ACLs hide part of the CIB, which would make simulations wrong."""
+    # If ACLs allow access only to an element's children, Pacemaker strips the element's attributes.
     if not cib.get("validate-with"):
-        raise CommandError("cibadmin shows no cib as a whole: ACLs hide a part of it")
-    hidden = [name for name in _SECTIONS if cib.find(f"configuration/{name}") is None]
-    hidden += [] if cib.find("status") is not None else ["status"]
+        raise CommandError("the CIB is incomplete: ACLs hide the attributes of its root element")
+    hidden = [name for name in _REQUIRED_SECTIONS if cib.find(f"configuration/{name}") is None]
+    if cib.find("status") is None:
+        hidden.append("status")
     if hidden:
-        raise CommandError(f"cibadmin shows no {', '.join(hidden)}: ACLs hide them")
+        raise CommandError(f"the CIB is incomplete: ACLs hide {', '.join(hidden)}")
 
 
 def get_fencing_option_name(crm_mon: ET.Element) -> str:
-    """The option that enables fencing; only versions that know its newer name show that."""
-    return (
-        "fencing-enabled"
-        if "fencing-enabled" in get_cluster_options(crm_mon)
-        else "stonith-enabled"
-    )
+    """Return the name of the option that enables fencing, which newer Pacemaker versions renamed."""
+    has_new_name = "fencing-enabled" in get_cluster_options(crm_mon)
+    return "fencing-enabled" if has_new_name else "stonith-enabled"
 
 
-def devices(crm_mon: ET.Element) -> dict[str, frozenset[str]]:
-    """All fencing devices, each with the nodes on which it runs unharmed."""
-    found: dict[str, frozenset[str]] = {}
-    for each in crm_mon.iterfind("resources//resource"):
-        if each.get("resource_agent", "").startswith(_FENCING):
-            well = each.get("role") == "Started" and not is_true(each, "failed")
-            nodes = frozenset(place.get("name", "") for place in each.iterfind("node"))
-            name = get_base_name(each)
-            found[name] = found.get(name, frozenset()) | (nodes if well else frozenset())
-    return found
-
-
-def remotes(crm_mon: ET.Element) -> frozenset[str]:
-    """The remote and guest nodes, but for those that a bundle's replicas are."""
-    own = {
-        each.get("id", "")
-        for each in crm_mon.iterfind("resources/bundle/replica/resource")
-        if each.get("resource_agent") == REMOTE_AGENT
+def find_remote_nodes(crm_mon: ET.Element) -> frozenset[str]:
+    """Return the names of the remote and guest nodes, excluding the containers of bundles."""
+    bundle_nodes = {
+        resource.get("id", "")
+        for resource in crm_mon.iterfind("resources/bundle/replica/resource")
+        if resource.get("resource_agent") == REMOTE_AGENT
     }
     nodes = crm_mon.iterfind("nodes/node")
     return frozenset(
         node.get("name", "") for node in nodes if node.get("type", "member") != "member"
-    ).difference(own)
+    ).difference(bundle_nodes)
 
 
-def failed_starts(crm_mon: ET.Element) -> frozenset[tuple[str, str]]:
-    """The resources whose last start or promotion failed, which Pacemaker counts: with the node.
+def find_failed_starts(crm_mon: ET.Element) -> frozenset[tuple[str, str]]:
+    """Return the (resource, node) pairs with a fail count whose last start or promotion failed.
 
-    One that has expired counts until Pacemaker has forgotten it: it is tried again just then.
+    An expired failure is included until Pacemaker clears it and retries the operation.
     """
     return frozenset(
         (get_base_name(history), node.get("name", ""))
         for node in crm_mon.iterfind("node_history/node")
         for history in node.iterfind("resource_history")
         if history.get("fail-count", "0") != "0"
-        and any(_last(history, task) not in _NOT_FAILED for task in ("start", "promote"))
+        and any(_has_last_attempt_failed(history, task) for task in ("start", "promote"))
     )
 
 
-def _last(history: ET.Element, task: str) -> str:
-    """How the last start or promotion ended."""
-    found = history.findall(f"operation_history[@task='{task}']")
-    last = max(found, key=lambda each: int(each.get("call", "0")), default=None)
-    return "0" if last is None else last.get("rc", "0")
+def _has_last_attempt_failed(history: ET.Element, task: str) -> bool:
+    attempts = history.findall(f"operation_history[@task='{task}']")
+    last = max(attempts, key=lambda attempt: int(attempt.get("call", "0")), default=None)
+    return last is not None and last.get("rc", _RC_OK) not in (_RC_OK, _RC_PENDING)
 
 
-def _fenced(graph: ET.Element) -> set[str]:
-    """The nodes that a graph has switched off; one that joins may have to be switched on."""
+def _find_fencing_devices(crm_mon: ET.Element) -> dict[str, frozenset[str]]:
+    """Map every fencing device to the nodes on which it is started and has not failed."""
+    devices: dict[str, frozenset[str]] = {}
+    for resource in crm_mon.iterfind("resources//resource"):
+        if resource.get("resource_agent", "").startswith("stonith:"):
+            name = get_base_name(resource)
+            devices.setdefault(name, frozenset())
+            if resource.get("role") == "Started" and not is_true(resource, "failed"):
+                devices[name] |= {node.get("name", "") for node in resource.iterfind("node")}
+    return devices
+
+
+def _find_fenced_nodes(graph: ET.Element) -> set[str]:
+    """Return the nodes that a transition fences. The action `on` unfences a joining node."""
     return {
         event.get("on_node", "")
         for event in graph.iter("crm_event")
         if event.get("operation") == "stonith"
         and event.find("attributes[@CRM_meta_stonith_action='on']") is None
     }
+
+
+def _count_primitives(cib: ET.Element) -> int:
+    return len(cib.findall("configuration/resources//primitive"))
+
+
+def _prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
+    """Remove the resources, constraints and tags that cannot affect the watched resources."""
+    if cib.find("configuration/nodes//utilization") is not None:
+        return  # All resources compete for node capacity, so they are all related.
+    sections = [
+        child for child in cib.iterfind("configuration/*") if child.tag in _PRUNABLE_SECTIONS
+    ]
+    # Every entry starts as a candidate for removal, with the IDs that it defines or refers to.
+    candidates = {
+        entry: {element.get(key, "") for element in entry.iter() for key in _ID_ATTRIBUTES} - {""}
+        for section in sections
+        for entry in section
+    }
+    kept_ids = set(watched)
+    for path, attribute in _EXTERNAL_REFERENCES:
+        kept_ids.update(element.get(attribute, "") for element in cib.findall(path))
+    for entry, ids in candidates.items():
+        if _ALWAYS_RELEVANT.search(ET.tostring(entry, "unicode")):
+            kept_ids |= ids
+    # Keep every entry that is connected to a kept ID, directly or through other entries.
+    while related := [entry for entry, ids in candidates.items() if ids & kept_ids]:
+        for entry in related:
+            kept_ids |= candidates.pop(entry)
+
+    for section in sections:
+        section[:] = [entry for entry in section if entry not in candidates]
+    removed_ids = set[str]().union(*candidates.values())
+    for history in cib.iter("lrm_resources"):
+        history[:] = [entry for entry in history if get_base_name(entry) not in removed_ids]
+
+
+def _read_simulation_output(path: str) -> ET.Element:
+    with open(path, encoding="utf-8") as file:
+        return parse_xml(file.read(), "crm_simulate")
+
+
+def _set_node_attributes(
+    cib: ET.Element, node: str, values: Mapping[str, str], set_id: str
+) -> None:
+    """Set a node's attributes, replacing permanent and transient attributes of the same names."""
+    section = cib.find("configuration/nodes")
+    all_entries = cib.iterfind("configuration/nodes/node")
+    entries = [entry for entry in all_entries if entry.get("uname") == node]
+    if not entries and section is not None:  # Remote and guest nodes may have no entry yet.
+        entries = [ET.SubElement(section, "node", id=node, uname=node, type="remote")]
+    states = [state for state in cib.iterfind("status/node_state") if state.get("uname") == node]
+    for parent in (*entries, *states):
+        for attribute_set in parent.iter("instance_attributes"):
+            attribute_set[:] = [pair for pair in attribute_set if pair.get("name") not in values]
+    if entries:
+        new_set = ET.SubElement(entries[0], "instance_attributes", id=set_id)
+        for number, (name, value) in enumerate(sorted(values.items())):
+            ET.SubElement(new_set, "nvpair", id=f"{set_id}-{number}", name=name, value=value)

@@ -1,12 +1,12 @@
-"""Parses the XML output of `crm_mon`. Runs no command.
+"""Parses the XML output of `crm_mon`, Pacemaker's status tool. This module runs no commands.
 
-Where Pacemaker runs each resource, and in what state, by one output of `crm_mon`.
+`parse_crm_mon` builds a `ClusterView` of the membership and of the *watched* resources, which are
+those in the agent's `resources` setting. A watched resource can be a primitive, a group, a clone or
+a bundle, and is reduced to one state per node. A promotable clone counts as started only on a node
+where it is promoted. The legacy role names `Master` and `Slave` are also accepted.
 
-Pure parsing. Pacemaker's former role names are mapped in this module only.
-
-What `crm_mon --output-as=xml` and `corosync-quorumtool -s` say, as plain values.
-
-Pure parsing: no process is run here.
+Throughout this module, `root` is the root element of the XML. An *instance* is a `<resource>`
+element: a plain primitive has one, and a cloned primitive has several.
 """
 
 from __future__ import annotations
@@ -14,385 +14,118 @@ from __future__ import annotations
 import dataclasses
 import re
 import xml.etree.ElementTree as ET
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
 from eip_agent.state import ClusterView, Membership, ResourceStatus
 
-OPERATION = re.compile(
-    r"(?P<resource>[^:]+?)(?::[0-9]+)?_(?P<task>migrate_(?:to|from)|[a-z-]+)_[0-9]+\Z"
-)
-"""The key of an operation, `eip_monitor_10000`; a clone's instance is `eip:0`, and
-`eip_metrics_monitor_0` is none of `eip`."""
+RC_DISCONNECTED = 102
+"""The exit status and `<status code>` of `crm_mon` if Pacemaker is not running on this node."""
+REMOTE_AGENT = "ocf:pacemaker:remote"
+"""The resource agent that manages the connection to a remote, guest or bundle node."""
 
-UNDER_WAY = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")
+INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
+"""The node attribute in which each agent publishes `<EC2 instance ID>@<timestamp>`."""
+UNREACHABLE_SUFFIX = "-unheard"
+"""Appended to the attribute's value while the node's reports do not reach the arbiter on AWS."""
+OUTVOTED_VALUE = "outvoted"
+"""The attribute's value on a node whose partition has lost the quorum device's vote."""
+OUTVOTED_CONSTRAINT = "eip-arbiter-outvoted"
+"""The ID of the location constraint that bans all resources from an outvoted node."""
 
 _RC_PENDING = 193
-"""The `rc` that Pacemaker shows for an operation which is under way."""
+"""The `rc` of an operation that is still in progress."""
+_OPERATION_KEY = re.compile(
+    r"(?P<resource>[^:]+?)(?::[0-9]+)?_(?P<task>migrate_(?:to|from)|[a-z-]+)_[0-9]+\Z"
+)
+"""Matches keys such as `eip_monitor_10000`, or `eip:0_start_0` for a clone instance. Resource names
+can contain underscores: `eip_metrics_monitor_0` belongs to `eip_metrics`, not to `eip`."""
+_BANNING_TASKS = ("start", "monitor", "asyncmon", "promote")
+"""Operations whose failure can ban a resource from a node. A failed stop blocks it instead."""
+_OTHER_IP_AGENTS = (
+    "heartbeat:awseip",
+    "heartbeat:eip",
+    "heartbeat:aws-vpc-move-ip",
+    "suse:aws-vpc-move-ip",
+)
 
-_STATES = {
+_TRANSITIONAL_ROLES = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")
+_STATE_BY_ROLE = {
     "Started": "started",
     "Promoted": "started",
     "Master": "started",
-    "Stopping": "started",  # it runs until it has stopped
+    "Stopping": "started",  # The resource is active until the stop completes.
     "Demoting": "started",
     "Starting": "starting",
     "Promoting": "starting",
 }
-
-REMOTE_AGENT = "ocf:pacemaker:remote"
-
-_BEST_FIRST = ("started", "starting", "leading", "incomplete", "failed", "stopped")
+_PARTIAL_GROUP = "partial_group"
+"""The state of a group whose first members are running while the others are not starting."""
+_PARTIAL_REPLICA = "partial_replica"
+"""The state of a bundle replica that is running only in part, such as an empty container."""
+_FINAL_STATE_BY_PARTIAL_STATE = {_PARTIAL_GROUP: "started", _PARTIAL_REPLICA: "stopped"}
+"""The state to assume if the remaining members never start. The first members may be all that
+Pacemaker can run of a group, whereas a replica without its service is useless."""
+_STATES_BEST_FIRST = ("started", "starting", _PARTIAL_GROUP, _PARTIAL_REPLICA, "failed", "stopped")
 
 
 @dataclass(frozen=True)
 class InstanceSet:
-    """One way in which a resource can run: each of its primitives, in order, with its instances.
+    """The primitives that must all run on a node for a resource to count as started there.
 
-    A bundle has one for each replica; everything else has only one. In a replica the primitive runs
-    on a node of its own, which `hosts` translates.
+    A bundle has one set for each replica. Any other resource has exactly one set.
+
+    Attributes:
+        members: The instances of each primitive, by primitive name, in the order of the XML.
+        is_replica: Whether the set is a replica of a bundle.
+        hosts: For a replica, maps the container's node name to the cluster node that hosts it.
     """
 
     members: Mapping[str, list[ET.Element]]
     is_replica: bool = False
     hosts: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
-    def places(self, instance: ET.Element) -> list[str]:
-        """The cluster's nodes on which an instance is active."""
-        names = [place.get("name", "") for place in instance.iterfind("node")]
+    def get_nodes(self, instance: ET.Element) -> list[str]:
+        """Return the nodes on which an instance is active, replacing containers with their hosts."""
+        names = [node.get("name", "") for node in instance.iterfind("node")]
         return [self.hosts.get(name, name) for name in names]
 
 
-def find_running_nodes(root: ET.Element, name: str) -> frozenset[str]:
-    """The nodes of any kind on which a resource runs unharmed, remote and guest nodes included."""
-    ways = find_instance_sets(root, name)
-    nodes = {node.get("name", "") for node in root.iterfind("nodes/node")}
-    return frozenset(node for node in nodes if get_state_on_node(node, ways, root) == "started")
-
-
-def find_assigned_nodes(root: ET.Element, name: str) -> frozenset[str]:
-    """The nodes on which a resource is in whatever state, but for copies that are not promoted."""
-    return frozenset(
-        place
-        for way in find_instance_sets(root, name)
-        for instances in way.members.values()
-        for instance in instances
-        if not is_unpromoted(instance) or instance.get("pending", "") in UNDER_WAY
-        for place in way.places(instance)
-    )
-
-
-def find_unpromoted(root: ET.Element) -> frozenset[tuple[str, str]]:
-    """The copies that run without being promoted, each by its name and its node."""
-    return frozenset(
-        (get_base_name(copy), place.get("name", ""))
-        for copy in root.iterfind("resources//resource")
-        if is_unpromoted(copy)
-        for place in copy.iterfind("node")
-    )
-
-
-def is_unpromoted(instance: ET.Element) -> bool:
-    """Whether it is a copy that runs, and is not promoted."""
-    return instance.get("role") in ("Unpromoted", "Slave")
-
-
-def find_instance_sets(root: ET.Element, name: str) -> list[InstanceSet]:
-    """The ways in which a resource can run."""
-    return [way for top in root.iterfind("resources/*") for way in find_instance_sets_in(top, name)]
-
-
-def find_instance_sets_in(top: ET.Element, name: str) -> list[InstanceSet]:
-    """The ways in which `name` can run, none where this element knows nothing of it."""
-    replicas = top.findall("replica")
-    if not replicas:
-        copies = find_primitives(top, name)
-        return [InstanceSet(_by_name(copies))] if copies else []
-    ways = []
-    for replica in replicas:
-        primitives = list(replica.iter("resource"))
-        whole = top.get("id") == name
-        copies = [copy for copy in primitives if whole or get_base_name(copy) == name]
-        hosts = {
-            copy.get("id", ""): place.get("name", "")
-            for copy in primitives
-            if copy.get("resource_agent") == REMOTE_AGENT
-            for place in copy.iterfind("node")
-        }
-        if copies:
-            ways.append(InstanceSet(_by_name(copies), True, hosts))
-    return ways
-
-
-def find_top_level(root: ET.Element, name: str) -> ET.Element | None:
-    """The outermost group, clone, bundle or resource in which a resource is."""
-    return next((top for top in root.iterfind("resources/*") if name in _names_in(top)), None)
-
-
-def find_group_or_self(root: ET.Element, name: str) -> str:
-    """What a resource starts and stops with: its group, or else itself."""
-    return next(
-        (get_base_name(each) for each in root.iter("group") if name in _names_in(each)), name
-    )
-
-
-def find_related_names(root: ET.Element, name: str) -> frozenset[str]:
-    """The names by which constraints may mean a resource: its group's and its clone's too."""
-    families = map(_names_in, root.iterfind("resources/*"))
-    return frozenset().union(*(family for family in families if name in family))
-
-
-def _names_in(element: ET.Element) -> set[str]:
-    return {get_base_name(each) for each in element.iter() if each.tag != "node"}
-
-
-def find_primitives(element: ET.Element, name: str) -> list[ET.Element]:
-    """The primitives that `name` stands for: itself, its clones' copies, or a group's members."""
-    if get_base_name(element) == name:
-        return list(element.iter("resource"))
-    return [
-        copy for child in element if child.tag != "node" for copy in find_primitives(child, name)
-    ]
-
-
-def get_base_name(element: ET.Element) -> str:
-    """A resource's name; a clone's instance is `eip:0`."""
-    return element.get("id", "").split(":")[0]
-
-
-def _by_name(copies: Iterable[ET.Element]) -> dict[str, list[ET.Element]]:
-    members: dict[str, list[ET.Element]] = {}
-    for copy in copies:
-        members.setdefault(get_base_name(copy), []).append(copy)
-    return members
-
-
-def get_state_on_node(node: str, ways: Iterable[InstanceSet], root: ET.Element) -> str:
-    """One state for a resource on one node: the best of the ways in which it can run there."""
-    return min((_way_on(node, way, root) for way in ways), key=_BEST_FIRST.index, default="stopped")
-
-
-def _way_on(node: str, way: InstanceSet, root: ET.Element) -> str:
-    """Started when all is that Pacemaker means to run: the members before the first disabled one.
-
-    Where only the first members of a group run, and none starts, the others may follow; or this is
-    all that Pacemaker can run of it. A replica without its service never is.
-    """
-    states = {name: _member_state(node, way, found, root) for name, found in way.members.items()}
-    meant = list(states.values())
-    for number, instances in enumerate(way.members.values()):
-        if any(instance.get("target_role", "").lower() == "stopped" for instance in instances):
-            meant = meant[:number]
-            break
-    counted = meant or list(states.values())
-    if "failed" in counted:
-        return "failed"
-    if all(state == "started" for state in counted):
-        return "started"
-    if "starting" in meant:
-        return "starting"
-    if way.is_replica and "started" in meant:
-        return "incomplete"
-    return "leading" if meant[:1] == ["started"] else "stopped"
-
-
-def _member_state(
-    node: str, way: InstanceSet, instances: Iterable[ET.Element], root: ET.Element
-) -> str:
-    for instance in instances:
-        places = way.places(instance)
-        if node in places and len(places) > 1:
-            return _state_by_history(node, instance.get("id", ""), root)
-        if node in places:
-            state = _STATES.get(instance.get("role", ""), "stopped")
-            if is_true(instance, "failed") and not is_true(instance, "failure_ignored"):
-                return "failed"
-            # A pending operation names what is about to be; only a start changes what we report.
-            pending = _STATES.get(instance.get("pending", ""), "")
-            return "starting" if state == "stopped" and pending == "starting" else state
-    return "stopped"
-
-
-def _state_by_history(node: str, resource: str, root: ET.Element) -> str:
-    """The state of a resource that is active on several nodes, as after a partition.
-
-    `crm_mon` then gives one role and one `failed` for all of them: a start that still waits or has
-    failed on the other node would look like ours. Each node's own operations tell them apart.
-    """
-    for failure in root.iterfind("failures/failure"):
-        operation = OPERATION.match(failure.get("op_key", ""))
-        named = operation["resource"] if operation else ""
-        if failure.get("node") == node and named == resource.partition(":")[0]:
-            return "failed"
-    for history in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
-        pending = history.find(f"operation_history[@task='start'][@rc='{_RC_PENDING}']")
-        if history.get("id") == resource and pending is not None:
-            return "starting"
-    return "started"
-
-
-def is_true(element: ET.Element, attribute: str) -> bool:
-    """Whether Pacemaker says so of an element."""
-    return element.get(attribute) == "true"
-
-
-RC_DISCONNECTED = 102
-"""`crm_mon`'s exit status and `<status code>` when no Pacemaker runs here."""
-
-INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
-UNREACHABLE_SUFFIX, OUTVOTED_VALUE, OUTVOTED_CONSTRAINT = (
-    "-unheard",
-    "outvoted",
-    "eip-arbiter-outvoted",
-)
-
-_MOVERS = ("heartbeat:awseip", "heartbeat:eip", "heartbeat:aws-vpc-move-ip", "suse:aws-vpc-move-ip")
-
-_BANNING = ("start", "monitor", "asyncmon", "promote")
-"""What may keep a resource off a node once it has failed there; a failed stop blocks it instead."""
-
-_LATER = {"leading": "started", "incomplete": "stopped"}
-"""What a part that runs alone is called here, and what it is once no more of it has come."""
-
-
-def is_xml(text: str) -> bool:
-    """Return True if a command's output is well-formed XML."""
-    try:
-        ET.fromstring(text)  # noqa: S314 - Pacemaker's own
-    except ET.ParseError:
-        return False
-    return True
-
-
 def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterView:
-    """Reads one output of `crm_mon -1 --output-as=xml`; whatever is unreadable is `unknown`."""
+    """Parse the output of `crm_mon -1 --output-as=xml` from the perspective of `node_name`.
+
+    If the output is invalid or does not list the node, the view has the state `unknown` and an
+    error message.
+    """
     try:
-        root = ET.fromstring(text)  # noqa: S314 - Pacemaker's own
+        root = ET.fromstring(text)  # noqa: S314 - trusted output of Pacemaker
     except ET.ParseError:
-        return ClusterView(error="crm_mon prints no XML")
+        return ClusterView(error="crm_mon did not return XML")
     status = root.find("status")
     if status is not None and status.get("code") == str(RC_DISCONNECTED):
         return ClusterView(state="offline")
-    listed = _members(root)
-    nodes = {name: node for name, node in listed.items() if NAME_PATTERN.match(name)}
-    own = _spelled(node_name, nodes)
-    if not own:
-        return ClusterView(error=_why_not_seen(node_name, root, listed))
-    node_name = own
-    dc = root.find("summary/current_dc")
-    view = ClusterView(
-        state=_own_state(nodes[node_name], get_cluster_options(root)),
-        node_name=node_name,
-        health_failures=("Pacemaker node health is red",)
-        if nodes[node_name].get("health") == "red"
-        else (),
-        membership=Membership(
-            invalid_names=tuple(sorted(listed.keys() - nodes.keys())),
-            dc=dc.get("name") if dc is not None and dc.get("name") in nodes else None,
-            quorate=dc is not None and is_true(dc, "with_quorum"),
-            members=tuple(sorted(name for name, node in nodes.items() if is_true(node, "online"))),
-            online=frozenset(name for name in nodes if _own_state(nodes[name], {}) == "online"),
-            lost=_offline(nodes, expected_up=True) - {node_name},
-            shut_down=_offline(nodes, expected_up=False) - {node_name},
-            node_ids={
-                name: int(node.get("id", "0"))
-                for name, node in nodes.items()
-                if node.get("id", "").isdigit()
-            },
-        ),
-        resources=ResourceStatus(
-            failed_here=frozenset(
-                failed["resource"]
-                for failure in root.iterfind("failures/failure")
-                if failure.get("node") == node_name
-                and (failed := OPERATION.match(failure.get("op_key", "")))
-                and failed["task"] in _BANNING
-            )
-        ),
+    all_nodes = _find_cluster_nodes(root)
+    valid_nodes = {name: node for name, node in all_nodes.items() if NAME_PATTERN.match(name)}
+    local_name = _match_node_name(node_name, valid_nodes)
+    if not local_name:
+        return ClusterView(error=_explain_missing_node(node_name, root, all_nodes))
+    local_node = valid_nodes[local_name]
+    is_health_red = local_node.get("health") == "red"
+    membership = _parse_membership(root, local_name, valid_nodes)
+    return ClusterView(
+        state=_get_node_state(local_node, get_cluster_options(root)),
+        node_name=local_name,
+        health_failures=("Pacemaker node health is red",) if is_health_red else (),
+        is_in_transition=any(map(_is_in_transition, root.iter("resource"))),
+        membership=membership,
+        resources=_parse_resources(root, local_name, membership.node_ids, watched),
     )
-    said = {
-        name: value
-        for name in view.membership.members
-        for attribute in root.iterfind(f"node_attributes/node[@name='{name}']/attribute")
-        if attribute.get("name") == INSTANCE_ATTRIBUTE and (value := attribute.get("value"))
-    }
-    view = dataclasses.replace(
-        view,
-        is_in_transition=any(map(_is_under_way, root.iter("resource"))),
-        membership=dataclasses.replace(
-            view.membership,
-            instance_ids=tuple(
-                filter(INSTANCE_ID_PATTERN.match, (v.partition("@")[0] for v in said.values()))
-            ),
-            reporting=frozenset(
-                name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
-            ),
-        ),
-    )
-    return _with_resources(view, root, node_name, watched)
-
-
-def list_cluster_nodes(text: str) -> tuple[str, ...]:
-    """The cluster's own nodes that an output of `crm_mon` shows, as Pacemaker spells them."""
-    try:
-        return tuple(_members(ET.fromstring(text)))  # noqa: S314 - Pacemaker's own
-    except ET.ParseError:
-        return ()
-
-
-def _members(root: ET.Element) -> dict[str, ET.Element]:
-    """Pacemaker Remote, guest and bundle nodes are nobody's peers: they have no Corosync."""
-    nodes = root.iterfind("nodes/node")
-    return {node.get("name", ""): node for node in nodes if node.get("type", "member") == "member"}
-
-
-def get_cluster_options(root: ET.Element) -> Mapping[str, str]:
-    """The cluster options in force, as far as `crm_mon` shows them."""
-    options = root.find("summary/cluster_options")
-    return {} if options is None else options.attrib
-
-
-def find_other_ip_agents(root: ET.Element) -> dict[str, str]:
-    """The resources that move an address by another resource agent, each with that agent."""
-    return {
-        get_base_name(each): agent
-        for each in root.iterfind("resources//resource")
-        if (agent := each.get("resource_agent", "")).endswith(_MOVERS)
-    }
-
-
-def _spelled(name: str, nodes: Iterable[str]) -> str:
-    """A node's name as Pacemaker spells it, which compares names without regard to case."""
-    alike = [node for node in nodes if node.lower() == name.lower()]
-    return name if name in alike else next(iter(alike), "")
-
-
-def _why_not_seen(node_name: str, root: ET.Element, listed: Iterable[str]) -> str:
-    """Why an output of `crm_mon` does not show this node."""
-    errors = [
-        " ".join((error.text or "").split()) for error in root.iterfind("status/errors/error")
-    ]
-    status = root.find("status")
-    if status is not None and status.get("code", "0") != "0":
-        return "; ".join([f"crm_mon says {status.get('message')!a}", *errors])
-    if errors:  # with status 0, where the CIB's daemon is dead
-        return f"crm_mon says {'; '.join(errors)!a}"
-    if root.find("nodes") is None or not list(listed):
-        return "crm_mon shows no node: Pacemaker's ACLs may hide them from the agent"
-    if _spelled(node_name, listed):
-        return f"Pacemaker calls this node {node_name!a}, which a report cannot carry"
-    return f"Pacemaker knows no node {node_name}, but {', '.join(sorted(listed))}"
-
-
-def _is_under_way(resource: ET.Element) -> bool:
-    """Whether Pacemaker is changing where this runs; a monitor changes nothing."""
-    return any(resource.get(name, "") in UNDER_WAY for name in ("role", "pending"))
 
 
 def parse_quorum_mode(text: str) -> str:
-    """The report's `quorum_mode` from the flags that `corosync-quorumtool -s` prints."""
+    """Return `device`, `two_node`, `majority` or `unknown` for `corosync-quorumtool -s` output."""
     for line in text.splitlines():
         if line.startswith("Flags:"):
             flags = line.split()[1:]
@@ -402,69 +135,376 @@ def parse_quorum_mode(text: str) -> str:
     return "unknown"
 
 
-def _own_state(node: ET.Element, options: Mapping[str, str]) -> str:
+def is_xml(text: str) -> bool:
+    """Return True if a command's output is well-formed XML."""
+    try:
+        ET.fromstring(text)  # noqa: S314 - trusted output of Pacemaker
+    except ET.ParseError:
+        return False
+    return True
+
+
+def list_cluster_nodes(text: str) -> tuple[str, ...]:
+    """Return the names of the full cluster nodes in `crm_mon` output, or () if it is not XML."""
+    try:
+        return tuple(_find_cluster_nodes(ET.fromstring(text)))  # noqa: S314 - trusted output
+    except ET.ParseError:
+        return ()
+
+
+def get_cluster_options(root: ET.Element) -> Mapping[str, str]:
+    """Return the effective values of the cluster options that `crm_mon` shows."""
+    options = root.find("summary/cluster_options")
+    return {} if options is None else options.attrib
+
+
+def is_true(element: ET.Element, attribute: str) -> bool:
+    """Return True if an XML attribute has the value `true`."""
+    return element.get(attribute) == "true"
+
+
+# Nodes
+
+
+def _parse_membership(
+    root: ET.Element, local_name: str, valid_nodes: Mapping[str, ET.Element]
+) -> Membership:
+    dc = root.find("summary/current_dc")
+    members = sorted(name for name, node in valid_nodes.items() if is_true(node, "online"))
+    offline_peers = frozenset(valid_nodes) - {*members, local_name}
+    lost = frozenset(name for name in offline_peers if is_true(valid_nodes[name], "expected_up"))
+    attribute_values = {
+        name: value
+        for name in members
+        for attribute in root.iterfind(f"node_attributes/node[@name='{name}']/attribute")
+        if attribute.get("name") == INSTANCE_ATTRIBUTE and (value := attribute.get("value"))
+    }
+    instance_ids = (value.partition("@")[0] for value in attribute_values.values())
+    return Membership(
+        dc=dc.get("name") if dc is not None and dc.get("name") in valid_nodes else None,
+        quorate=dc is not None and is_true(dc, "with_quorum"),
+        members=tuple(members),
+        online=frozenset(
+            name
+            for name, node in valid_nodes.items()
+            if _get_node_state(node, cluster_options={}) == "online"
+        ),
+        lost=lost,
+        shut_down=offline_peers - lost,
+        node_ids={
+            name: int(node.get("id", "0"))
+            for name, node in valid_nodes.items()
+            if node.get("id", "").isdigit()
+        },
+        invalid_names=tuple(sorted(_find_cluster_nodes(root).keys() - valid_nodes.keys())),
+        instance_ids=tuple(filter(INSTANCE_ID_PATTERN.match, instance_ids)),
+        reporting=frozenset(
+            name
+            for name, value in attribute_values.items()
+            if not value.endswith(UNREACHABLE_SUFFIX)
+        ),
+    )
+
+
+def _find_cluster_nodes(root: ET.Element) -> dict[str, ET.Element]:
+    """Return the nodes that run Corosync, by name. Remote, guest and bundle nodes are omitted."""
+    nodes = root.iterfind("nodes/node")
+    return {node.get("name", ""): node for node in nodes if node.get("type", "member") == "member"}
+
+
+def _match_node_name(name: str, nodes: Iterable[str]) -> str:
+    """Return Pacemaker's spelling of a node name, or "" if unknown. Pacemaker ignores case."""
+    matches = [node for node in nodes if node.lower() == name.lower()]
+    return name if name in matches else next(iter(matches), "")
+
+
+def _explain_missing_node(node_name: str, root: ET.Element, nodes: Collection[str]) -> str:
+    """Return the error message for `crm_mon` output that has no usable entry for this node."""
+    errors = [
+        " ".join((error.text or "").split()) for error in root.iterfind("status/errors/error")
+    ]
+    status = root.find("status")
+    if status is not None and status.get("code", "0") != "0":
+        return "; ".join([f"crm_mon reported {status.get('message')!a}", *errors])
+    if errors:  # If the CIB daemon is down, crm_mon reports an error with status 0.
+        return f"crm_mon reported {'; '.join(errors)!a}"
+    if not nodes:
+        return "crm_mon shows no nodes: Pacemaker's ACLs may hide them from the agent"
+    if _match_node_name(node_name, nodes):
+        return f"the node name {node_name!a} is not valid in reports to the arbiter"
+    return f"Pacemaker has no node {node_name}; its nodes are {', '.join(sorted(nodes))}"
+
+
+def _get_node_state(node: ET.Element, cluster_options: Mapping[str, str]) -> str:
     if not is_true(node, "online") or is_true(node, "pending"):
         return "pending"
-    if options.get("maintenance-mode") == "true" or is_true(node, "maintenance"):
+    if cluster_options.get("maintenance-mode") == "true" or is_true(node, "maintenance"):
         return "maintenance"
     return "standby" if is_true(node, "standby") or is_true(node, "standby_onfail") else "online"
 
 
-def _offline(nodes: Mapping[str, ET.Element], *, expected_up: bool) -> frozenset[str]:
-    return frozenset(
-        name
-        for name, node in nodes.items()
-        if not is_true(node, "online") and is_true(node, "expected_up") == expected_up
-    )
+# Resource states
 
 
-def _with_resources(
-    view: ClusterView, root: ET.Element, node_name: str, watched: Iterable[str]
-) -> ClusterView:
+def _parse_resources(
+    root: ET.Element, local_name: str, nodes: Collection[str], watched: Iterable[str]
+) -> ResourceStatus:
     roles: dict[str, str] = {}
     running_on: dict[str, frozenset[str]] = {}
-    tops: dict[str, str] = {}
-    incomplete: dict[str, str] = {}
-    bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{node_name}']")}
-    banned: dict[str, frozenset[str]] = {}
+    top_level: dict[str, str] = {}
+    partially_started: dict[str, str] = {}
+    banned_here: dict[str, frozenset[str]] = {}
+    bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{local_name}']")}
     for name in watched:
-        ways = []
-        for top in root.iterfind("resources/*"):
-            found = find_instance_sets_in(top, name)
-            ways += found
-            if found:
-                tops[name] = top.get("id", name)
-                banned[tops[name]] = frozenset(map(get_base_name, top.iter())) & bans
-        by_node = {node: get_state_on_node(node, ways, root) for node in view.membership.node_ids}
-        roles[name] = by_node.get(node_name, "stopped")
-        if roles[name] in _LATER:
-            roles[name], incomplete[name] = "starting", _LATER[roles[name]]
-        running_on[name] = frozenset(node for node, role in by_node.items() if role == "started")
-    unfinished = frozenset(
+        instance_sets = []
+        for element in root.iterfind("resources/*"):
+            if matches := find_instance_sets_in(element, name):
+                instance_sets += matches
+                top_level[name] = element.get("id", name)
+                banned_here[top_level[name]] = frozenset(map(get_base_name, element.iter())) & bans
+        states = {node: get_state_on_node(node, instance_sets, root) for node in nodes}
+        running_on[name] = frozenset(node for node, state in states.items() if state == "started")
+        roles[name] = states.get(local_name, "stopped")
+        if final_state := _FINAL_STATE_BY_PARTIAL_STATE.get(roles[name]):
+            roles[name] = "starting"
+            partially_started[name] = final_state
+
+    failed_here = _find_failed_resources(root, local_name)
+    incomplete_groups = frozenset(
         name
-        for top in root.iterfind("resources/group")
-        if (name := top.get("id", "")) in tops.values()
-        and get_state_on_node(node_name, find_instance_sets_in(top, name), root) != "started"
+        for group in root.iterfind("resources/group")
+        if (name := group.get("id", "")) in top_level.values()
+        and get_state_on_node(local_name, find_instance_sets_in(group, name), root) != "started"
     )
-    broken = frozenset(
-        top.get("id", "")
-        for top in root.iterfind("resources/group")
-        for member in view.resources.failed_here.intersection(map(get_base_name, top))
-        if get_state_on_node(node_name, find_instance_sets_in(top, member), root) == "stopped"
+    groups_with_failed_member = frozenset(
+        group.get("id", "")
+        for group in root.iterfind("resources/group")
+        for member in failed_here.intersection(map(get_base_name, group))
+        if get_state_on_node(local_name, find_instance_sets_in(group, member), root) == "stopped"
     )
-    promotable = root.iterfind("resources/clone[@multi_state='true']")
-    return dataclasses.replace(
-        view,
-        resources=dataclasses.replace(
-            view.resources,
-            failed_groups=broken & unfinished,
-            incomplete_groups=unfinished,
-            promotable=frozenset(clone.get("id", "") for clone in promotable),
-            externally_managed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
-            roles=roles,
-            running_on=running_on,
-            top_level=tops,
-            partially_started=incomplete,
-            banned_here=banned,
-        ),
+    promotable_clones = root.iterfind("resources/clone[@multi_state='true']")
+    return ResourceStatus(
+        roles=roles,
+        running_on=running_on,
+        top_level=top_level,
+        failed_here=failed_here,
+        partially_started=partially_started,
+        incomplete_groups=incomplete_groups,
+        failed_groups=groups_with_failed_member & incomplete_groups,
+        promotable=frozenset(clone.get("id", "") for clone in promotable_clones),
+        externally_managed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
+        banned_here=banned_here,
     )
+
+
+def _find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
+    """Return the resources whose start, monitor or promotion has failed on a node."""
+    return frozenset(
+        operation["resource"]
+        for failure in root.iterfind("failures/failure")
+        if failure.get("node") == node
+        and (operation := _OPERATION_KEY.match(failure.get("op_key", "")))
+        and operation["task"] in _BANNING_TASKS
+    )
+
+
+def get_state_on_node(node: str, instance_sets: Iterable[InstanceSet], root: ET.Element) -> str:
+    """Return a resource's state on a node, which is one of `_STATES_BEST_FIRST`.
+
+    For a bundle, the replica with the best state determines the result.
+    """
+    states = (_get_set_state(node, instance_set, root) for instance_set in instance_sets)
+    return min(states, key=_STATES_BEST_FIRST.index, default="stopped")
+
+
+def _get_set_state(node: str, instance_set: InstanceSet, root: ET.Element) -> str:
+    """Combine the states of a set's members on a node into one state."""
+    members = instance_set.members.values()
+    all_states = [_get_member_state(node, instance_set, instances, root) for instances in members]
+    # Pacemaker runs only the members that precede the first disabled member.
+    enabled_states = all_states
+    for index, instances in enumerate(members):
+        if any(instance.get("target_role", "").lower() == "stopped" for instance in instances):
+            enabled_states = all_states[:index]
+            break
+    # A resource that is entirely disabled may not have stopped yet, so all its members count.
+    relevant_states = enabled_states or all_states
+    if "failed" in relevant_states:
+        return "failed"
+    if all(state == "started" for state in relevant_states):
+        return "started"
+    if "starting" in enabled_states:
+        return "starting"
+    if instance_set.is_replica and "started" in enabled_states:
+        return _PARTIAL_REPLICA
+    return _PARTIAL_GROUP if enabled_states and enabled_states[0] == "started" else "stopped"
+
+
+def _get_member_state(
+    node: str, instance_set: InstanceSet, instances: Iterable[ET.Element], root: ET.Element
+) -> str:
+    for instance in instances:
+        active_nodes = instance_set.get_nodes(instance)
+        if node not in active_nodes:
+            continue
+        if len(active_nodes) > 1:
+            return _get_state_from_history(node, instance.get("id", ""), root)
+        if is_true(instance, "failed") and not is_true(instance, "failure_ignored"):
+            return "failed"
+        state = _STATE_BY_ROLE.get(instance.get("role", ""), "stopped")
+        # A pending operation affects the state only if it is a start or a promotion.
+        is_start_pending = _STATE_BY_ROLE.get(instance.get("pending", "")) == "starting"
+        return "starting" if state == "stopped" and is_start_pending else state
+    return "stopped"
+
+
+def _get_state_from_history(node: str, instance_id: str, root: ET.Element) -> str:
+    """Return the state on one node of an instance that is active on multiple nodes.
+
+    This happens after a network partition heals. `crm_mon` then shows a single role and `failed`
+    flag for all nodes, so a pending or failed start on another node would appear to be local. Only
+    the operation history distinguishes the nodes.
+    """
+    for failure in root.iterfind("failures/failure"):
+        operation = _OPERATION_KEY.match(failure.get("op_key", ""))
+        failed_resource = operation["resource"] if operation else ""
+        if failure.get("node") == node and failed_resource == instance_id.partition(":")[0]:
+            return "failed"
+    for history in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
+        pending_start = history.find(f"operation_history[@task='start'][@rc='{_RC_PENDING}']")
+        if history.get("id") == instance_id and pending_start is not None:
+            return "starting"
+    return "started"
+
+
+def _is_in_transition(instance: ET.Element) -> bool:
+    """Return True if Pacemaker is changing an instance's role or node. Monitors do not count."""
+    return any(instance.get(name, "") in _TRANSITIONAL_ROLES for name in ("role", "pending"))
+
+
+def find_running_nodes(root: ET.Element, name: str) -> frozenset[str]:
+    """Return the nodes, including remote and guest nodes, on which a resource is `started`."""
+    instance_sets = find_instance_sets(root, name)
+    nodes = {node.get("name", "") for node in root.iterfind("nodes/node")}
+    return frozenset(
+        node for node in nodes if get_state_on_node(node, instance_sets, root) == "started"
+    )
+
+
+def find_assigned_nodes(root: ET.Element, name: str) -> frozenset[str]:
+    """Return the nodes on which any part of a resource is active, even if starting or failed.
+
+    An unpromoted instance counts only while a change of its role is pending.
+    """
+    return frozenset(
+        node
+        for instance_set in find_instance_sets(root, name)
+        for instances in instance_set.members.values()
+        for instance in instances
+        if not is_unpromoted(instance) or instance.get("pending", "") in _TRANSITIONAL_ROLES
+        for node in instance_set.get_nodes(instance)
+    )
+
+
+def find_unpromoted(root: ET.Element) -> frozenset[tuple[str, str]]:
+    """Return a (resource name, node name) pair for each unpromoted instance."""
+    return frozenset(
+        (get_base_name(instance), node.get("name", ""))
+        for instance in root.iterfind("resources//resource")
+        if is_unpromoted(instance)
+        for node in instance.iterfind("node")
+    )
+
+
+def is_unpromoted(instance: ET.Element) -> bool:
+    """Return True if an instance of a promotable clone is running in the unpromoted role."""
+    return instance.get("role") in ("Unpromoted", "Slave")
+
+
+# Resource structure
+
+
+def find_instance_sets(root: ET.Element, name: str) -> list[InstanceSet]:
+    """Return the instance sets of a resource, or [] if the resource does not exist."""
+    return [
+        instance_set
+        for top_level in root.iterfind("resources/*")
+        for instance_set in find_instance_sets_in(top_level, name)
+    ]
+
+
+def find_instance_sets_in(top_level: ET.Element, name: str) -> list[InstanceSet]:
+    """Return the instance sets of a resource within one child element of `<resources>`."""
+    replicas = top_level.findall("replica")
+    if not replicas:
+        instances = find_primitives(top_level, name)
+        return [InstanceSet(_group_by_name(instances))] if instances else []
+    is_whole_bundle = top_level.get("id") == name
+    instance_sets = []
+    for replica in replicas:
+        parts = list(replica.iter("resource"))
+        instances = [part for part in parts if is_whole_bundle or get_base_name(part) == name]
+        hosts = {
+            part.get("id", ""): node.get("name", "")
+            for part in parts
+            if part.get("resource_agent") == REMOTE_AGENT
+            for node in part.iterfind("node")
+        }
+        if instances:
+            members = _group_by_name(instances)
+            instance_sets.append(InstanceSet(members, is_replica=True, hosts=hosts))
+    return instance_sets
+
+
+def find_primitives(element: ET.Element, name: str) -> list[ET.Element]:
+    """Return the instances within `element` that belong to the named primitive, group or clone."""
+    if get_base_name(element) == name:
+        return list(element.iter("resource"))
+    children = (child for child in element if child.tag != "node")
+    return [instance for child in children for instance in find_primitives(child, name)]
+
+
+def find_top_level(root: ET.Element, name: str) -> ET.Element | None:
+    """Return the child of `<resources>` that is or contains a resource, or None if not found."""
+    elements = root.iterfind("resources/*")
+    return next((element for element in elements if name in _collect_names(element)), None)
+
+
+def find_group_or_self(root: ET.Element, name: str) -> str:
+    """Return the name of a resource's group, or the resource's own name if it has no group."""
+    groups = root.iter("group")
+    return next((get_base_name(group) for group in groups if name in _collect_names(group)), name)
+
+
+def find_related_names(root: ET.Element, name: str) -> frozenset[str]:
+    """Return the names of a resource, its parents and all their members.
+
+    A constraint on any of these names can affect the resource.
+    """
+    name_sets = map(_collect_names, root.iterfind("resources/*"))
+    return frozenset().union(*(names for names in name_sets if name in names))
+
+
+def find_other_ip_agents(root: ET.Element) -> dict[str, str]:
+    """Map each resource that moves an IP with a third-party resource agent to that agent's name."""
+    return {
+        get_base_name(instance): agent
+        for instance in root.iterfind("resources//resource")
+        if (agent := instance.get("resource_agent", "")).endswith(_OTHER_IP_AGENTS)
+    }
+
+
+def get_base_name(element: ET.Element) -> str:
+    """Return a resource's name without the clone instance number: `eip` for `eip:0`."""
+    return element.get("id", "").split(":")[0]
+
+
+def _collect_names(element: ET.Element) -> set[str]:
+    return {get_base_name(part) for part in element.iter() if part.tag != "node"}
+
+
+def _group_by_name(instances: Iterable[ET.Element]) -> dict[str, list[ET.Element]]:
+    members: dict[str, list[ET.Element]] = {}
+    for instance in instances:
+        members.setdefault(get_base_name(instance), []).append(instance)
+    return members

@@ -1,14 +1,16 @@
-"""Decides when to ask the scheduler again.
+"""Keeps the failover forecast current while running Pacemaker's scheduler as rarely as possible.
 
-When Pacemaker's scheduler is asked: what it would say changes only with the cluster's state.
+The *forecast* predicts where each resource would run if its *holder*, the node that has its
+floating IP, failed. The agent reports it to the arbiter, the service on AWS that moves the IPs.
+A forecast is expensive, so it is repeated when one of these inputs changes:
 
-`crm_mon` is asked anyway, and its text is the cheapest sign that something changed. It has a
-change's time in whole seconds, so each change has the scheduler asked a second time a little later.
-It does not show everything, such as a failure on a node where nothing has run, so the CIB's version
-is looked at after each answer and every few minutes. The votes are looked at each minute, and whose
-loss is the question is in the state. Rules about time, failures that expire and what the fencer can
-reach change without any of these signs: where the CIB has such, the scheduler is asked every few
-minutes as well. An answer that nothing speaks against is confirmed at each look.
+- The output of `crm_mon`, which the agent polls anyway.
+- A holder.
+- Corosync's votes.
+- The CIB's version. It reveals changes that `crm_mon` omits, such as a failure on a node where the
+  resource has never run.
+
+The forecast also expires after a while. Until then, each step marks it as still valid.
 """
 
 from __future__ import annotations
@@ -33,21 +35,33 @@ from eip_agent.pacemaker.scheduler import build_unknown_placements, predict_plac
 from eip_agent.state import NEVER, NodeState, Placement, StateStore
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError
 
-_LOOK_SECONDS, _AGAIN_SECONDS = 1.0, 3.0
-_CALM_SECONDS = 10.0
-"""Without news it need not look sooner: each look at Pacemaker wakes it."""
-_TIMED_SECONDS, _AT_LEAST_EVERY_SECONDS = 240.0, 3600.0
-_VOTES_SECONDS = _UNKNOWN_SECONDS = 60.0
-_PAUSE_FACTOR, _LONGEST_PAUSE_SECONDS = 5.0, 10.0
-"""A question is followed by a pause of so many times what it took, as a cluster may never rest."""
+_ACTIVE_STEP_SECONDS = 1.0
+"""The interval between steps shortly after a change."""
+_IDLE_STEP_SECONDS = 10.0
+"""The interval between steps at other times. Every poll of Pacemaker also triggers a step."""
+_FOLLOW_UP_SECONDS = 3.0
+"""The delay of a second forecast after each change. `crm_mon` shows the time of the last change in
+whole seconds, so another change within the same second could otherwise go unnoticed."""
+_VOTES_POLL_SECONDS = 60.0
+_VERSION_POLL_SECONDS = 240.0
 
-_TIMED = re.compile(r"<date_expression\b|\bfailure-timeout\b|\bclass=.stonith\b")
-"""What a CIB has where the scheduler's answer may change although the CIB does not."""
+_DEFAULT_MAX_AGE_SECONDS = 3600.0
+_TIME_DEPENDENT_MAX_AGE_SECONDS = 240.0
+"""The lifetime of a forecast if the CIB matches `_TIME_DEPENDENT_CONFIG`."""
+_UNKNOWN_MAX_AGE_SECONDS = 60.0
+"""The lifetime of a forecast that contains an unknown result."""
 
-_CIB = re.compile(r"<cib\b[^>]*>")
-_VERSION = re.compile(r"\b(?:admin_epoch|epoch|num_updates)=\S+")
+_COOLDOWN_FACTOR = 5.0
+"""The pause after a forecast, as a multiple of its duration. Limits CPU use in a busy cluster."""
+_MAX_COOLDOWN_SECONDS = 10.0
 
-_CLOCKS = re.compile(r"<(?:last_update|pacemakerd)\b[^>]*>")
+_TIME_DEPENDENT_CONFIG = re.compile(r"<date_expression\b|\bfailure-timeout\b|\bclass=.stonith\b")
+"""Matches configuration that can change the forecast while the CIB stays the same: date rules,
+failures that expire, and fencing devices, which can become unreachable."""
+_CIB_START_TAG = re.compile(r"<cib\b[^>]*>")
+_VERSION_ATTRIBUTE = re.compile(r"\b(?:admin_epoch|epoch|num_updates)=\S+")
+_TIMESTAMP_ELEMENTS = re.compile(r"<(?:last_update|pacemakerd)\b[^>]*>")
+"""Matches the elements of `crm_mon` output that contain the current time."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -56,7 +70,7 @@ class CibCopy:
 
     Attributes:
         root: The `cib` element.
-        forecast: Takes the active node of each resource, and returns where the scheduler would
+        forecast: Takes the holder of each resource, and returns where the scheduler would
             place each resource. Raises `CommandError` or `OSError` if a tool fails.
     """
 
@@ -74,133 +88,186 @@ def copy_cib(settings: Settings) -> CibCopy:
 
 
 class ReadinessCheck:
-    """Keeps on the board what the scheduler would make of the watched resources."""
+    """Maintains the forecast in the state store's `readiness` record. All times are monotonic."""
 
     def __init__(
-        self,
-        store: StateStore,
-        settings: Settings,
-        copy: Callable[[Settings], CibCopy],
+        self, store: StateStore, settings: Settings, copy: Callable[[Settings], CibCopy]
     ) -> None:
-        self._store, self._settings = store, settings
-        self._system, self._copy_cib = store.system, copy
-        self._asking = CallStatus("query_scheduler", store.system.monotonic)
-        self._quorumtool = ["corosync-quorumtool", "-s"]
-        self._text = self._shown = self._asked_in_state = ""
+        self._store = store
+        self._settings = settings
+        self._system = store.system
+        self._copy_cib = copy
+        self._call_status = CallStatus("query_scheduler", store.system.monotonic)
+
+        # The inputs, as last observed.
+        self._crm_mon_xml = ""
+        self._xml_without_timestamps = ""
         self._holders: dict[str, str] = {}
         self._votes: tuple[object, ...] = ()
-        self._votes_at, self._casts = NEVER, False
-        self._version: list[str] = []
-        self._version_at, self._is_restless = NEVER, False
-        self._at_least_every, self._should_retry = _AT_LEAST_EVERY_SECONDS, False
-        self._changed_at, self._asked_at, self._not_before = NEVER, NEVER, NEVER
+        self._has_device_vote = False
+        self._votes_polled_at = NEVER
+        self._version_polled_at = NEVER
+        self._changed_at = NEVER
+        self._has_hidden_changes = False  # The CIB changed, but the output of crm_mon did not.
+
+        # The last forecast.
+        self._forecast_at = NEVER
+        self._forecast_node_state = ""
+        self._forecast_cib_version: list[str] = []
+        self._max_age_seconds = _DEFAULT_MAX_AGE_SECONDS
+        self._cooldown_until = NEVER
+        self._should_retry = False
 
     def step(self) -> float:
-        """Asks if there is reason to; returns the seconds until it looks for one again."""
+        """Update the forecast if it is due. Return the number of seconds until the next step."""
         snapshot, now = self._store.peek(), self._system.monotonic()
-        if snapshot.poll.crm_mon_xml is not self._text:
-            self._text, shown = (
-                snapshot.poll.crm_mon_xml,
-                _CLOCKS.sub("", snapshot.poll.crm_mon_xml),
-            )
-            if shown != self._shown:
-                self._shown, self._changed_at, self._is_restless = shown, now, False
-        holders = _holders(snapshot, self._settings.resources)
-        if holders != self._holders:
-            self._holders, self._changed_at = holders, now
-        acts = snapshot.pacemaker.is_in_transition and now - self._changed_at < SETTLING_SECONDS
-        # An answer from standby mode says that nothing can run here. The start that is under way
-        # on another node may be waiting for the arbiter to learn that this is no longer true.
-        if self._asked_in_state == "standby" and snapshot.pacemaker.state == "online":
-            acts = False
-        # A claim needs the processor more; it is repeated at that cadence for half a minute only.
-        acts = acts or self._store.report_interval_seconds < self._settings.fast_report_seconds
-        if snapshot.pacemaker.state in SETTLED_STATES and not acts:
-            self._look_at_votes(now)
-            self._look_at_version(now)
-            if self._is_due(now):
-                self._ask()
-            elif self._asked_at > self._changed_at and not self._asking.error:
+        self._detect_changes(snapshot, now)
+        if not self._should_postpone(snapshot, now):
+            self._poll_votes(now)
+            self._poll_cib_version(now)
+            if self._is_forecast_due(now):
+                self._update_forecast()
+            elif self._forecast_at > self._changed_at and not self._call_status.error:
                 self._store.update_record("readiness", checked_at=now)
-        return _LOOK_SECONDS if now - self._changed_at < SETTLING_SECONDS else _CALM_SECONDS
+        return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
 
-    def _look_at_votes(self, now: float) -> None:
-        casts = self._store.peek().quorum_vote.is_cast
-        if now - self._votes_at < _VOTES_SECONDS and casts == self._casts:
-            return
-        self._votes_at, self._casts = now, casts
-        found = parse_votes(self._system.run(self._quorumtool, QUERY_TIMEOUT_SECONDS).output)
-        if found and found != self._votes:
-            self._changed_at = now if self._votes else self._changed_at
-            self._votes = found
+    def _detect_changes(self, snapshot: NodeState, now: float) -> None:
+        # The identity test avoids processing the output of the same poll twice.
+        if snapshot.poll.crm_mon_xml is not self._crm_mon_xml:
+            self._crm_mon_xml = snapshot.poll.crm_mon_xml
+            xml = _TIMESTAMP_ELEMENTS.sub("", self._crm_mon_xml)
+            if xml != self._xml_without_timestamps:
+                self._xml_without_timestamps = xml
+                self._changed_at = now
+                self._has_hidden_changes = False
+        holders = _get_holders(snapshot, self._settings.resources)
+        if holders != self._holders:
+            self._holders = holders
+            self._changed_at = now
 
-    def _look_at_version(self, now: float) -> None:
-        # The scheduler may have been asked about a state that came and went between two looks.
-        # Only its last answer to a new text is checked: a CIB may change unseen all the time.
-        is_last = self._asked_at >= self._changed_at + _AGAIN_SECONDS and not self._is_restless
-        is_next_look = self._version_at < self._not_before <= self._store.peek().poll.read_at
-        is_long_ago = now - max(self._version_at, self._asked_at) >= _TIMED_SECONDS
-        if not (is_long_ago or (is_last and is_next_look and self._version)):
+    def _has_recent_change(self, now: float) -> bool:
+        return now - self._changed_at < SETTLING_SECONDS
+
+    def _should_postpone(self, snapshot: NodeState, now: float) -> bool:
+        view = snapshot.pacemaker
+        # The agent reports this often only while it requests an IP from the arbiter, and for at
+        # most 30 s. That request has priority for the CPU.
+        is_requesting_ip = self._store.report_interval_seconds < self._settings.fast_report_seconds
+        if is_requesting_ip or view.state not in SETTLED_STATES:
+            return True
+        # A forecast made in standby mode states that this node can run nothing. Replace it even
+        # during a transition: a start on another node may be waiting for the arbiter to receive
+        # the new forecast.
+        if self._forecast_node_state == "standby" and view.state == "online":
+            return False
+        return view.is_in_transition and self._has_recent_change(now)
+
+    def _poll_votes(self, now: float) -> None:
+        """Check Corosync's votes periodically, and whenever the quorum device changes its vote."""
+        has_device_vote = self._store.peek().quorum_vote.is_cast
+        is_fresh = now - self._votes_polled_at < _VOTES_POLL_SECONDS
+        if is_fresh and has_device_vote == self._has_device_vote:
             return
-        self._version_at = now
+        self._votes_polled_at = now
+        self._has_device_vote = has_device_vote
+        command = ["corosync-quorumtool", "-s"]
+        votes = parse_votes(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
+        if votes and votes != self._votes:
+            if self._votes:  # The first reading is not a change.
+                self._changed_at = now
+            self._votes = votes
+
+    def _poll_cib_version(self, now: float) -> None:
+        """Check whether the CIB has changed since the last forecast.
+
+        This check runs periodically. It also verifies each follow-up forecast once, because that
+        forecast may reflect a transient state between two polls of `crm_mon`. Verification stops
+        after a hidden change, so that a constantly changing CIB cannot cause endless forecasts.
+        """
+        is_follow_up_done = self._forecast_at >= self._changed_at + _FOLLOW_UP_SECONDS
+        is_first_poll_after_cooldown = (
+            self._version_polled_at < self._cooldown_until <= self._store.peek().poll.read_at
+        )
+        should_verify = (
+            is_follow_up_done
+            and is_first_poll_after_cooldown
+            and self._forecast_cib_version
+            and not self._has_hidden_changes
+        )
+        is_due = now - max(self._version_polled_at, self._forecast_at) >= _VERSION_POLL_SECONDS
+        if not (is_due or should_verify):
+            return
+        self._version_polled_at = now
         command = ["cibadmin", "--query", "--no-children"]
-        found = _version_of(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
-        if found and found != self._version and self._changed_at < now:
-            self._changed_at, self._is_restless = now, True
+        version = _parse_cib_version(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
+        if version and version != self._forecast_cib_version and self._changed_at < now:
+            self._changed_at = now
+            self._has_hidden_changes = True
 
-    def _is_due(self, now: float) -> bool:
-        reasons = [self._changed_at, self._changed_at + _AGAIN_SECONDS]
-        reasons.append(self._asked_at + self._at_least_every)
+    def _is_forecast_due(self, now: float) -> bool:
+        expires_at = self._forecast_at + self._max_age_seconds
+        due_times = [self._changed_at, self._changed_at + _FOLLOW_UP_SECONDS, expires_at]
         if self._should_retry:
-            reasons.append(self._not_before)
-        due = any(self._asked_at < at <= now for at in reasons)
-        return due and now >= self._not_before
+            due_times.append(self._cooldown_until)
+        is_due = any(self._forecast_at < due_at <= now for due_at in due_times)
+        return is_due and now >= self._cooldown_until
 
-    def _ask(self) -> None:
-        began, failing = self._system.monotonic(), self._store.peek().pacemaker.health_failures
-        self._asked_in_state = self._store.peek().pacemaker.state
-        text = ""
+    def _update_forecast(self) -> None:
+        started_at = self._system.monotonic()
+        health_failures = self._store.peek().pacemaker.health_failures
+        self._forecast_node_state = self._store.peek().pacemaker.state
+        cib_xml = ""
         try:
-            # Pacemaker's own name for this node, whatever the machine's is.
+            # Use Pacemaker's name for this node, which can differ from the host name.
             settings = dataclasses.replace(self._settings, node_name=self._store.peek().node_name)
             cib = self._copy_cib(settings)
-            self._store.update_record("readiness", cluster_name=_name_of(cib.root))
-            text = ET.tostring(cib.root, "unicode")
-            chances = cib.forecast(self._holders)
+            self._store.update_record("readiness", cluster_name=_get_cluster_name(cib.root))
+            cib_xml = ET.tostring(cib.root, "unicode")
+            placements = cib.forecast(self._holders)
         except (CommandError, OSError) as error:
-            self._asking.record_failure("no answer", str(error))
-            chances = build_unknown_placements(self._settings.resources, error)
+            self._call_status.record_failure("no answer", str(error))
+            placements = build_unknown_placements(self._settings.resources, error)
             self._should_retry = not isinstance(error, ClusterTooLargeError)
         else:
             self._should_retry = False
-            self._asking.record_success()
-        over = self._system.monotonic()
-        pause = min(_PAUSE_FACTOR * (over - began), _LONGEST_PAUSE_SECONDS)
-        self._asked_at, self._not_before = began, over + pause
-        unknown = any(None in (each.could_run, each.next_node) for each in chances.values())
-        self._version = _version_of(text)
-        lasts = _TIMED_SECONDS if _TIMED.search(text) else _AT_LEAST_EVERY_SECONDS
-        self._at_least_every = _UNKNOWN_SECONDS if unknown else lasts
-        tolerates = any(each.could_run for each in chances.values())
-        tolerated = failing if tolerates else ()
+            self._call_status.record_success()
+        finished_at = self._system.monotonic()
+        cooldown_seconds = min(_COOLDOWN_FACTOR * (finished_at - started_at), _MAX_COOLDOWN_SECONDS)
+        self._cooldown_until = finished_at + cooldown_seconds
+        self._forecast_at = started_at
+        self._forecast_cib_version = _parse_cib_version(cib_xml)
+        self._max_age_seconds = _choose_max_age_seconds(placements.values(), cib_xml)
+        # If Pacemaker would run a resource here despite bad node health, the agent ignores it too.
+        could_run_any = any(placement.could_run for placement in placements.values())
         self._store.update_record(
-            "readiness", placements=chances, checked_at=began, ignored_health_failures=tolerated
+            "readiness",
+            placements=placements,
+            checked_at=started_at,
+            ignored_health_failures=health_failures if could_run_any else (),
         )
 
 
-def _name_of(cib: ET.Element) -> str:
-    """The name of the Corosync cluster, which Pacemaker copies into the CIB."""
+def _choose_max_age_seconds(placements: Iterable[Placement], cib_xml: str) -> float:
+    if any(None in (placement.could_run, placement.next_node) for placement in placements):
+        return _UNKNOWN_MAX_AGE_SECONDS
+    if _TIME_DEPENDENT_CONFIG.search(cib_xml):
+        return _TIME_DEPENDENT_MAX_AGE_SECONDS
+    return _DEFAULT_MAX_AGE_SECONDS
+
+
+def _get_cluster_name(cib: ET.Element) -> str:
+    """Return the name of the Corosync cluster, which Pacemaker copies into the CIB."""
     pairs = cib.iterfind("configuration/crm_config//nvpair[@name='cluster-name']")
     return next(filter(NAME_PATTERN.match, (pair.get("value", "") for pair in pairs)), "unnamed")
 
 
-def _version_of(cib: str) -> list[str]:
-    """What Pacemaker counts up with each change."""
-    found = _CIB.search(cib)
-    return sorted(_VERSION.findall(found.group().rstrip("/>"))) if found else []
+def _parse_cib_version(cib_xml: str) -> list[str]:
+    """Return the CIB's change counters as sorted `name="value"` strings, or [] if it has none."""
+    start_tag = _CIB_START_TAG.search(cib_xml)
+    return sorted(_VERSION_ATTRIBUTE.findall(start_tag.group().rstrip("/>"))) if start_tag else []
 
 
-def _holders(snapshot: NodeState, resources: Iterable[str]) -> dict[str, str]:
-    """By resource, the node whose loss would take the address from it."""
-    found = {name: snapshot.get_address(name) for name in resources}
-    return {name: snapshot.get_holder_name(address) for name, address in found.items() if address}
+def _get_holders(snapshot: NodeState, resources: Iterable[str]) -> dict[str, str]:
+    """Map each resource that has a floating IP to the name of the IP's holder."""
+    addresses = {name: snapshot.get_address(name) for name in resources}
+    return {name: snapshot.get_holder_name(ip) for name, ip in addresses.items() if ip}

@@ -1,23 +1,13 @@
-"""Asks Pacemaker's scheduler where a resource would run, and why not.
+"""Predicts where Pacemaker would run a resource after a node failure.
 
-What has to run with a resource for it to be of use, by the constraints as Pacemaker has them.
+For each resource that the agent watches, `predict_placements` determines whether the resource could
+run on this node, and which node would take over from the *holder*, the node that has the resource's
+floating IP. The agent reports both predictions to the arbiter, the service on AWS that moves IPs.
 
-Why Pacemaker would not run a resource on a node: a reason code and a message.
-
-The scheduler has already decided. This module only searches the output of `crm_mon` for the most
-likely reason.
-
-Whether what is left of the cluster could fence a node: until then Pacemaker waits, for ever.
-
-The scheduler's simulation lets each fencing succeed. Two others know better: the fencer that runs
-here says which devices it has for a node; the scheduler says which of them would run afterwards, as
-one that is disabled, banned or failed does not. What neither can say is no yes.
-
-Asks Pacemaker's own scheduler what it would do if nodes failed.
-
-Rules, templates, scores, fail counts, bans, groups and colocations are for Pacemaker to weigh, and
-so is fencing. A command that fails leaves the answer unknown, with its reason, and never makes it a
-yes or a no.
+Pacemaker's own scheduler evaluates the rules, scores, fail counts and constraints on a copy of the
+CIB. Its simulation assumes that all starts and fencing actions succeed, so this module checks those
+separately. The scheduler does not explain its decisions, so the most likely reason is taken from
+`status`, the parsed output of `crm_mon`. If a command fails, the prediction is unknown (None).
 """
 
 from __future__ import annotations
@@ -39,9 +29,9 @@ from eip_agent.pacemaker.cib import (
     Simulation,
     SimulationResult,
     check_cib_complete,
-    failed_starts,
+    find_failed_starts,
+    find_remote_nodes,
     parse_xml,
-    remotes,
 )
 from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
@@ -59,59 +49,44 @@ from eip_agent.state import Placement
 from eip_agent.system import CommandError, check_command
 
 _INFINITY = 1_000_000
-_PROMOTED = ("Promoted", "Master")
-"""Pacemaker's name for the role, and its former one."""
+"""The numeric value of Pacemaker's score `INFINITY`."""
+_MAX_REASON_LENGTH = 120
+"""The maximum number of characters that a node report allows in a reason."""
+_MAX_FAILED_STARTS_TESTED = 4
+"""Limits the extra simulations that identify which failed start blocks a resource."""
+_MAX_FENCING_DEVICES = 8
+"""Limits the devices that are checked for a node, because each can take several commands."""
+_FENCER_TIMEOUT_SECONDS = 12
+"""Allows time for Pacemaker's fencer daemon to ask a device which nodes it can fence."""
+_STONITH_ADMIN_TIMEOUT_SECONDS = _FENCER_TIMEOUT_SECONDS + 3.0
 
+# Exit statuses of `crm_resource`.
+_EXIT_USAGE = 64
+_EXIT_NO_SUCH_RESOURCE = 105
 
-def tied_to(names: Collection[str], stack: ET.Element) -> frozenset[str]:
-    """What belongs to these resources without being one of them.
-
-    That is whatever must run where one of them does, and what must run where that does; and a
-    promoted role that one of them follows, however weak the score: an address is of no use without
-    the database that it stands for.
-
-    Args:
-        names: resources, and the group that they are in.
-        stack: what `crm_resource --stack --output-as=xml` prints of one of them.
-    """
-    colocations = list(stack.iterfind("constraints/rsc_colocation"))
-    musts = [each for each in colocations if score(each.get("score", "")) >= _INFINITY]
-    found, before = set(names), 0
-    while len(found) > before:
-        before = len(found)
-        found |= {each.get("rsc", "") for each in musts if each.get("with-rsc", "") in found}
-    followed = (
-        each.get("with-rsc", "")
-        for each in colocations
-        if each.get("rsc", "") in names
-        and score(each.get("score", "")) > 0
-        and each.get("with-rsc-role") in _PROMOTED
-    )
-    return frozenset(found.union(followed).difference(names))
-
-
-def score(text: str) -> float:
-    """One of Pacemaker's scores or counts as a number; 0 for anything else."""
-    return min(float(text), _INFINITY) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0
-
-
-_PARTS = ("resource", "group", "clone", "bundle")
-_CLUSTER_OPTIONS = {
+_WATCHDOG_DEVICE = "watchdog"
+_ZERO_OR_UNSET_DURATION = re.compile(r"0*[a-z]*\Z")
+_LIST_SEPARATOR = re.compile(r"[\s,;]+")
+_PROMOTED_ROLES = ("Promoted", "Master")
+_RESOURCE_TAGS = ("resource", "group", "clone", "bundle")
+_COMMAND_CONSTRAINT_PREFIXES = ("cli-ban-", "cli-prefer-")
+"""Pacemaker's prefixes for the IDs of the constraints that `crm_resource` creates."""
+_REASON_BY_CLUSTER_OPTION = {
     "maintenance-mode": ReasonCode.MAINTENANCE_MODE,
     "stop-all-resources": ReasonCode.STOP_ALL_RESOURCES,
 }
-_NODE_STATES = {
+_REASON_BY_NODE_STATE = {
     "standby_onfail": ReasonCode.NODE_STANDBY,
     "standby": ReasonCode.NODE_STANDBY,
     "maintenance": ReasonCode.NODE_MAINTENANCE,
     "shutdown": ReasonCode.NODE_SHUTDOWN,
 }
-_COMMAND_CONSTRAINT_PREFIXES = ("cli-ban-", "cli-prefer-")
-"""Pacemaker's prefixes for the IDs of the constraints that `crm_resource` creates."""
+_NO_NODE = ""
+"""The value of `Placement.next_node` if no node would take over. None means unknown."""
 
 
 class Reason(NamedTuple):
-    """Why a resource would not run, or why the agent cannot tell.
+    """Why a resource would not run, or why the prediction is unknown.
 
     Attributes:
         code: The reason, for programs.
@@ -122,141 +97,265 @@ class Reason(NamedTuple):
     message: str
 
 
-def why_not(root: ET.Element, name: str, node: str) -> Reason:
-    """The likeliest reason; `root` is what `crm_mon` showed before anything was simulated."""
-    top = find_top_level(root, name)
-    if top is None:
-        return Reason(ReasonCode.RESOURCE_MISSING, f"Pacemaker has no resource {name}")
-    reasons = itertools.chain(
-        _of_the_node(root, node), _of_the_resource(root, top, node), _of_its_copies(top, node)
-    )
-    default = Reason(ReasonCode.LEFT_STOPPED, "the scheduler leaves it stopped: see `pcs status`")
-    return next(reasons, default)
-
-
-def failure_of(root: ET.Element, name: str, node: str) -> Reason:
-    """That a resource failed on a node when it last started or was promoted, and is tried again."""
-    found = root.iterfind(f"node_history/node[@name='{node}']/resource_history")
-    counts = (each.get("fail-count", "") for each in found if get_base_name(each) == name)
-    count = next((f" (fail count {count})" for count in counts if count), "")
-    message = f"a start or promotion of {name} failed on {node}{count}, and it is tried again"
-    return Reason(ReasonCode.START_RETRYING, message)
-
-
-def _of_the_node(root: ET.Element, node: str) -> Iterator[Reason]:
-    """What speaks against any resource on the node, the widest first."""
-    for option, code in _CLUSTER_OPTIONS.items():
-        if get_cluster_options(root).get(option) == "true":
-            yield Reason(code, f"{option} is true")
-    for here in root.iterfind(f"nodes/node[@name='{node}']"):
-        for state, code in _NODE_STATES.items():
-            if here.get(state) == "true":
-                yield Reason(code, f"the node is in {state}")
-        if here.get("health") in ("red", "yellow"):
-            yield Reason(
-                ReasonCode.NODE_UNHEALTHY, f"Pacemaker node health is {here.get('health')}"
-            )
-
-
-def _of_the_resource(root: ET.Element, top: ET.Element, node: str) -> Iterator[Reason]:
-    """What speaks against the resource, or what belongs to it, on the node."""
-    parts = [part for part in top.iter() if part.tag in _PARTS]
-    for part in parts:
-        if part.get("target_role", "").lower() == "stopped":
-            yield Reason(
-                ReasonCode.RESOURCE_DISABLED, f"target-role of {get_base_name(part)} is Stopped"
-            )
-        # What is blocked is not managed either.
-        if part.get("blocked") == "true":
-            yield Reason(
-                ReasonCode.RESOURCE_BLOCKED,
-                f"{get_base_name(part)} is blocked: it could not be stopped, or runs more than once",
-            )
-        elif part.get("managed") == "false":
-            yield Reason(ReasonCode.RESOURCE_UNMANAGED, f"{get_base_name(part)} is not managed")
-    names = set(map(get_base_name, parts))
-    for failed in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
-        count, threshold = failed.get("fail-count", "0"), failed.get("migration-threshold", "")
-        if get_base_name(failed) in names and score(count) >= score(threshold or "INFINITY"):
-            yield Reason(
-                ReasonCode.RESOURCE_FAILED,
-                f"{get_base_name(failed)} has failed (fail count {count})",
-            )
-    for ban in root.iterfind(f"bans/ban[@node='{node}']"):
-        if ban.get("resource") in names:
-            is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIXES)
-            code = ReasonCode.BANNED_BY_COMMAND if is_manual else ReasonCode.BANNED_BY_CONSTRAINT
-            yield Reason(code, f"constraint {ban.get('id')} keeps {ban.get('resource')} off")
-
-
-def _of_its_copies(top: ET.Element, node: str) -> Iterator[Reason]:
-    """That a copy runs on the node, which is not enough."""
-    for copy in top.iter("resource"):
-        if is_unpromoted(copy) and copy.find(f"node[@name='{node}']") is not None:
-            yield Reason(ReasonCode.NOT_PROMOTED, f"{get_base_name(copy)} would not be promoted")
-
-
 FenceResult = tuple[Optional[bool], Optional[Reason]]
-"""Whether it would be fenced, and why not; None where nobody here knows, and why."""
+"""(True, None) if fencing would succeed, (False, reason) if not, and (None, reason) if unknown."""
 
-_FENCER_SECONDS = 15.0
-"""The fencer may have to ask a device first which nodes it can fence."""
+_PROMOTION_UNKNOWN = Reason(
+    ReasonCode.PROMOTION_UNKNOWN,
+    "the clone would start, but its promotion depends on its resource agent",
+)
+_LEFT_STOPPED = Reason(ReasonCode.LEFT_STOPPED, "Pacemaker's scheduler would leave it stopped")
 
-_MOST_DEVICES = 8
-_WATCHDOG = "watchdog"
 
-_OFF = re.compile(r"0*[a-z]*\Z")
-_BETWEEN = re.compile(r"[\s,;]+")
+def predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
+    """Return the prediction for each resource in `cib.settings.resources`.
+
+    Args:
+        cib: A copy of the live CIB.
+        holders: By resource, the node that has its floating IP, if that node is known.
+
+    Raises:
+        CommandError: A tool failed, or the CIB is incomplete or too large.
+        OSError: A copy of the CIB could not be read or written.
+    """
+    check_cib_complete(cib.root)
+    forecast = _PlacementForecast(cib, holders)
+    return {name: forecast.predict(name) for name in cib.settings.resources}
+
+
+def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict[str, Placement]:
+    """Return an unknown result for each resource, with the error as its reason."""
+    is_too_large = isinstance(error, ClusterTooLargeError)
+    code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
+    return dict.fromkeys(resources, Placement(reason=_sanitize(str(error)), reason_code=code))
+
+
+class _PlacementForecast:
+    """Predicts the placement of resources from one copy of the CIB."""
+
+    def __init__(self, cib: Cib, holders: Mapping[str, str]) -> None:
+        settings = cib.settings
+        self._cib = cib
+        self._holders = holders
+        self._status = cib.status
+        view = parse_crm_mon(cib.crm_mon, settings.node_name, settings.resources)
+        if view.state in ("offline", "unknown"):
+            raise CommandError(f"crm_mon does not show the state of {settings.node_name}")
+        self._membership = view.membership
+        self._required = {name: self._find_required_resources(name) for name in settings.resources}
+        self._simulation = Simulation(cib, self._status, set().union(*self._required.values()))
+        self._fencing = FencingForecast(self._simulation)
+        # Without quorum, the tool exits with a nonzero status, but its output is still valid.
+        self._quorum_output = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
+
+    def predict(self, name: str) -> Placement:
+        """Return the prediction for one resource."""
+        could_run, local_reason = self._predict_could_run(name)
+        next_node, failover_reason = self._predict_next_node(name)
+        reason = local_reason or failover_reason
+        if reason is None:
+            return Placement(could_run, next_node)
+        return Placement(could_run, next_node, _sanitize(reason.message), reason.code)
+
+    def _find_required_resources(self, name: str) -> tuple[str, ...]:
+        """Return a resource, its group, and the colocated resources that currently run with it."""
+        query = "--resource", name, "--stack", "--output-as=xml"
+        result = self._cib.run(
+            "crm_resource", *query, good=(0, _EXIT_NO_SUCH_RESOURCE, _EXIT_USAGE)
+        )
+        # Pacemaker 2.0 rejects this query, so colocations are ignored on that version.
+        text = "" if result.status == _EXIT_USAGE else result.output
+        stack = parse_xml(text or "<none/>", "crm_resource")
+        colocated = _find_colocated(find_related_names(self._status, name), stack)
+        nodes = find_running_nodes(self._status, name)
+        running = [other for other in colocated if nodes & find_running_nodes(self._status, other)]
+        return name, find_group_or_self(self._status, name), *sorted(running)
+
+    def _predict_could_run(self, name: str) -> tuple[bool | None, Reason | None]:
+        """Predict whether this node would run a resource if all peers, or just the holder, failed.
+
+        This tests only whether the node is eligible, so it assumes quorum and successful fencing.
+        `_predict_next_node` checks those two.
+        """
+        node = self._cib.settings.node_name
+        required = self._required[name]
+        peers = frozenset(self._membership.members) - {node}
+        peers_fail = Scenario(peers, quorate=True, standby_nodes=find_remote_nodes(self._status))
+        nodes_to_fail, _ = self._select_nodes_to_fail(name)
+        holder_fails = dataclasses.replace(peers_fail, failed=nodes_to_fail - {node})
+        for scenario in (peers_fail, holder_fails):
+            if self._would_all_run(required, scenario, node):
+                reason = self._check_failed_starts(required, scenario, node)
+                return (None, reason) if reason else (True, None)
+
+        result = self._simulation.run(peers_fail)
+        if all(node in result.running_if_promoted[resource] for resource in required):
+            return None, _PROMOTION_UNKNOWN
+        stopped = [resource for resource in required if node not in result.running[resource]]
+        reasons = {resource: _explain_stopped(self._status, resource, node) for resource in stopped}
+        # Prefer a resource with a specific reason. LEFT_STOPPED is the generic fallback.
+        cause = min(stopped, key=lambda resource: reasons[resource].code is ReasonCode.LEFT_STOPPED)
+        if cause in (name, find_group_or_self(self._status, name)):
+            return False, reasons[cause]
+        code, message = reasons[cause]
+        if code is ReasonCode.BANNED_BY_COMMAND:
+            code = ReasonCode.DEPENDENCY_BANNED_BY_COMMAND
+        return False, Reason(code, f"colocated resource {cause}: {message}")
+
+    def _predict_next_node(self, name: str) -> tuple[str | None, Reason | None]:
+        """Predict which node would run a resource if the holder failed.
+
+        Return (node, None), (`_NO_NODE`, reason), or (None, reason) if the node is unknown.
+        """
+        failed, reason = self._select_nodes_to_fail(name)
+        if reason:
+            return None, reason
+        quorate: bool | None = self._membership.quorate
+        if failed:
+            failed_ids = [self._membership.node_ids.get(node, 0) for node in failed]
+            quorate = is_quorate_without(self._quorum_output, failed_ids)
+        # If quorum cannot be predicted, simulate both cases. They may have the same result.
+        quorum_cases = (True, False) if quorate is None else (quorate,)
+        results = [self._simulate_failover(name, Scenario(failed, case)) for case in quorum_cases]
+        prefix = f"without {' and '.join(sorted(failed))}, " if failed else ""
+        if len({node for node, _ in results}) > 1:
+            message = f"{prefix}failover depends on the quorum, which cannot be predicted"
+            return None, Reason(ReasonCode.QUORUM_UNKNOWN, message)
+        next_node, reason = results[0]
+        if quorate is False and reason and reason.code is ReasonCode.LEFT_STOPPED:
+            message = f"{prefix}the cluster would not be quorate"
+            return _NO_NODE, Reason(ReasonCode.NO_QUORUM, message)
+        return next_node, reason
+
+    def _select_nodes_to_fail(self, name: str) -> tuple[frozenset[str], Reason | None]:
+        """Return the node whose failure to simulate, as a set that is empty if it is already down.
+
+        That node is the holder or, if the holder is unknown, the node that has the resource. If
+        several nodes have the resource, return an empty set and a reason.
+        """
+        members = frozenset(self._membership.members)
+        holder = self._holders.get(name, "")
+        if holder in self._membership.node_ids:
+            return members & {holder}, None
+        nodes = find_running_nodes(self._status, name) or find_assigned_nodes(self._status, name)
+        nodes &= members
+        if len(nodes) > 1:
+            node_list = " and ".join(sorted(nodes))
+            message = f"the resource is active on {node_list}, and the IP's location is unknown"
+            return frozenset(), Reason(ReasonCode.ACTIVE_NODE_UNKNOWN, message)
+        return nodes, None
+
+    def _simulate_failover(self, name: str, scenario: Scenario) -> tuple[str | None, Reason | None]:
+        """Return the result of `_predict_next_node` for a single scenario."""
+        result = self._simulation.run(scenario)
+        if not result.running[name]:
+            if result.running_if_promoted[name]:
+                return None, _PROMOTION_UNKNOWN
+            return _NO_NODE, _LEFT_STOPPED
+        node = min(result.running[name])
+        if not NAME_PATTERN.match(node):
+            message = "the resource would run on a node whose name is not supported"
+            return None, Reason(ReasonCode.NODE_NAME_UNSUPPORTED, message)
+        can_fence, reason = self._fencing.predict(scenario)
+        if not can_fence:
+            return (None if can_fence is None else _NO_NODE), reason
+        reason = self._check_failed_starts((name,), scenario, node)
+        return (None, reason) if reason else (node, None)
+
+    def _check_failed_starts(
+        self, resources: Collection[str], scenario: Scenario, node: str
+    ) -> Reason | None:
+        """Return a reason if the resources depend on a failed start that Pacemaker is retrying.
+
+        A simulated retry always succeeds, so this simulates the failures as permanent instead.
+        """
+
+        def is_blocked_by(*failures: tuple[str, str]) -> bool:
+            with_bans = dataclasses.replace(scenario, banned=frozenset(failures))
+            return not self._would_all_run(resources, with_bans, node)
+
+        # Each failure is a (resource, node) pair. Failures on the target node sort first.
+        failures = sorted(
+            find_failed_starts(self._status), key=lambda pair: (pair[1] != node, pair)
+        )
+        if not failures or not is_blocked_by(*failures):
+            return None
+        # Prefer to report a failure that blocks the resources by itself.
+        cause = next(filter(is_blocked_by, failures[:_MAX_FAILED_STARTS_TESTED]), failures[0])
+        return _explain_failed_start(self._status, *cause)
+
+    def _would_all_run(self, resources: Iterable[str], scenario: Scenario, node: str) -> bool:
+        result = self._simulation.run(scenario)
+        return all(node in result.running[name] for name in resources)
 
 
 class FencingForecast:
-    """What fences nodes, as seen from one node."""
+    """Predicts whether the surviving nodes could fence a node. If not, Pacemaker waits forever.
+
+    The local fencer (`pacemaker-fenced`) lists the devices that can fence a node. The simulation
+    shows which devices would still run, which excludes disabled, banned and failed devices.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
-        self._simulation, self._cib = simulation, simulation.cib
-        self._listed: dict[str, frozenset[str]] = {}
-        self._trouble = ""
+        self._simulation = simulation
+        self._cib = simulation.cib
+        self._devices_by_target: dict[str, frozenset[str]] = {}
+        self._fencer_error = ""
 
-    def predict(self, case: Scenario, *more: str) -> FenceResult:
-        """Whether all nodes would be fenced that have to be, before anything else starts.
+    def predict(self, scenario: Scenario, *extra_targets: str) -> FenceResult:
+        """Predict whether the nodes that a scenario fences, and `extra_targets`, could be fenced.
 
-        A device that has failed to start, and is tried again, may be of no use.
+        The result is unknown if it depends on a device whose failed start Pacemaker is retrying.
         """
-        found = self._simulation.after(case)
-        targets = found.fenced.union(more)
-        verdict = self._all(targets, found)
-        failed = {each for each in failed_starts(self._simulation.now) if each[0] in found.devices}
-        if verdict[0] and targets and failed:
-            again = self._simulation.after(dataclasses.replace(case, banned=frozenset(failed)))
-            if not self._all(targets, again)[0]:
-                return None, failure_of(self._simulation.now, *min(failed))
-        return verdict
+        status = self._simulation.initial_status
+        result = self._simulation.run(scenario)
+        targets = result.fenced.union(extra_targets)
+        can_fence, reason = self._check_targets(targets, result)
+        failures = frozenset(
+            (name, node) for name, node in find_failed_starts(status) if name in result.devices
+        )
+        if can_fence and targets and failures:
+            with_bans = self._simulation.run(dataclasses.replace(scenario, banned=failures))
+            can_still_fence, _ = self._check_targets(targets, with_bans)
+            if not can_still_fence:
+                return None, _explain_failed_start(status, *min(failures))
+        return can_fence, reason
 
-    def _all(self, targets: Iterable[str], found: SimulationResult) -> FenceResult:
-        left = {name: nodes - found.fenced for name, nodes in found.devices.items()}
-        verdicts = [self._one(node, left) for node in sorted(targets)]
-        return next((v for worst in (False, None) for v in verdicts if v[0] is worst), (True, None))
+    def _check_targets(self, targets: Iterable[str], result: SimulationResult) -> FenceResult:
+        """Return the worst result of all targets. A failure is worse than an unknown result."""
+        devices = {name: nodes - result.fenced for name, nodes in result.devices.items()}
+        results = [self._check_target(target, devices) for target in sorted(targets)]
+        for worst in (False, None):
+            for can_fence, reason in results:
+                if can_fence is worst:
+                    return can_fence, reason
+        return True, None
 
-    def _one(self, target: str, devices: Mapping[str, frozenset[str]]) -> FenceResult:
-        """Whether one node would be fenced; `devices` tells on which nodes each would run."""
-        running = {name: nodes - {target} for name, nodes in devices.items()}
-        running = {name: nodes for name, nodes in running.items() if nodes}
-        listed = self._list(target) if running else frozenset()
-        known = frozenset() if isinstance(listed, str) else listed
-        covers: dict[str, bool | None] = {
-            name: True if name in known else self._covers_elsewhere(name, target, nodes)
-            for name, nodes in sorted(running.items())[:_MOST_DEVICES]
-        }
-        if not isinstance(listed, str) and self._is_enough(target, covers):
+    def _check_target(self, target: str, devices: Mapping[str, frozenset[str]]) -> FenceResult:
+        """Predict whether one node could be fenced. `devices` lists where each device would run."""
+        running = {name: nodes - {target} for name, nodes in devices.items() if nodes - {target}}
+        local_devices = self._query_fencer(target) if running else frozenset()
+        can_fence: dict[str, bool | None] = {}
+        for name, nodes in sorted(running.items())[:_MAX_FENCING_DEVICES]:
+            if local_devices and name in local_devices:
+                can_fence[name] = True
+            elif nodes == {self._cib.settings.node_name}:
+                # The device would run only on this node, whose fencer did not list it.
+                can_fence[name] = False
+            else:
+                can_fence[name] = self._is_configured_for(name, target)
+        usable = {name for name in can_fence if can_fence[name]}
+        if local_devices is not None and self._has_enough_devices(target, usable):
             return True, None
         if self._has_watchdog(target, devices):
             return True, None
-        if isinstance(listed, str):
-            message = f"whether {target} can be fenced is not known: {listed}"
+        if local_devices is None:
+            message = f"whether {target} can be fenced is not known: {self._fencer_error}"
             return None, Reason(ReasonCode.FENCING_UNKNOWN, message)
-        if None in covers.values():
-            names = " and ".join(name for name, does in covers.items() if does is None)
-            message = f"whether {names} can fence {target} is for another node to say"
+        if unknown := [name for name in can_fence if can_fence[name] is None]:
+            message = (
+                f"only another node can check whether {' and '.join(unknown)} can fence {target}"
+            )
             return None, Reason(ReasonCode.FENCING_UNKNOWN, message)
         if running:
             message = f"no fencing device that would run could fence {target}"
@@ -264,248 +363,190 @@ class FencingForecast:
             message = f"nothing could fence {target}: no fencing device would run"
         return False, Reason(ReasonCode.NO_FENCING, message)
 
-    def _is_enough(self, target: str, covers: Mapping[str, bool | None]) -> bool:
-        """Whether a device fences it; where there are levels for it, all devices of one level."""
+    def _has_enough_devices(self, target: str, usable: set[str]) -> bool:
+        """Return True if all devices of one fencing level are usable, or any without a topology."""
         levels: dict[str, set[str]] = {}
-        for level in self._levels_for(target):
-            devices = _BETWEEN.split(level.get("devices", "").strip())
+        for level in self._find_fencing_levels(target):
+            devices = _LIST_SEPARATOR.split(level.get("devices", "").strip())
             levels.setdefault(level.get("index", ""), set()).update(devices)
-        able = {name for name, does in covers.items() if does}
         if levels:
-            return any(devices <= able for devices in levels.values())
-        return bool(able)
+            return any(devices <= usable for devices in levels.values())
+        return bool(usable)
 
-    def _levels_for(self, target: str) -> list[ET.Element]:
-        """The fencing levels by the node's name; else those by a pattern or by an attribute."""
+    def _find_fencing_levels(self, target: str) -> list[ET.Element]:
+        """Return the levels that select a node by name or, failing that, by pattern or attribute."""
         cib = self._cib.root
         levels = cib.findall("configuration/fencing-topology/fencing-level")
-        named = [each for each in levels if each.get("target", "").lower() == target.lower()]
+        by_name = [level for level in levels if level.get("target", "").lower() == target.lower()]
         pairs = cib.iterfind(
             f"configuration/nodes/node[@uname='{target}']/instance_attributes/nvpair"
         )
-        has = {(pair.get("name"), pair.get("value")) for pair in pairs}
-        return named or [
-            each
-            for each in levels
-            if _matches(each.get("target-pattern", ""), target)
-            or (each.get("target-attribute"), each.get("target-value")) in has
+        attributes = {(pair.get("name"), pair.get("value")) for pair in pairs}
+        return by_name or [
+            level
+            for level in levels
+            if _matches_target_pattern(level.get("target-pattern", ""), target)
+            or (level.get("target-attribute"), level.get("target-value")) in attributes
         ]
 
-    def _list(self, target: str) -> frozenset[str] | str:
-        """The devices that this node's fencer has for a node, or why it does not say."""
-        # One that does not answer is not waited for a second time.
-        if target not in self._listed and not self._trouble:
-            query = "--list", target, f"--timeout={_FENCER_SECONDS - 3:.0f}", "--output-as=xml"
+    def _query_fencer(self, target: str) -> frozenset[str] | None:
+        """Return the local fencer's devices for a node, or None with `_fencer_error` set."""
+        # After one failure, skip further queries to avoid waiting for another timeout.
+        if target not in self._devices_by_target and not self._fencer_error:
+            query = "--list", target, f"--timeout={_FENCER_TIMEOUT_SECONDS}", "--output-as=xml"
             try:
-                text = check_command("stonith_admin", *query, seconds=_FENCER_SECONDS).output
-                found = parse_xml(text, "stonith_admin").iter("item")
-                self._listed[target] = frozenset((item.text or "").strip() for item in found)
+                result = check_command(
+                    "stonith_admin", *query, seconds=_STONITH_ADMIN_TIMEOUT_SECONDS
+                )
+                items = parse_xml(result.output, "stonith_admin").iter("item")
+                devices = frozenset((item.text or "").strip() for item in items)
+                self._devices_by_target[target] = devices
             except CommandError as error:
-                self._trouble = str(error)
-        return self._listed.get(target, self._trouble)
+                self._fencer_error = str(error)
+        return self._devices_by_target.get(target)
 
-    def _covers_elsewhere(self, device: str, target: str, nodes: frozenset[str]) -> bool | None:
-        """What a device says by itself that another node's fencer would have; None: nothing.
-
-        This node's own fencer has spoken of what would run here.
-        """
-        if nodes <= {self._cib.settings.node_name}:
-            return False
-        return self._covers(device, target)
-
-    def _covers(self, device: str, target: str) -> bool | None:
-        check = self._cib.get_parameter(device, "pcmk_host_check")
-        if check == "none":
+    def _is_configured_for(self, device: str, target: str) -> bool | None:
+        """Return whether a device's parameters cover a node, or None if its targets are dynamic."""
+        host_check = self._cib.get_parameter(device, "pcmk_host_check")
+        if host_check == "none":
             return True
-        hosts = _BETWEEN.split(self._cib.get_parameter(device, "pcmk_host_list"))
-        pairs = _BETWEEN.split(self._cib.get_parameter(device, "pcmk_host_map"))
-        names = {name.lower() for name in (*hosts, *(re.split("[:=]", pair)[0] for pair in pairs))}
-        if check in ("", "static-list") and names - {""}:
-            return target.lower() in names
+        hosts = _LIST_SEPARATOR.split(self._cib.get_parameter(device, "pcmk_host_list"))
+        mappings = _LIST_SEPARATOR.split(self._cib.get_parameter(device, "pcmk_host_map"))
+        hosts += [re.split("[:=]", mapping)[0] for mapping in mappings]
+        if host_check in ("", "static-list") and any(hosts):
+            return target.lower() in {host.lower() for host in hosts}
         return None
 
-    def _has_watchdog(self, target: str, devices: Mapping[str, frozenset[str]]) -> bool:
-        """Whether the node's own watchdog does it, which the others only wait for."""
-        seconds = self._cib.get_option("stonith-watchdog-timeout")
-        if _OFF.match(seconds) or self._cib.get_option("have-watchdog") != "true":
+    def _has_watchdog(self, target: str, devices: Collection[str]) -> bool:
+        """Return True if a node would fence itself with its watchdog while its peers wait."""
+        timeout = self._cib.get_option("stonith-watchdog-timeout")
+        if (
+            _ZERO_OR_UNSET_DURATION.match(timeout)
+            or self._cib.get_option("have-watchdog") != "true"
+        ):
             return False
-        return _WATCHDOG not in devices or self._covers(_WATCHDOG, target) is not False
+        if _WATCHDOG_DEVICE not in devices:
+            return True
+        # An explicit watchdog device can restrict self-fencing to a list of nodes.
+        return self._is_configured_for(_WATCHDOG_DEVICE, target) is not False
 
 
-def _matches(pattern: str, name: str) -> bool:
-    """Whether a pattern of Pacemaker's finds something in a name; an empty one is none."""
+def _matches_target_pattern(pattern: str, node: str) -> bool:
     try:
-        return bool(pattern) and re.search(pattern, name) is not None
+        return bool(pattern) and re.search(pattern, node) is not None
     except re.error:
-        return True  # Who cannot read it does not say that there is no such level.
+        return True  # Pacemaker may accept a pattern that Python rejects, so assume a match.
 
 
-_LONGEST_TEXT, _MOST_SUSPECTS = 120, 4
-_MAYBE_PROMOTED = Reason(
-    ReasonCode.PROMOTION_UNKNOWN,
-    "it would start; whether it is promoted then is for its resource agent",
-)
-_STOPPED = Reason(ReasonCode.LEFT_STOPPED, "Pacemaker's scheduler would leave it stopped")
-_NO_SUCH, _USAGE = 105, 64
-"""`crm_resource`'s exit status for a resource that there is not, and for options that are new."""
+def _find_colocated(names: Collection[str], stack: ET.Element) -> frozenset[str]:
+    """Return the other resources that form one service with the named resources.
 
+    There are two kinds. Dependents have a mandatory colocation with a named resource, directly or
+    indirectly. Promotable clones are included if a named resource follows their promoted role with
+    any positive score, because an IP is useless without the database behind it.
 
-def predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
-    """What the scheduler would make of each watched resource; raises what `Cib` does.
-
-    `holders` has by resource the node that holds its address, where that is known.
+    Args:
+        names: A resource, its parents and all their members.
+        stack: The output of `crm_resource --stack --output-as=xml` for that resource.
     """
-    check_cib_complete(cib.root)
-    question = _Question(cib, holders)
-    return {name: question.chance(name) for name in cib.settings.resources}
+    colocations = stack.findall("constraints/rsc_colocation")
+    mandatory = [rule for rule in colocations if _parse_score(rule.get("score", "")) >= _INFINITY]
+    service = set(names)
+    previous_count = 0
+    while len(service) > previous_count:
+        previous_count = len(service)
+        service |= {
+            rule.get("rsc", "") for rule in mandatory if rule.get("with-rsc", "") in service
+        }
+    promotable_clones = (
+        rule.get("with-rsc", "")
+        for rule in colocations
+        if rule.get("rsc", "") in names
+        and _parse_score(rule.get("score", "")) > 0
+        and rule.get("with-rsc-role") in _PROMOTED_ROLES
+    )
+    return frozenset(service.union(promotable_clones).difference(names))
 
 
-def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict[str, Placement]:
-    """Return an unknown result for each resource, with the error as its reason."""
-    is_too_large = isinstance(error, ClusterTooLargeError)
-    code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
-    return dict.fromkeys(resources, Placement(reason=_printable(str(error)), reason_code=code))
+def _explain_failed_start(status: ET.Element, name: str, node: str) -> Reason:
+    histories = status.iterfind(f"node_history/node[@name='{node}']/resource_history")
+    counts = (entry.get("fail-count", "") for entry in histories if get_base_name(entry) == name)
+    count_text = next((f" (fail count {count})" for count in counts if count), "")
+    message = f"a start or promotion of {name} failed on {node}{count_text} and is being retried"
+    return Reason(ReasonCode.START_RETRYING, message)
 
 
-class _Question:
-    """One copy of the CIB, and what it comes to in each case that is asked for."""
-
-    def __init__(self, cib: Cib, holders: Mapping[str, str]) -> None:
-        self._cib, self._holders, settings = cib, holders, cib.settings
-        self._root = cib.status
-        self._view = parse_crm_mon(cib.crm_mon, settings.node_name, settings.resources)
-        if self._view.state in ("offline", "unknown"):
-            raise CommandError(f"crm_mon does not say how {settings.node_name} is")
-        # What starts and stops with a resource has to run as well.
-        self._parts = {name: self._parts_of(name) for name in settings.resources}
-        self._simulation = Simulation(cib, self._root, set().union(*self._parts.values()))
-        self._fencers = FencingForecast(self._simulation)
-        # It exits with an error where the cluster is not quorate, which is an answer too.
-        self._quorumtool = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
-
-    def _parts_of(self, name: str) -> tuple[str, ...]:
-        """A resource, its group, and what is tied to it and runs with it now."""
-        whole = find_group_or_self(self._root, name)
-        query = "--resource", name, "--stack", "--output-as=xml"
-        done = self._cib.run("crm_resource", *query, good=(0, _NO_SUCH, _USAGE))
-        # Pacemaker 2.0 cannot say it so: there only the group counts.
-        text = "" if done.status == _USAGE else done.output
-        stack = parse_xml(text or "<none/>", "crm_resource")
-        tied = tied_to(find_related_names(self._root, name), stack)
-        here = find_running_nodes(self._root, name)
-        return (
-            name,
-            whole,
-            *sorted(each for each in tied if here & find_running_nodes(self._root, each)),
-        )
-
-    def chance(self, name: str) -> Placement:
-        """What would become of one resource."""
-        could_run, why_here = self._could_run(name)
-        next_node, why = self._next(name)
-        reason = why_here or why
-        if reason is None:
-            return Placement(could_run, next_node)
-        return Placement(could_run, next_node, _printable(reason.message), reason.code)
-
-    def _could_run(self, name: str) -> tuple[bool | None, Reason | None]:
-        """Whether it would run on this node alone, or beside the nodes that a failover leaves.
-
-        As if quorate and as if the others were fenced: this is about the node. What the rest can do
-        without others is for `_next`.
-        """
-        node, parts = self._cib.settings.node_name, self._parts[name]
-        alone = Scenario(
-            frozenset(self._view.membership.members) - {node}, True, aside=remotes(self._root)
-        )
-        for case in (alone, dataclasses.replace(alone, failed=self._lost(name)[0] - {node})):
-            if all(node in self._simulation.after(case).running[each] for each in parts):
-                why = self._fails_again(parts, case, node)
-                return (None, why) if why else (True, None)
-        found = self._simulation.after(alone)
-        missing = [each for each in parts if node not in found.running[each]]
-        if all(node in found.hoped[each] for each in parts):
-            return None, _MAYBE_PROMOTED
-        reasons = {each: why_not(self._root, each, node) for each in missing}
-        part = min(missing, key=lambda each: reasons[each].code is ReasonCode.LEFT_STOPPED)
-        if part in parts[:2]:
-            return False, reasons[part]
-        code, message = reasons[part]
-        if code is ReasonCode.BANNED_BY_COMMAND:
-            code = ReasonCode.DEPENDENCY_BANNED_BY_COMMAND
-        return False, Reason(code, f"{part} has to run with it: {message}")
-
-    def _fails_again(self, names: Iterable[str], case: Scenario, node: str) -> Reason | None:
-        """What may keep them from running on a node: a start that has failed, and is tried again.
-
-        The simulation lets each start succeed. Of several, one that does so alone is named.
-        """
-        failed = sorted(failed_starts(self._root), key=lambda each: (each[1] != node, each))
-        if not failed or self._runs_without(failed, names, case, node):
-            return None
-        alone = (
-            e for e in failed[:_MOST_SUSPECTS] if not self._runs_without([e], names, case, node)
-        )
-        return failure_of(self._root, *next(alone, failed[0]))
-
-    def _runs_without(
-        self, banned: Iterable[tuple[str, str]], names: Iterable[str], case: Scenario, node: str
-    ) -> bool:
-        """Whether they run on a node in a case where these have failed for good."""
-        found = self._simulation.after(dataclasses.replace(case, banned=frozenset(banned)))
-        return all(node in found.running[name] for name in names)
-
-    def _next(self, name: str) -> tuple[str | None, Reason | None]:
-        """Where it would be without the node that the address is lost with; else why not."""
-        failed, unclear = self._lost(name)
-        if unclear:
-            return None, unclear
-        ids = [self._view.membership.node_ids.get(node, 0) for node in failed]
-        quorate = (
-            is_quorate_without(self._quorumtool, ids) if failed else self._view.membership.quorate
-        )
-        cases = (True, False) if quorate is None else (quorate,)
-        found = [self._placed(name, Scenario(failed, case)) for case in cases]
-        without = f"without {' and '.join(sorted(failed))}, " if failed else ""
-        if len({place for place, _ in found}) > 1:
-            message = f"{without}it depends on the quorum, of which Corosync says too little"
-            return None, Reason(ReasonCode.QUORUM_UNKNOWN, message)
-        place, why = found[0]
-        if quorate is False and why and why.code is ReasonCode.LEFT_STOPPED:
-            return "", Reason(ReasonCode.NO_QUORUM, f"{without}the cluster would not be quorate")
-        return place, why
-
-    def _lost(self, name: str) -> tuple[frozenset[str], Reason | None]:
-        """The node whose loss is the question, none if it is lost; or why that is not clear."""
-        members, holder = frozenset(self._view.membership.members), self._holders.get(name, "")
-        if holder in self._view.membership.node_ids:
-            return members & {holder}, None
-        placed = (
-            find_running_nodes(self._root, name) or find_assigned_nodes(self._root, name)
-        ) & members
-        if len(placed) > 1:
-            where = " and ".join(sorted(placed))
-            why = f"it is on {where}, and which of them holds the address is not known"
-            return frozenset(), Reason(ReasonCode.ACTIVE_NODE_UNKNOWN, why)
-        return placed, None
-
-    def _placed(self, name: str, case: Scenario) -> tuple[str | None, Reason | None]:
-        found = self._simulation.after(case)
-        places, hoped = found.running[name], found.hoped[name]
-        if not places:
-            return (None, _MAYBE_PROMOTED) if hoped else ("", _STOPPED)
-        place = min(places)
-        if not NAME_PATTERN.match(place):
-            message = "it would run on a node whose name no report can carry"
-            return None, Reason(ReasonCode.NODE_NAME_UNSUPPORTED, message)
-        fenced, why = self._fencers.predict(case)
-        if not fenced:
-            return (None if fenced is None else ""), why
-        why = self._fails_again((name,), case, place)
-        return (None, why) if why else (place, None)
+def _explain_stopped(status: ET.Element, name: str, node: str) -> Reason:
+    """Return the most likely reason why the scheduler would not run a resource on a node."""
+    top_level = find_top_level(status, name)
+    if top_level is None:
+        return Reason(ReasonCode.RESOURCE_MISSING, f"Pacemaker has no resource {name}")
+    reasons = itertools.chain(
+        _find_node_reasons(status, node),
+        _find_resource_reasons(status, top_level, node),
+        _find_promotion_reasons(top_level, node),
+    )
+    default = Reason(ReasonCode.LEFT_STOPPED, "the scheduler leaves it stopped: see `pcs status`")
+    return next(reasons, default)
 
 
-def _printable(text: str) -> str:
-    """As a report may carry it: printable ASCII, and not longer than it may be."""
-    plain = re.sub(r"[^\x20-\x7e]", "?", text)
-    return plain if len(plain) <= _LONGEST_TEXT else f"{plain[: _LONGEST_TEXT - 3]}..."
+def _find_node_reasons(status: ET.Element, node: str) -> Iterator[Reason]:
+    """Yield the reasons that affect every resource on a node, cluster-wide reasons first."""
+    for option, code in _REASON_BY_CLUSTER_OPTION.items():
+        if get_cluster_options(status).get(option) == "true":
+            yield Reason(code, f"{option} is true")
+    for element in status.iterfind(f"nodes/node[@name='{node}']"):
+        for state, code in _REASON_BY_NODE_STATE.items():
+            if element.get(state) == "true":
+                yield Reason(code, f"the node is in {state}")
+        if (health := element.get("health")) in ("red", "yellow"):
+            yield Reason(ReasonCode.NODE_UNHEALTHY, f"Pacemaker node health is {health}")
+
+
+def _find_resource_reasons(
+    status: ET.Element, top_level: ET.Element, node: str
+) -> Iterator[Reason]:
+    """Yield the reasons that keep a top-level resource, or one of its members, off a node."""
+    parts = [part for part in top_level.iter() if part.tag in _RESOURCE_TAGS]
+    for part in parts:
+        name = get_base_name(part)
+        if part.get("target_role", "").lower() == "stopped":
+            yield Reason(ReasonCode.RESOURCE_DISABLED, f"target-role of {name} is Stopped")
+        # Check `blocked` first, because Pacemaker also shows a blocked resource as unmanaged.
+        if part.get("blocked") == "true":
+            message = f"{name} is blocked: it failed to stop or is active on multiple nodes"
+            yield Reason(ReasonCode.RESOURCE_BLOCKED, message)
+        elif part.get("managed") == "false":
+            yield Reason(ReasonCode.RESOURCE_UNMANAGED, f"{name} is not managed")
+    names = set(map(get_base_name, parts))
+    for history in status.iterfind(f"node_history/node[@name='{node}']/resource_history"):
+        name = get_base_name(history)
+        count = history.get("fail-count", "0")
+        threshold = history.get("migration-threshold") or "INFINITY"
+        if name in names and _parse_score(count) >= _parse_score(threshold):
+            yield Reason(ReasonCode.RESOURCE_FAILED, f"{name} has failed (fail count {count})")
+    for ban in status.iterfind(f"bans/ban[@node='{node}']"):
+        if ban.get("resource") in names:
+            is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIXES)
+            code = ReasonCode.BANNED_BY_COMMAND if is_manual else ReasonCode.BANNED_BY_CONSTRAINT
+            yield Reason(code, f"constraint {ban.get('id')} keeps {ban.get('resource')} off")
+
+
+def _find_promotion_reasons(top_level: ET.Element, node: str) -> Iterator[Reason]:
+    """Yield a reason for each clone instance that runs on a node in the unpromoted role."""
+    for instance in top_level.iter("resource"):
+        if is_unpromoted(instance) and instance.find(f"node[@name='{node}']") is not None:
+            yield Reason(
+                ReasonCode.NOT_PROMOTED, f"{get_base_name(instance)} would not be promoted"
+            )
+
+
+def _parse_score(text: str) -> float:
+    """Convert a Pacemaker score or fail count to a number. Return 0 if the text is invalid."""
+    return min(float(text), _INFINITY) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0
+
+
+def _sanitize(message: str) -> str:
+    """Restrict a message to printable ASCII and to the length that a node report allows."""
+    text = re.sub(r"[^\x20-\x7e]", "?", message)
+    return text if len(text) <= _MAX_REASON_LENGTH else f"{text[: _MAX_REASON_LENGTH - 3]}..."
