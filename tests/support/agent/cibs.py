@@ -1,4 +1,4 @@
-"""CIBs in files, of two or three nodes, for Pacemaker's real tools to read without a cluster."""
+"""Builds CIB XML that Pacemaker's real tools can read without a running cluster."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ _MAGIC = "transition-magic='0:{rc};1:1:0:6d9b1c1e-0000-4000-8000-000000000000'"
 
 
 def primitive(name: str, meta: str = "", kind: str = "Dummy") -> str:
-    """A primitive with a monitor; `meta` is a list such as `is-managed=false`."""
+    """Return a monitored primitive. `meta` holds space-separated `name=value` pairs."""
     return (
         f"<primitive id='{name}' class='ocf' provider='pacemaker' type='{kind}'>"
-        f"{_meta(name, meta)}<operations><op id='{name}-mon' name='monitor' interval='10s'/>"
+        f"{_build_meta(name, meta)}<operations><op id='{name}-mon' name='monitor' interval='10s'/>"
         "</operations></primitive>"
     )
 
 
 def clone(inner: str, meta: str = "") -> str:
-    """A clone around something."""
-    return f"<clone id='c'>{_meta('c', meta)}{inner}</clone>"
+    """Return a clone named `c` that contains `inner`."""
+    return f"<clone id='c'>{_build_meta('c', meta)}{inner}</clone>"
 
 
 def group(*inner: str) -> str:
-    """A group that is named web."""
+    """Return a group named `web` with the given members."""
     return f"<group id='web'>{''.join(inner)}</group>"
 
 
 def ran(name: str, *, task: str = "start", rc: int = 0, kind: str = "Dummy") -> str:
-    """What a node's executor remembers of the last action of a resource."""
+    """Return the history entry of a resource whose last operation on a node was `task`."""
     attempt = f"{_KEY} {_MAGIC.format(rc=rc)} call-id='5' rc-code='{rc}' op-status='0' interval='0'"
     operation = f"operation_key='{name}_{task}_0' operation='{task}' {attempt}"
     times = "last-rc-change='1700000000' exec-time='1' queue-time='0'"
@@ -47,30 +47,30 @@ def cib(
     attributes: Mapping[str, str] | None = None,
     transient: Mapping[str, str] | None = None,
 ) -> str:
-    """A whole CIB.
+    """Return a complete CIB.
 
     Args:
-        resources: their elements.
-        options: cluster options, such as `symmetric-cluster=false`; fencing is off without.
-        constraints: their elements.
-        nodes: by name, what its executor remembers; n1 and n2 without.
-        attributes: by node, lasting ones such as `standby=on`.
-        transient: by node, those that a reboot forgets, such as `fail-count-eip#start_0=INFINITY`.
+        resources: The XML of the resources.
+        options: Cluster options, such as `symmetric-cluster=false`. Fencing is off by default.
+        constraints: The XML of the constraints.
+        nodes: The operation history of each node. By default, n1 runs `eip` and n2 is idle.
+        attributes: Permanent attributes by node, such as `standby=on`.
+        transient: Transient attributes by node, such as `fail-count-eip#start_0=INFINITY`.
     """
     nodes = nodes or {"n1": ran("eip"), "n2": ""}
-    pairs = _pairs("opt", f"stonith-enabled=false {options}")
-    listed, states = "", ""
+    pairs = _build_nvpairs("opt", f"stonith-enabled=false {options}")
+    node_entries, states = "", ""
     for number, (name, history) in enumerate(nodes.items(), 1):
-        lasting = _pairs(f"{name}-a", (attributes or {}).get(name, ""))
-        passing = _pairs(f"{name}-t", (transient or {}).get(name, ""))
-        listed += (
+        permanent_pairs = _build_nvpairs(f"{name}-a", (attributes or {}).get(name, ""))
+        transient_pairs = _build_nvpairs(f"{name}-t", (transient or {}).get(name, ""))
+        node_entries += (
             f"<node id='{number}' uname='{name}'>"
-            f"<instance_attributes id='{name}-ia'>{lasting}</instance_attributes></node>"
+            f"<instance_attributes id='{name}-ia'>{permanent_pairs}</instance_attributes></node>"
         )
         states += (
             f"<node_state id='{number}' uname='{name}' in_ccm='true' crmd='online' join='member'"
             f" expected='member'><transient_attributes id='{number}'>"
-            f"<instance_attributes id='{name}-ti'>{passing}</instance_attributes>"
+            f"<instance_attributes id='{name}-ti'>{transient_pairs}</instance_attributes>"
             f"</transient_attributes><lrm id='{number}'><lrm_resources>{history}</lrm_resources>"
             "</lrm></node_state>"
         )
@@ -78,17 +78,21 @@ def cib(
         "<cib crm_feature_set='3.14.0' validate-with='pacemaker-3.7' epoch='9' num_updates='1'"
         " admin_epoch='0' have-quorum='1' dc-uuid='1'><configuration><crm_config>"
         f"<cluster_property_set id='cib-bootstrap-options'>{pairs}</cluster_property_set>"
-        f"</crm_config><nodes>{listed}</nodes><resources>{resources}</resources>"
+        f"</crm_config><nodes>{node_entries}</nodes><resources>{resources}</resources>"
         f"<constraints>{constraints}</constraints></configuration><status>{states}</status></cib>"
     )
 
 
-def _meta(name: str, text: str) -> str:
-    return f"<meta_attributes id='{name}-m'>{_pairs(name, text)}</meta_attributes>" if text else ""
+def _build_meta(name: str, text: str) -> str:
+    return (
+        f"<meta_attributes id='{name}-m'>{_build_nvpairs(name, text)}</meta_attributes>"
+        if text
+        else ""
+    )
 
 
-def _pairs(prefix: str, text: str) -> str:
-    """The later of two of one name counts."""
+def _build_nvpairs(prefix: str, text: str) -> str:
+    """Convert `name=value` pairs to XML. If a name is repeated, its last value wins."""
     values = dict(pair.split("=", 1) for pair in text.split())
     return "".join(
         f"<nvpair id='{prefix}-{number}' name='{name}' value='{value}'/>"

@@ -1,4 +1,4 @@
-"""A node whose CIB, quorum and devices are in files, and Pacemaker's real tools for them."""
+"""Runs Pacemaker's real scheduler on a cluster that exists only in files."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ EIP = primitive("eip")
 def votes(
     *nodes: int, quorum: int, flags: str = "Quorate", device: int | None = None, first: int = 1
 ) -> str:
-    """What `corosync-quorumtool -s` prints.
+    """Return the output of `corosync-quorumtool -s`.
 
-    The votes of n1, n2 and so on, whose ids count from `first`, and the device's.
+    `nodes` are the votes of n1, n2 and so on, with IDs from `first`. `device` is the qdevice vote.
     """
     column = " Qdevice" if device is not None else ""
     rows = [f"{first + i:10} {count:10} n{i + 1}" for i, count in enumerate(nodes)]
@@ -42,14 +42,14 @@ TWO_NODES = votes(1, 1, quorum=1, flags="2Node Quorate WaitForAll")
 
 
 def listed(devices: str) -> str:
-    """What `stonith_admin --list --output-as=xml` prints."""
+    """Return the XML output of `stonith_admin --list` for space-separated device names."""
     items = "".join(f'<item name="device">{device}</item>' for device in devices.split())
     text = f'<list name="registered fence devices" count="{len(devices.split())}">{items}</list>'
     return f'<pacemaker-result request="stonith_admin">{text}</pacemaker-result>'
 
 
-class Files:
-    """A node whose CIB and quorum are in files; the tools that read them are the real ones."""
+class OfflineCluster:
+    """Fakes the commands that need a live cluster. `crm_simulate` and `crm_mon` are real."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.folder = folder
@@ -64,7 +64,7 @@ class Files:
     def settings(self, node: str, resources: tuple[str, ...]) -> Settings:
         return Settings(node_name=node, resources=resources)
 
-    def ask(
+    def predict(
         self,
         text: str,
         node: str = "n2",
@@ -73,18 +73,18 @@ class Files:
         quorum: str = TWO_NODES,
         hidden: str = "",
         holder: str = "",
-        fencer: str | None = "fence",
+        fencer_devices: str | None = "fence",
     ) -> Placement:
-        """What the scheduler says on a node.
+        """Return the placement that the agent on a node would predict.
 
         Args:
-            text: the CIB.
-            node: the node.
-            resource: what the agent there watches.
-            quorum: what `corosync-quorumtool -s` prints.
-            hidden: what of the CIB is not shown.
-            holder: the node that holds the address, empty where that is not known.
-            fencer: the devices that the node's fencer has for n1; None where it cannot be asked.
+            text: The CIB's XML.
+            node: The node on which the agent runs.
+            resource: The resource that the agent watches.
+            quorum: The output of `corosync-quorumtool -s`.
+            hidden: Text to remove from the CIB, as an ACL would.
+            holder: The node that has the floating IP, or "" if it is unknown.
+            fencer_devices: The devices that the fencer lists for n1. None makes the query fail.
         """
         for tool in TOOLS:
             needed(tool, there=shutil.which(tool) is not None)
@@ -95,14 +95,14 @@ class Files:
         for target in ("n1", "n2", "n3"):
             path = self.folder / f"devices-{target}"
             path.unlink(missing_ok=True)
-            if fencer is not None:
-                path.write_text(listed(fencer if target == "n1" else "fence"))
+            if fencer_devices is not None:
+                path.write_text(listed(fencer_devices if target == "n1" else "fence"))
         settings = self.settings(node, (resource,))
         holders = {resource: holder} if holder else {}
         return predict_placements(Cib.copy_live(settings, str(self.scratch)), holders)[resource]
 
 
-NOT_HERE = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"
-APP_WITH_DB = "<rsc_colocation id='co' rsc='eip' with-rsc='db' score='INFINITY'/>"
+BAN_ON_N2 = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"
+EIP_WITH_DB = "<rsc_colocation id='co' rsc='eip' with-rsc='db' score='INFINITY'/>"
 FENCING = "stonith-enabled=true"
 STOPPED = "the scheduler leaves it stopped: see `pcs status`"

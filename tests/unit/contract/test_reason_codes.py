@@ -10,11 +10,11 @@ from eip_arbiter.aws import codec as shape
 from eip_arbiter.decision.models import LastReport
 from eip_contract.report import ReasonCode, ReportRejected, parse_report
 from support.agent.cibs import cib, primitive, ran
-from support.agent.offline_cluster import EIP, NOT_HERE, Files
+from support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
 from support.builders import N1, NOW, node_report, snapshot
 
 SCHEMA = Path(__file__).parents[3] / "events/node-report.schema.json"
-BAN = NOT_HERE.format("eip")
+BAN = BAN_ON_N2.format("eip")
 FAILED = {"n2": "fail-count-eip#start_0=INFINITY"}
 CIBS = {
     ReasonCode.RESOURCE_MISSING: cib(primitive("db"), nodes={"n1": ran("db"), "n2": ""}),
@@ -41,7 +41,7 @@ CIBS = {
 def test_agent_reports_the_code_that_matches_the_cib(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: ReasonCode
 ) -> None:
-    result = Files(tmp_path, monkeypatch).ask(CIBS[code])
+    result = OfflineCluster(tmp_path, monkeypatch).predict(CIBS[code])
     assert (result.could_run, result.reason_code) == (False, code)
 
 

@@ -291,7 +291,7 @@ def check_cib_complete(cib: ET.Element) -> None:
 
 
 def get_fencing_option_name(crm_mon: ET.Element) -> str:
-    """Return the name of the option that enables fencing, which newer Pacemaker versions renamed."""
+    """Return the name of the option that enables fencing, which newer versions renamed."""
     has_new_name = "fencing-enabled" in get_cluster_options(crm_mon)
     return "fencing-enabled" if has_new_name else "stonith-enabled"
 

@@ -88,7 +88,7 @@ class InstanceSet:
     hosts: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     def get_nodes(self, instance: ET.Element) -> list[str]:
-        """Return the nodes on which an instance is active, replacing containers with their hosts."""
+        """Return the nodes where an instance is active, replacing containers with their hosts."""
         names = [node.get("name", "") for node in instance.iterfind("node")]
         return [self.hosts.get(name, name) for name in names]
 

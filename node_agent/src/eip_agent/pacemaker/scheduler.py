@@ -374,7 +374,7 @@ class FencingForecast:
         return bool(usable)
 
     def _find_fencing_levels(self, target: str) -> list[ET.Element]:
-        """Return the levels that select a node by name or, failing that, by pattern or attribute."""
+        """Return the levels that select a node by name, or otherwise by pattern or attribute."""
         cib = self._cib.root
         levels = cib.findall("configuration/fencing-topology/fencing-level")
         by_name = [level for level in levels if level.get("target", "").lower() == target.lower()]

@@ -1,13 +1,13 @@
-"""A node whose CIB is in a file, for each test."""
+"""Provides an offline cluster to the scheduler tests."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 import pytest
-from support.agent.offline_cluster import Files
+from support.agent.offline_cluster import OfflineCluster
 
 
 @pytest.fixture
-def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Files:
-    return Files(tmp_path, monkeypatch)
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> OfflineCluster:
+    return OfflineCluster(tmp_path, monkeypatch)

@@ -1,10 +1,10 @@
-"""What has to run with an address for it to be of use, as the real scheduler places it."""
+"""Tests how colocated resources affect the forecast, using the real scheduler."""
 
 from __future__ import annotations
 
 import pytest
 from support.agent.cibs import cib, clone, group, primitive, ran
-from support.agent.offline_cluster import NOT_HERE, Files
+from support.agent.offline_cluster import BAN_ON_N2, OfflineCluster
 
 pytestmark = pytest.mark.long
 
@@ -19,39 +19,48 @@ DB = clone(primitive("db", kind="Stateful"), "promotable=true")
 PROMOTED = ran("db", task="promote", kind="Stateful")
 
 
-def beside(*others: str, constraints: str, transient: str = "", there: str = "") -> str:
-    """A cluster where all of these run beside the address on n1."""
-    made = "".join(map(primitive, ("eip", *others)))
-    here = "".join(map(ran, ("eip", *others)))
+def build_colocated_cib(
+    *others: str, constraints: str, transient: str = "", n2_history: str = ""
+) -> str:
+    """Return a CIB in which `eip` and the other resources all run on n1."""
+    resources = "".join(map(primitive, ("eip", *others)))
+    n1_history = "".join(map(ran, ("eip", *others)))
     return cib(
-        made, constraints=constraints, nodes={"n1": here, "n2": there}, transient={"n2": transient}
+        resources,
+        constraints=constraints,
+        nodes={"n1": n1_history, "n2": n2_history},
+        transient={"n2": transient},
     )
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "reason"),
     [
         (
-            beside(
+            build_colocated_cib(
                 "site",
                 constraints=COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'"),
                 transient=FAILED.format("site"),
             ),
-            "site has to run with it: ",
+            "colocated resource site: ",
         ),
         (
-            beside(
+            build_colocated_cib(
                 "site",
                 constraints=COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'")
-                + NOT_HERE.format("site"),
+                + BAN_ON_N2.format("site"),
             ),
-            "site has to run with it: constraint avoid keeps site off",
+            "colocated resource site: constraint avoid keeps site off",
         ),
         (
-            beside(
-                "fs", "app", constraints=SET, transient=FAILED.format("fs"), there=ran("fs", rc=1)
+            build_colocated_cib(
+                "fs",
+                "app",
+                constraints=SET,
+                transient=FAILED.format("fs"),
+                n2_history=ran("fs", rc=1),
             ),
-            "fs has to run with it: fs has failed",
+            "colocated resource fs: fs has failed",
         ),
         (
             cib(
@@ -62,7 +71,7 @@ def beside(*others: str, constraints: str, transient: str = "", there: str = "")
                 nodes={"n1": ran("eip") + ran("app") + PROMOTED, "n2": ran("db", kind="Stateful")},
                 transient={"n1": "master-db=10", "n2": "master-db=-INFINITY"},
             ),
-            "c has to run with it: db would not be promoted",
+            "colocated resource c: db would not be promoted",
         ),
         (
             cib(
@@ -73,25 +82,29 @@ def beside(*others: str, constraints: str, transient: str = "", there: str = "")
                 nodes={"n1": ran("eip") + PROMOTED, "n2": ran("db", kind="Stateful")},
                 transient={"n1": "master-db=150", "n2": "master-db=-INFINITY"},
             ),
-            "c has to run with it: db would not be promoted",
+            "colocated resource c: db would not be promoted",
         ),
     ],
     ids=["failed there", "banned there", "a set", "a database with the group", "with a database"],
 )
-def test_a_standby_where_the_service_cannot_follow_the_address_is_none(
-    files: Files, text: str, why: str
+def test_node_is_ineligible_if_colocated_service_cannot_run_there(
+    cluster: OfflineCluster, text: str, reason: str
 ) -> None:
-    found = files.ask(text, holder="n1")
-    assert found.could_run is False
-    assert found.reason.startswith(why)
+    placement = cluster.predict(text, holder="n1")
+    assert placement.could_run is False
+    assert placement.reason.startswith(reason)
 
 
-def test_what_only_likes_to_be_near_or_does_not_run_anyway_counts_for_nothing(files: Files) -> None:
-    near = COLOCATED.format("rsc='cache' with-rsc='eip' score='50'")
-    text = beside("cache", constraints=near, transient=FAILED.format("cache"))
-    assert files.ask(text, holder="n1").could_run is True
-    tied = COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'") + NOT_HERE.format("site")
-    down = cib(
-        primitive("eip") + primitive("site"), constraints=tied, nodes={"n1": ran("eip"), "n2": ""}
+def test_optional_or_stopped_colocated_resource_is_ignored(cluster: OfflineCluster) -> None:
+    optional = COLOCATED.format("rsc='cache' with-rsc='eip' score='50'")
+    text = build_colocated_cib("cache", constraints=optional, transient=FAILED.format("cache"))
+    assert cluster.predict(text, holder="n1").could_run is True
+    mandatory = COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'") + BAN_ON_N2.format(
+        "site"
     )
-    assert files.ask(down, holder="n1").could_run is True
+    site_stopped = cib(
+        primitive("eip") + primitive("site"),
+        constraints=mandatory,
+        nodes={"n1": ran("eip"), "n2": ""},
+    )
+    assert cluster.predict(site_stopped, holder="n1").could_run is True

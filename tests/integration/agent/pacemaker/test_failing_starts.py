@@ -1,4 +1,4 @@
-"""What failed and is tried again for ever is no node's chance."""
+"""Tests the forecast while Pacemaker keeps retrying a failed start or promotion."""
 
 from __future__ import annotations
 
@@ -6,32 +6,34 @@ import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
 from support.agent.cibs import cib, clone, group, primitive, ran
-from support.agent.offline_cluster import APP_WITH_DB, EIP, Files
+from support.agent.offline_cluster import EIP, EIP_WITH_DB, OfflineCluster
 
 pytestmark = pytest.mark.long
 
-OFTEN = dict.fromkeys(("n1", "n2"), "fail-count-db#start_0=57 last-failure-db#start_0=1700000000")
+REPEATED_FAILURES = dict.fromkeys(
+    ("n1", "n2"), "fail-count-db#start_0=57 last-failure-db#start_0=1700000000"
+)
 
 
 @pytest.mark.parametrize("resources", ["group", "colocation"])
-def test_a_start_that_fails_and_is_tried_again_for_ever_is_no_yes(
-    files: Files, resources: str
+def test_placement_is_unknown_while_failed_start_is_retried(
+    cluster: OfflineCluster, resources: str
 ) -> None:
-    group_of_two = resources == "group"
+    is_group = resources == "group"
     text = cib(
-        group(primitive("db"), EIP) if group_of_two else primitive("db") + EIP,
+        group(primitive("db"), EIP) if is_group else primitive("db") + EIP,
         options="start-failure-is-fatal=false",
-        constraints="" if group_of_two else APP_WITH_DB,
+        constraints="" if is_group else EIP_WITH_DB,
         nodes={"n1": ran("db", rc=1), "n2": ran("db", rc=1)},
-        transient=OFTEN,
+        transient=REPEATED_FAILURES,
     )
     for node in ("n1", "n2"):
-        found = files.ask(text, node)
-        why = f"a start or promotion of db failed on {node} (fail count 57), and it is tried again"
-        assert found == Placement(None, None, why, ReasonCode.START_RETRYING)
+        placement = cluster.predict(text, node)
+        reason = f"a start or promotion of db failed on {node} (fail count 57) and is being retried"
+        assert placement == Placement(None, None, reason, ReasonCode.START_RETRYING)
 
 
-def test_a_promotion_that_fails_again_and_again_is_no_yes(files: Files) -> None:
+def test_placement_is_unknown_while_failed_promotion_is_retried(cluster: OfflineCluster) -> None:
     text = cib(
         clone(primitive("db", kind="Stateful"), "promotable=true"),
         nodes={
@@ -46,13 +48,13 @@ def test_a_promotion_that_fails_again_and_again_is_no_yes(files: Files) -> None:
         },
         transient={"n1": "master-db=10", "n2": "master-db=5 fail-count-db#promote_0=7"},
     )
-    why = "a start or promotion of db failed on n2 (fail count 7), and it is tried again"
-    assert files.ask(text, resource="db", holder="n1") == Placement(
-        None, None, why, ReasonCode.START_RETRYING
+    reason = "a start or promotion of db failed on n2 (fail count 7) and is being retried"
+    assert cluster.predict(text, resource="db", holder="n1") == Placement(
+        None, None, reason, ReasonCode.START_RETRYING
     )
 
 
-def test_a_failed_start_that_expires_is_tried_again_for_ever_as_well(files: Files) -> None:
+def test_placement_is_unknown_if_failed_start_has_expired(cluster: OfflineCluster) -> None:
     failed = dict.fromkeys(
         ("n1", "n2"), "fail-count-db#start_0=INFINITY last-failure-db#start_0=1700000000"
     )
@@ -61,25 +63,27 @@ def test_a_failed_start_that_expires_is_tried_again_for_ever_as_well(files: File
         nodes={"n1": ran("db", rc=1), "n2": ran("db", rc=1)},
         transient=failed,
     )
-    why = "a start or promotion of db failed on n2 (fail count 1000000), and it is tried again"
-    assert files.ask(text) == Placement(None, None, why, ReasonCode.START_RETRYING)
+    reason = "a start or promotion of db failed on n2 (fail count 1000000) and is being retried"
+    assert cluster.predict(text) == Placement(None, None, reason, ReasonCode.START_RETRYING)
 
 
-def test_of_several_that_fail_the_one_is_named_that_it_needs(files: Files) -> None:
-    both = {n: ran("app", rc=1) + ran("db", rc=1) for n in ("n1", "n2")}
-    counted = {n: f"{often} fail-count-app#start_0=3" for n, often in OFTEN.items()}
+def test_reason_names_the_required_resource_if_several_failed(cluster: OfflineCluster) -> None:
+    histories = {n: ran("app", rc=1) + ran("db", rc=1) for n in ("n1", "n2")}
+    fail_counts = {
+        n: f"{db_failures} fail-count-app#start_0=3" for n, db_failures in REPEATED_FAILURES.items()
+    }
     text = cib(
         EIP + primitive("app") + primitive("db"),
         options="start-failure-is-fatal=false",
-        constraints=APP_WITH_DB,
-        nodes=both,
-        transient=counted,
+        constraints=EIP_WITH_DB,
+        nodes=histories,
+        transient=fail_counts,
     )
-    assert "a start or promotion of db failed on n2 (fail count 57)" in files.ask(text).reason
+    assert "a start or promotion of db failed on n2 (fail count 57)" in cluster.predict(text).reason
 
 
-def test_a_start_that_failed_of_what_it_does_not_need_is_no_reason(files: Files) -> None:
+def test_failed_start_of_unrelated_resource_is_ignored(cluster: OfflineCluster) -> None:
     failed = {"n1": ran("eip"), "n2": ran("db", rc=1)}
     options = "start-failure-is-fatal=false"
-    text = cib(EIP + primitive("db"), options=options, nodes=failed, transient=OFTEN)
-    assert files.ask(text) == Placement(could_run=True, next_node="n2")
+    text = cib(EIP + primitive("db"), options=options, nodes=failed, transient=REPEATED_FAILURES)
+    assert cluster.predict(text) == Placement(could_run=True, next_node="n2")

@@ -1,4 +1,4 @@
-"""The scheduler's time grows with the square of the resources, so it is asked about few of them."""
+"""Tests the pruning of large CIBs, which limits the scheduler's quadratic run time."""
 
 from __future__ import annotations
 
@@ -6,67 +6,75 @@ import xml.etree.ElementTree as ET
 
 import pytest
 from eip_agent.state import Placement
-from integration.agent.pacemaker.test_next_node import running
+from integration.agent.pacemaker.test_next_node import start_all_resources
 from support.agent.cibs import cib, primitive, ran
-from support.agent.offline_cluster import APP_WITH_DB, EIP, FENCING, NOT_HERE, Files
+from support.agent.offline_cluster import BAN_ON_N2, EIP, EIP_WITH_DB, FENCING, OfflineCluster
 
-OTHERS = [f"d{number}" for number in range(400)]
+UNRELATED = [f"d{number}" for number in range(400)]
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"
 DB_AFTER_DISK = "<rsc_order id='then' first='disk' then='db'/>"
 DB_WITH_DISK = "<rsc_colocation id='with' rsc='db' with-rsc='disk' score='INFINITY'/>"
 SERVICE = EIP + primitive("db") + primitive("disk")
 
 
-def with_others(text: str) -> str:
-    """The same cluster with 400 more resources, which run on n1."""
-    text = text.replace("</resources>", "".join(map(primitive, OTHERS)) + "</resources>")
-    return text.replace("</lrm_resources>", "".join(map(ran, OTHERS)) + "</lrm_resources>", 1)
+def add_unrelated_resources(text: str) -> str:
+    """Return the CIB with 400 more resources, which run on n1."""
+    text = text.replace("</resources>", "".join(map(primitive, UNRELATED)) + "</resources>")
+    return text.replace("</lrm_resources>", "".join(map(ran, UNRELATED)) + "</lrm_resources>", 1)
 
 
-def asked_about(files: Files) -> set[str]:
-    """The resources in the copy that the scheduler got, by their configuration or history."""
-    root = ET.parse(files.scratch / "cib.xml").getroot()  # noqa: S314 - ours
-    return {e.get("id", "") for e in root.iter() if e.tag in ("primitive", "lrm_resource")}
+def get_simulated_resources(cluster: OfflineCluster) -> set[str]:
+    """Return the resources that have a definition or a history in the pruned CIB."""
+    root = ET.parse(cluster.scratch / "cib.xml").getroot()  # noqa: S314 - written by this test
+    return {
+        element.get("id", "")
+        for element in root.iter()
+        if element.tag in ("primitive", "lrm_resource")
+    }
 
 
 @pytest.mark.parametrize(
-    ("small", "next_node", "counts"),
+    ("small_cib", "next_node", "kept"),
     [
         (cib(SERVICE), "n2", "eip"),
-        (cib(SERVICE, constraints=NOT_HERE.format("disk")), "n2", "eip"),
-        (cib(SERVICE, constraints=NOT_HERE.format("eip")), "", "eip"),
-        (cib(SERVICE, constraints=APP_WITH_DB + DB_AFTER_DISK), "n2", "eip db disk"),
+        (cib(SERVICE, constraints=BAN_ON_N2.format("disk")), "n2", "eip"),
+        (cib(SERVICE, constraints=BAN_ON_N2.format("eip")), "", "eip"),
+        (cib(SERVICE, constraints=EIP_WITH_DB + DB_AFTER_DISK), "n2", "eip db disk"),
         (
-            cib(SERVICE, constraints=NOT_HERE.format("disk") + DB_WITH_DISK + APP_WITH_DB),
+            cib(SERVICE, constraints=BAN_ON_N2.format("disk") + DB_WITH_DISK + EIP_WITH_DB),
             "",
             "eip db disk",
         ),
         (cib(EIP + FENCE, options=FENCING), "n2", "eip fence"),
     ],
-    ids=["alone", "another is banned", "banned", "ordered", "banned two ties away", "fenced"],
+    ids=["alone", "another is banned", "banned", "ordered", "indirect dependency banned", "fenced"],
 )
-def test_400_resources_that_nothing_ties_to_it_change_no_answer(
-    files: Files, small: str, next_node: str, counts: str
+def test_unrelated_resources_are_pruned_without_changing_the_placement(
+    cluster: OfflineCluster, small_cib: str, next_node: str, kept: str
 ) -> None:
-    expected = files.ask(small)
+    expected = cluster.predict(small_cib)
     assert expected.next_node == next_node
-    assert files.ask(with_others(small)) == expected
-    assert asked_about(files) == set(counts.split())
+    assert cluster.predict(add_unrelated_resources(small_cib)) == expected
+    assert get_simulated_resources(cluster) == set(kept.split())
 
 
-def test_a_bundle_keeps_the_history_of_what_pacemaker_makes_of_it(files: Files) -> None:
+def test_pruning_keeps_history_of_implicit_bundle_resources(cluster: OfflineCluster) -> None:
     bundle = (
         "<bundle id='b'><docker image='x' replicas='1'/>"
         f"<network control-port='3121' ip-range-start='10.0.0.50'/>{primitive('web')}</bundle>"
     )
-    text = with_others(running(files, cib(bundle, nodes={"n1": "", "n2": ""})))
-    assert files.ask(text, resource="web") == Placement(could_run=True, next_node="n2")
-    assert asked_about(files) == {"web", "b-0", "b-docker-0", "b-ip-10.0.0.50"}
+    text = add_unrelated_resources(
+        start_all_resources(cluster, cib(bundle, nodes={"n1": "", "n2": ""}))
+    )
+    assert cluster.predict(text, resource="web") == Placement(could_run=True, next_node="n2")
+    assert get_simulated_resources(cluster) == {"web", "b-0", "b-docker-0", "b-ip-10.0.0.50"}
 
 
-def test_a_resource_that_an_acl_refers_to_stays(files: Files) -> None:
-    """Without it the copy would not be valid."""
+def test_pruning_keeps_resource_referenced_by_acl(cluster: OfflineCluster) -> None:
+    """A dangling reference would make the pruned CIB invalid."""
     role = "<acl_role id='role'><acl_permission id='p' kind='read' reference='d7'/></acl_role>"
-    text = with_others(cib(EIP)).replace("</configuration>", f"<acls>{role}</acls></configuration>")
-    assert files.ask(text) == Placement(could_run=True, next_node="n2")
-    assert asked_about(files) == {"eip", "d7"}
+    text = add_unrelated_resources(cib(EIP)).replace(
+        "</configuration>", f"<acls>{role}</acls></configuration>"
+    )
+    assert cluster.predict(text) == Placement(could_run=True, next_node="n2")
+    assert get_simulated_resources(cluster) == {"eip", "d7"}

@@ -1,4 +1,4 @@
-"""On which node the resource would be if the address's holder failed; remote nodes among them."""
+"""Tests the prediction of which node takes over if the floating IP's holder fails."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from eip_agent.state import Placement
 from needs import needed
 from support.agent.cibs import cib, clone, group, primitive, ran
-from support.agent.offline_cluster import EIP, TOOLS, Files, votes
+from support.agent.offline_cluster import EIP, TOOLS, OfflineCluster, votes
 
 pytestmark = pytest.mark.long
 
@@ -22,24 +22,24 @@ PREFERS = "".join(
 )
 
 
-def starting(name: str) -> str:
-    """What a node's executor remembers of a start that is under way."""
+def pending_start(name: str) -> str:
+    """Return the history entry of a start that is in progress."""
     text = ran(name, rc=193).replace("transition-magic='0:193", "transition-magic='-1:193")
     return text.replace("op-status='0'", "op-status='-1'").replace("call-id='5'", "call-id='-1'")
 
 
 @pytest.mark.parametrize("node", ["n1", "n2", "n3"])
-def test_a_node_that_is_about_to_start_it_fails_as_well(files: Files, node: str) -> None:
-    nodes = {"n1": starting("eip"), "n2": "", "n3": ""}
+def test_node_with_pending_start_is_simulated_as_failed(cluster: OfflineCluster, node: str) -> None:
+    nodes = {"n1": pending_start("eip"), "n2": "", "n3": ""}
     text = cib(EIP, constraints=PREFERS, nodes=nodes)
-    assert files.ask(text, node, quorum=MAJORITY).next_node == "n3"
-    assert files.ask(text, node, quorum=MAJORITY, holder="n1").next_node == "n3"
+    assert cluster.predict(text, node, quorum=MAJORITY).next_node == "n3"
+    assert cluster.predict(text, node, quorum=MAJORITY, holder="n1").next_node == "n3"
 
 
-def test_a_node_on_which_it_is_blocked_fails_as_well(files: Files) -> None:
+def test_node_with_blocked_resource_is_simulated_as_failed(cluster: OfflineCluster) -> None:
     stop_failed = {"n1": ran("eip", task="stop", rc=1), "n2": ""}
     text = cib(EIP, nodes=stop_failed, transient={"n1": "fail-count-eip#stop_0=INFINITY"})
-    assert files.ask(text) == Placement(could_run=True, next_node="n2")
+    assert cluster.predict(text) == Placement(could_run=True, next_node="n2")
 
 
 BOTH = {"n1": ran("eip"), "n2": ran("eip")}
@@ -50,26 +50,28 @@ ON_BOTH = {
 
 
 @pytest.mark.parametrize("kind", ON_BOTH)
-def test_of_what_runs_on_both_the_holder_alone_fails(files: Files, kind: str) -> None:
+def test_only_holder_fails_if_resource_is_active_on_both_nodes(
+    cluster: OfflineCluster, kind: str
+) -> None:
     for holder, other in (("n1", "n2"), ("n2", "n1")):
         for node in ("n1", "n2"):
-            assert files.ask(ON_BOTH[kind], node, holder=holder).next_node == other
-    unknown = files.ask(ON_BOTH[kind])
+            assert cluster.predict(ON_BOTH[kind], node, holder=holder).next_node == other
+    unknown = cluster.predict(ON_BOTH[kind])
     assert unknown.next_node is None
     if unknown.could_run:
-        why = "it is on n1 and n2, and which of them holds the address is not known"
-        assert unknown.reason == why
+        reason = "the resource is active on n1 and n2, and the IP's location is unknown"
+        assert unknown.reason == reason
 
 
-def test_the_holder_fails_wherever_the_resource_is(files: Files) -> None:
-    three: Mapping[str, str] = {"n1": ran("eip"), "n2": "", "n3": ""}
-    text = cib(EIP, constraints=PREFERS, nodes=three)
-    assert files.ask(text, quorum=MAJORITY, holder="n3").next_node == "n1"
-    # One that Pacemaker does not know, or has lost already, cannot fail.
-    assert files.ask(text, quorum=MAJORITY, holder="i-0123").next_node == "n3"
+def test_holder_fails_even_if_resource_runs_elsewhere(cluster: OfflineCluster) -> None:
+    three_nodes: Mapping[str, str] = {"n1": ran("eip"), "n2": "", "n3": ""}
+    text = cib(EIP, constraints=PREFERS, nodes=three_nodes)
+    assert cluster.predict(text, quorum=MAJORITY, holder="n3").next_node == "n1"
+    # No failure is simulated for a holder that is unknown to Pacemaker or already lost.
+    assert cluster.predict(text, quorum=MAJORITY, holder="i-0123").next_node == "n3"
     lost = text.replace("in_ccm='true' crmd='online'", "in_ccm='false' crmd='offline'", 1)
-    found = files.ask(lost, quorum=votes(1, 1, quorum=2, first=2), holder="n1")
-    assert found.next_node == "n3"
+    placement = cluster.predict(lost, quorum=votes(1, 1, quorum=2, first=2), holder="n1")
+    assert placement.next_node == "n3"
 
 
 CONNECTION = (
@@ -84,10 +86,12 @@ MACHINE = (
 )
 
 
-def with_remote(nodes: Mapping[str, str], *, on: str, resource: str = EIP, more: str = "") -> str:
-    """A cluster with the remote node r1, whose connection is on one of its nodes."""
+def with_remote(
+    nodes: Mapping[str, str], *, on: str, resource: str = EIP, constraints: str = ""
+) -> str:
+    """Return a CIB with the remote node r1, whose connection resource runs on the node `on`."""
     connected = {**nodes, on: nodes[on] + ran("r1", kind="remote")}
-    text = cib(resource + CONNECTION, nodes=connected, constraints=more)
+    text = cib(resource + CONNECTION, nodes=connected, constraints=constraints)
     state = (
         "<node_state id='r1' uname='r1' remote_node='true' in_ccm='true' crmd='online'"
         " join='member' node_fenced='0'><lrm id='r1'><lrm_resources/></lrm></node_state>"
@@ -96,70 +100,76 @@ def with_remote(nodes: Mapping[str, str], *, on: str, resource: str = EIP, more:
     return text.replace("</status>", f"{state}</status>")
 
 
-NOT_REMOTE = "<rsc_location id='nr' rsc='eip' node='r1' score='-INFINITY'/>"
-TWO = {"n1": ran("eip"), "n2": ""}
+BAN_ON_REMOTE = "<rsc_location id='nr' rsc='eip' node='r1' score='-INFINITY'/>"
+TWO_NODES = {"n1": ran("eip"), "n2": ""}
 
 
 @pytest.mark.parametrize("on", ["n1", "n2"])
-def test_a_remote_node_that_pacemaker_would_take_is_named(files: Files, on: str) -> None:
-    text = with_remote(TWO, on=on)
-    assert files.ask(text) == Placement(could_run=True, next_node="r1")
-    kept_off = with_remote(TWO, on=on, more=NOT_REMOTE)
-    assert files.ask(kept_off) == Placement(could_run=True, next_node="n2")
+def test_remote_node_is_next_node_unless_banned(cluster: OfflineCluster, on: str) -> None:
+    text = with_remote(TWO_NODES, on=on)
+    assert cluster.predict(text) == Placement(could_run=True, next_node="r1")
+    banned = with_remote(TWO_NODES, on=on, constraints=BAN_ON_REMOTE)
+    assert cluster.predict(banned) == Placement(could_run=True, next_node="n2")
 
 
-def test_a_remote_node_takes_no_part_in_whether_this_one_could(files: Files) -> None:
-    three = {"n1": ran("eip"), "n2": "", "n3": ""}
+def test_remote_node_does_not_affect_local_eligibility(cluster: OfflineCluster) -> None:
+    three_nodes = {"n1": ran("eip"), "n2": "", "n3": ""}
     for node in ("n2", "n3"):
-        found = files.ask(with_remote(three, on="n3"), node, quorum=MAJORITY)
-        assert found == Placement(could_run=True, next_node="n2")
+        placement = cluster.predict(with_remote(three_nodes, on="n3"), node, quorum=MAJORITY)
+        assert placement == Placement(could_run=True, next_node="n2")
 
 
-def test_a_guest_node_is_a_remote_one(files: Files) -> None:
+def test_guest_node_can_be_next_node(cluster: OfflineCluster) -> None:
     machine = ran("vm", kind="VirtualDomain").replace("'pacemaker'", "'heartbeat'")
     nodes = {"n1": ran("eip") + machine, "n2": ""}
-    found = files.ask(cib(EIP + MACHINE, nodes=nodes))
-    assert (found.could_run, found.next_node) == (True, "r1")
+    placement = cluster.predict(cib(EIP + MACHINE, nodes=nodes))
+    assert (placement.could_run, placement.next_node) == (True, "r1")
 
 
-def test_what_runs_in_a_bundle_is_not_sent_away_from_it(files: Files) -> None:
-    """Its replicas are guest nodes, too, but none beside those on which they run."""
+def test_bundle_fails_over_to_cluster_node(cluster: OfflineCluster) -> None:
+    """Replicas are guest nodes, but the simulation must not put them in standby mode."""
     bundle = (
         "<bundle id='b'><docker image='x' replicas='1'/>"
         "<network control-port='3121' ip-range-start='10.0.0.50'/>"
         "<primitive id='web' class='ocf' provider='pacemaker' type='Dummy'/></bundle>"
     )
-    text = running(files, cib(bundle, nodes={"n1": "", "n2": ""}))
+    text = start_all_resources(cluster, cib(bundle, nodes={"n1": "", "n2": ""}))
     assert "uname='b-0'" in text or 'uname="b-0"' in text
     for resource in ("b", "web"):
-        found = files.ask(text, resource=resource)
-        assert found == Placement(could_run=True, next_node="n2")
+        placement = cluster.predict(text, resource=resource)
+        assert placement == Placement(could_run=True, next_node="n2")
 
 
-def running(files: Files, text: str) -> str:
-    """The cluster once Pacemaker has started everything."""
+def start_all_resources(cluster: OfflineCluster, text: str) -> str:
+    """Return the CIB after Pacemaker has started all resources."""
     for tool in TOOLS:
         needed(tool, there=shutil.which(tool) is not None)
-    path = files.folder / "running.xml"
+    path = cluster.folder / "running.xml"
     path.write_text(text)
     for _ in range(3):
-        files_of = [f"--xml-file={path}", f"--save-output={path}"]
-        command = ["crm_simulate", "--simulate", "--quorum=true", *files_of]
-        environment = {**os.environ, "CIB_shadow_dir": str(files.scratch)}
+        file_options = [f"--xml-file={path}", f"--save-output={path}"]
+        command = ["crm_simulate", "--simulate", "--quorum=true", *file_options]
+        environment = {**os.environ, "CIB_shadow_dir": str(cluster.scratch)}
         subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
     return path.read_text()
 
 
-def test_a_whole_group_moves_on_from_where_a_part_of_it_is(files: Files) -> None:
-    text = cib(group(EIP, primitive("app")), nodes={"n1": ran("eip") + starting("app"), "n2": ""})
-    assert files.ask(text, resource="web").next_node == "n2"
+def test_partially_started_group_fails_over(cluster: OfflineCluster) -> None:
+    text = cib(
+        group(EIP, primitive("app")), nodes={"n1": ran("eip") + pending_start("app"), "n2": ""}
+    )
+    assert cluster.predict(text, resource="web").next_node == "n2"
 
 
-def test_what_keeps_away_from_another_resource_needs_no_node_to_itself(files: Files) -> None:
+def test_anti_colocated_resource_can_run_if_failover_leaves_two_nodes(
+    cluster: OfflineCluster,
+) -> None:
     """No node could run both alone, but a failover leaves two nodes."""
-    apart = "<rsc_colocation id='c' rsc='eip' with-rsc='app' score='-INFINITY'/>"
-    stays = "<rsc_location id='l' rsc='app' node='n2' score='INFINITY'/>"
+    anti_colocation = "<rsc_colocation id='c' rsc='eip' with-rsc='app' score='-INFINITY'/>"
+    app_on_n2 = "<rsc_location id='l' rsc='app' node='n2' score='INFINITY'/>"
     nodes = {"n1": ran("eip"), "n2": ran("app"), "n3": ""}
-    text = cib(EIP + primitive("app"), nodes=nodes, constraints=apart + stays)
-    could = [files.ask(text, node, quorum=MAJORITY, holder="n1").could_run for node in nodes]
-    assert could == [True, False, True]
+    text = cib(EIP + primitive("app"), nodes=nodes, constraints=anti_colocation + app_on_n2)
+    could_run = [
+        cluster.predict(text, node, quorum=MAJORITY, holder="n1").could_run for node in nodes
+    ]
+    assert could_run == [True, False, True]

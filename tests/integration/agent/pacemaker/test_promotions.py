@@ -1,16 +1,16 @@
-"""Whether a copy would be promoted, as far as anybody but its resource agent knows."""
+"""Tests the forecast for promotable clones."""
 
 from __future__ import annotations
 
 import pytest
 from eip_agent.state import Placement
 from support.agent.cibs import cib, clone, primitive, ran
-from support.agent.offline_cluster import EIP, NOT_HERE, Files
+from support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
 
 pytestmark = pytest.mark.long
 
 DB = clone(primitive("db", kind="Stateful"), "promotable=true")
-ONLY = DB.replace(
+SINGLE_INSTANCE_DB = DB.replace(
     "</meta_attributes>", "<nvpair id='x' name='clone-max' value='1'/></meta_attributes>", 1
 )
 PROMOTED = {
@@ -19,23 +19,23 @@ PROMOTED = {
 }
 
 
-def test_an_unpromoted_copy_with_a_score_would_be_promoted(files: Files) -> None:
+def test_unpromoted_instance_with_score_takes_over(cluster: OfflineCluster) -> None:
     scores = {"n1": "master-db=10", "n2": "master-db=5"}
     text = cib(DB, nodes=PROMOTED, transient=scores)
-    assert files.ask(text, resource="db") == Placement(could_run=True, next_node="n2")
+    assert cluster.predict(text, resource="db") == Placement(could_run=True, next_node="n2")
 
 
-def test_an_unpromoted_copy_without_a_score_would_not(files: Files) -> None:
+def test_unpromoted_instance_without_score_does_not_take_over(cluster: OfflineCluster) -> None:
     text = cib(DB, nodes=PROMOTED, transient={"n1": "master-db=10"})
-    found = files.ask(text, resource="db")
-    assert (found.could_run, found.next_node) == (False, "")
+    placement = cluster.predict(text, resource="db")
+    assert (placement.could_run, placement.next_node) == (False, "")
 
 
-def test_whether_a_copy_that_has_yet_to_start_is_promoted_is_not_known(files: Files) -> None:
-    text = cib(ONLY, nodes={**PROMOTED, "n2": ""}, transient={"n1": "master-db=10"})
-    found = files.ask(text, resource="db")
-    assert (found.could_run, found.next_node) == (None, None)
-    assert "is for its resource agent" in found.reason
+def test_promotion_is_unknown_if_instance_has_not_started(cluster: OfflineCluster) -> None:
+    text = cib(SINGLE_INSTANCE_DB, nodes={**PROMOTED, "n2": ""}, transient={"n1": "master-db=10"})
+    placement = cluster.predict(text, resource="db")
+    assert (placement.could_run, placement.next_node) == (None, None)
+    assert "depends on its resource agent" in placement.reason
 
 
 WITH_PROMOTED = (
@@ -44,20 +44,22 @@ WITH_PROMOTED = (
 )
 
 
-def test_what_needs_a_promotion_that_nobody_knows_is_not_known_either(files: Files) -> None:
+def test_placement_is_unknown_if_it_depends_on_unknown_promotion(cluster: OfflineCluster) -> None:
     nodes = {"n1": PROMOTED["n1"] + ran("eip"), "n2": ""}
     scores = {"n1": "master-db=10"}
-    text = cib(ONLY + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=scores)
-    found = files.ask(text)
-    assert (found.could_run, found.next_node) == (None, None)
-    assert "is for its resource agent" in found.reason
-    kept = {"n1": "master-db=10", "n2": "master-db=5"}
-    text = cib(ONLY + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=kept)
-    assert files.ask(text) == Placement(could_run=True, next_node="n2")
+    text = cib(SINGLE_INSTANCE_DB + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=scores)
+    placement = cluster.predict(text)
+    assert (placement.could_run, placement.next_node) == (None, None)
+    assert "depends on its resource agent" in placement.reason
+    both_scores = {"n1": "master-db=10", "n2": "master-db=5"}
+    text = cib(
+        SINGLE_INSTANCE_DB + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=both_scores
+    )
+    assert cluster.predict(text) == Placement(could_run=True, next_node="n2")
     banned = cib(
-        ONLY + EIP,
+        SINGLE_INSTANCE_DB + EIP,
         nodes=nodes,
-        constraints=WITH_PROMOTED + NOT_HERE.format("eip"),
+        constraints=WITH_PROMOTED + BAN_ON_N2.format("eip"),
         transient=scores,
     )
-    assert files.ask(banned).could_run is False
+    assert cluster.predict(banned).could_run is False

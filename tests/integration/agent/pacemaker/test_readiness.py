@@ -1,4 +1,4 @@
-"""When the agent asks Pacemaker's scheduler, on a fake clock; what it answers is told elsewhere."""
+"""Tests when the agent repeats its failover forecast, using a fake clock and scheduler."""
 
 from __future__ import annotations
 
@@ -25,216 +25,218 @@ from unit.agent.test_report_fields import status, with_view
 READY = {"eip": Placement(could_run=True, next_node="n2")}
 
 
-class Asked:
-    """The shipped outlook in front of a scheduler that notes when it is asked."""
+class Harness:
+    """Runs the real `ReadinessCheck` with a fake scheduler that records when it is called."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
-        self.now, self.takes, self.refuses = 100.0, 0.1, ""
-        self.error: type[CommandError] = CommandError
-        self.at: list[float] = []
+        self.now, self.duration_seconds, self.error_message = 100.0, 0.1, ""
+        self.error_type: type[CommandError] = CommandError
+        self.forecast_times: list[float] = []
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
-        monkeypatch.setattr("eip_agent.pacemaker.readiness.predict_placements", self._ask)
-        monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query)
-        self.quorum, self.looked_at_quorum = TWO_NODES, 0
+        monkeypatch.setattr("eip_agent.pacemaker.readiness.predict_placements", self._predict)
+        monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
+        self.quorum, self.quorum_polls = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
-        self.answer, self.holders = READY, dict[str, str]()
-        words: Any = SimpleNamespace(load=lambda _now: {})
-        self.said = capture_log(format_without_details)
-        self.board = StateStore("n1", "i-1", words, FakeCommands(self._show))
-        self.outlook = ReadinessCheck(
-            self.board, Settings(socket=str(folder / "agent.sock")), copy_cib
+        self.placements, self.holders = READY, dict[str, str]()
+        runtime_files: Any = SimpleNamespace(load=lambda _now: {})
+        self.log_lines = capture_log(format_without_details)
+        self.store = StateStore("n1", "i-1", runtime_files, FakeCommands(self._run_command))
+        self.check = ReadinessCheck(
+            self.store, Settings(socket=str(folder / "agent.sock")), copy_cib
         )
-        self.shows("calm")
+        self.set_crm_mon("steady")
 
-    def _show(self, command: Sequence[str]) -> CommandResult:
+    def _run_command(self, command: Sequence[str]) -> CommandResult:
         if "--no-children" in command:
             return CommandResult("cibadmin", 0, f'<cib epoch="3" num_updates="{self.updates}"/>')
-        self.looked_at_quorum += 1
+        self.quorum_polls += 1
         return CommandResult("corosync-quorumtool", 0, f"Date: {self.now}\n{self.quorum}")
 
-    def _query(self, *_: str) -> CommandResult:
+    def _query_cib(self, *_: str) -> CommandResult:
         text = f'<cib num_updates="{self.updates}" epoch="3" have-quorum="1">{self.cib}</cib>'
         return CommandResult("cibadmin", 0, text)
 
-    def _ask(self, cib: Cib, holders: dict[str, str]) -> dict[str, Placement]:
+    def _predict(self, cib: Cib, holders: dict[str, str]) -> dict[str, Placement]:
         self.holders = holders
         assert Path(cib.path).parent.stat().st_mode & 0o777 == 0o700
-        self.at.append(self.now)
-        self.now += self.takes
-        if self.refuses:
-            raise self.error(self.refuses)
-        return self.answer
+        self.forecast_times.append(self.now)
+        self.now += self.duration_seconds
+        if self.error_message:
+            raise self.error_type(self.error_message)
+        return self.placements
 
-    def shows(self, text: str, **view: Any) -> None:
+    def set_crm_mon(self, text: str, **view: Any) -> None:
         text = f"<last_update time='{self.now}'/>{text}"
         update_store(
-            self.board, poll__crm_mon_xml=text, pacemaker=with_view(**view), poll__read_at=self.now
+            self.store, poll__crm_mon_xml=text, pacemaker=with_view(**view), poll__read_at=self.now
         )
 
-    def for_seconds(self, seconds: int) -> list[float]:
-        """Steps each second; tells when it was asked meanwhile, rounded, from now on."""
-        began, self.at = self.now, []
-        while self.now < began + seconds:
-            self.now += self.outlook.step()
-        return [round(at - began) for at in self.at]
+    def run_for(self, seconds: int) -> list[float]:
+        """Advance the clock. Return the time of each forecast in seconds since this call."""
+        started_at, self.forecast_times = self.now, []
+        while self.now < started_at + seconds:
+            self.now += self.check.step()
+        return [round(at - started_at) for at in self.forecast_times]
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Asked:
-    return Asked(monkeypatch, tmp_path)
+def harness(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Harness:
+    return Harness(monkeypatch, tmp_path)
 
 
-def test_a_calm_cluster_has_it_asked_each_hour_only(asked: Asked) -> None:
-    assert asked.for_seconds(60) == [0, 3]
-    assert asked.board.snapshot().readiness.placements == READY
-    assert asked.for_seconds(7200) == pytest.approx([3545, 7146], abs=12)
+def test_forecast_runs_hourly_in_steady_state(harness: Harness) -> None:
+    assert harness.run_for(60) == [0, 3]
+    assert harness.store.snapshot().readiness.placements == READY
+    assert harness.run_for(7200) == pytest.approx([3545, 7146], abs=12)
 
 
-def test_an_answer_counts_for_as_long_as_nothing_speaks_against_it(asked: Asked) -> None:
-    asked.for_seconds(10)
+def test_forecast_stays_valid_while_inputs_are_unchanged(harness: Harness) -> None:
+    harness.run_for(10)
     stopped = ResourceState("stopped", 5)
     for _ in range(120):
-        asked.for_seconds(60)
-        assert with_placement(asked.board.snapshot(), "eip", stopped).could_run
-    asked.now += PLACEMENT_MAX_AGE_SECONDS + 1  # nobody looks any more
-    assert with_placement(asked.board.snapshot(), "eip", stopped) == stopped
+        harness.run_for(60)
+        assert with_placement(harness.store.snapshot(), "eip", stopped).could_run
+    harness.now += PLACEMENT_MAX_AGE_SECONDS + 1  # The check no longer runs.
+    assert with_placement(harness.store.snapshot(), "eip", stopped) == stopped
 
 
 @pytest.mark.parametrize(
-    "timed",
+    "config",
     [
         '<date_expression id="d"/>',
         '<nvpair name="failure-timeout"/>',
         '<primitive id="f" class="stonith"/>',
     ],
 )
-def test_what_changes_and_is_not_shown_is_asked_every_few_minutes(asked: Asked, timed: str) -> None:
-    asked.cib = f"<cib>{timed}</cib>"
-    assert asked.for_seconds(60) == [0, 3]
-    assert asked.for_seconds(600) == pytest.approx([185, 426], abs=12)
-
-
-def test_the_time_in_the_text_is_no_change_but_anything_else_is_one(asked: Asked) -> None:
-    asked.for_seconds(60)
-    asked.shows("calm")
-    assert asked.for_seconds(10) == []
-    asked.shows("a ban")
-    assert asked.for_seconds(10) == [0, 3]
-
-
-def test_what_only_the_version_of_the_cib_tells_is_seen_within_minutes(asked: Asked) -> None:
-    asked.for_seconds(600)
-    asked.updates += 1
-    assert len(asked.for_seconds(260)) == 2, "at the change, and a little later"
-    assert asked.for_seconds(600) == []
-
-
-def test_what_came_and_went_between_two_looks_is_not_believed_for_minutes(asked: Asked) -> None:
-    asked.answer = {"eip": Placement(could_run=False)}  # a failure, which no `crm_mon` has shown
-    asked.for_seconds(5)
-    asked.answer, asked.updates = READY, 1
-    asked.shows("calm")
-    asked.for_seconds(1)
-    assert asked.board.snapshot().readiness.placements == READY
-
-
-def test_a_cib_that_changes_unseen_all_the_time_has_it_asked_every_few_minutes_only(
-    asked: Asked,
+def test_forecast_runs_every_few_minutes_if_cib_is_time_dependent(
+    harness: Harness, config: str
 ) -> None:
-    questions = 0
-    for asked.updates in range(60):
-        asked.shows("calm")
-        questions += len(asked.for_seconds(10))
-    assert questions <= 8
+    harness.cib = f"<cib>{config}</cib>"
+    assert harness.run_for(60) == [0, 3]
+    assert harness.run_for(600) == pytest.approx([185, 426], abs=12)
 
 
-def test_a_vote_that_is_lost_is_seen_within_a_minute(asked: Asked) -> None:
-    asked.for_seconds(130)
-    asked.quorum = asked.quorum.replace("Total votes:      2", "Total votes:      1")
-    (first, *_), looked = asked.for_seconds(62), asked.looked_at_quorum
+def test_crm_mon_change_triggers_forecast_unless_only_timestamp_changed(harness: Harness) -> None:
+    harness.run_for(60)
+    harness.set_crm_mon("steady")
+    assert harness.run_for(10) == []
+    harness.set_crm_mon("a ban")
+    assert harness.run_for(10) == [0, 3]
+
+
+def test_cib_version_change_triggers_forecast_within_minutes(harness: Harness) -> None:
+    harness.run_for(600)
+    harness.updates += 1
+    assert len(harness.run_for(260)) == 2, "at the change, and a little later"
+    assert harness.run_for(600) == []
+
+
+def test_forecast_of_transient_state_is_corrected_after_next_poll(harness: Harness) -> None:
+    harness.placements = {"eip": Placement(could_run=False)}  # A failure that crm_mon missed.
+    harness.run_for(5)
+    harness.placements, harness.updates = READY, 1
+    harness.set_crm_mon("steady")
+    harness.run_for(1)
+    assert harness.store.snapshot().readiness.placements == READY
+
+
+def test_constant_hidden_changes_trigger_few_forecasts(
+    harness: Harness,
+) -> None:
+    forecasts = 0
+    for harness.updates in range(60):
+        harness.set_crm_mon("steady")
+        forecasts += len(harness.run_for(10))
+    assert forecasts <= 8
+
+
+def test_lost_vote_triggers_forecast_within_a_minute(harness: Harness) -> None:
+    harness.run_for(130)
+    harness.quorum = harness.quorum.replace("Total votes:      2", "Total votes:      1")
+    (first, *_), previous_polls = harness.run_for(62), harness.quorum_polls
     assert first <= 60
-    assert asked.for_seconds(60) == []
-    assert asked.looked_at_quorum - looked == 1
+    assert harness.run_for(60) == []
+    assert harness.quorum_polls - previous_polls == 1
 
 
-def test_whose_loss_is_the_question_is_asked_anew_when_the_address_moves(asked: Asked) -> None:
-    asked.for_seconds(60)
-    update_store(asked.board, arbiter__status=status("i-2"))
-    assert asked.for_seconds(10) == [0, 3]
-    assert asked.holders == {"eip": "i-2"}
-    update_store(asked.board, arbiter__status=status("i-2"))
-    assert asked.for_seconds(10) == []
+def test_new_holder_triggers_forecast(harness: Harness) -> None:
+    harness.run_for(60)
+    update_store(harness.store, arbiter__status=status("i-2"))
+    assert harness.run_for(10) == [0, 3]
+    assert harness.holders == {"eip": "i-2"}
+    update_store(harness.store, arbiter__status=status("i-2"))
+    assert harness.run_for(10) == []
 
 
-def test_what_is_not_known_is_asked_again_each_minute(asked: Asked) -> None:
-    asked.answer = {"eip": Placement(could_run=True, next_node=None)}
-    assert asked.for_seconds(200) == pytest.approx([0, 3, 63, 123, 183], abs=3)
+def test_unknown_forecast_is_repeated_every_minute(harness: Harness) -> None:
+    harness.placements = {"eip": Placement(could_run=True, next_node=None)}
+    assert harness.run_for(200) == pytest.approx([0, 3, 63, 123, 183], abs=3)
 
 
-def test_what_pacemaker_is_about_to_change_is_waited_for_but_not_for_ever(asked: Asked) -> None:
-    asked.for_seconds(60)
-    asked.shows("starting", is_in_transition=True)
-    assert asked.for_seconds(30) == [15]
+def test_transition_postpones_forecast_for_a_limited_time(harness: Harness) -> None:
+    harness.run_for(60)
+    harness.set_crm_mon("starting", is_in_transition=True)
+    assert harness.run_for(30) == [15]
 
 
-def test_a_claim_goes_first(asked: Asked) -> None:
-    asked.for_seconds(60)
-    asked.shows("the other node is lost")
-    asked.board.report_interval_seconds = Settings().claim_seconds
-    assert asked.for_seconds(20) == []
-    asked.board.report_interval_seconds = Settings().report_seconds
-    assert asked.for_seconds(20) == [0]
+def test_claim_postpones_forecast(harness: Harness) -> None:
+    harness.run_for(60)
+    harness.set_crm_mon("the other node is lost")
+    harness.store.report_interval_seconds = Settings().claim_seconds
+    assert harness.run_for(20) == []
+    harness.store.report_interval_seconds = Settings().report_seconds
+    assert harness.run_for(20) == [0]
 
 
-def test_a_view_that_is_not_settled_is_not_asked_about(asked: Asked) -> None:
-    asked.for_seconds(60)
-    asked.shows("joining", state="pending")
-    assert asked.for_seconds(20) == []
+def test_no_forecast_runs_while_node_is_joining(harness: Harness) -> None:
+    harness.run_for(60)
+    harness.set_crm_mon("joining", state="pending")
+    assert harness.run_for(20) == []
 
 
-@pytest.mark.parametrize(("takes", "again"), [(1.0, 6), (4.0, 14)])
-def test_a_slow_scheduler_gets_longer_pauses_up_to_a_bound(
-    asked: Asked, takes: float, again: int
+@pytest.mark.parametrize(("duration_seconds", "follow_up_seconds"), [(1.0, 6), (4.0, 14)])
+def test_cooldown_grows_with_forecast_duration_up_to_a_limit(
+    harness: Harness, duration_seconds: float, follow_up_seconds: int
 ) -> None:
-    asked.takes = takes
-    asked.for_seconds(60)
-    asked.shows("another")
-    assert asked.for_seconds(60) == pytest.approx([0, again], abs=1)
+    harness.duration_seconds = duration_seconds
+    harness.run_for(60)
+    harness.set_crm_mon("another")
+    assert harness.run_for(60) == pytest.approx([0, follow_up_seconds], abs=1)
 
 
-def test_without_an_answer_it_is_unknown_with_the_reason_and_asked_again(asked: Asked) -> None:
-    asked.for_seconds(60)
-    asked.refuses = "cibadmin: exit status 4: Permission denied"
-    asked.shows("acls")
-    asked.for_seconds(10)
-    assert len(asked.at) >= 4
-    assert asked.board.snapshot().readiness.placements == {
-        "eip": Placement(None, None, asked.refuses, ReasonCode.SCHEDULER_UNAVAILABLE)
+def test_failed_forecast_is_reported_as_unknown_and_retried(harness: Harness) -> None:
+    harness.run_for(60)
+    harness.error_message = "cibadmin: exit status 4: Permission denied"
+    harness.set_crm_mon("acls")
+    harness.run_for(10)
+    assert len(harness.forecast_times) >= 4
+    assert harness.store.snapshot().readiness.placements == {
+        "eip": Placement(None, None, harness.error_message, ReasonCode.SCHEDULER_UNAVAILABLE)
     }
-    assert asked.said == ["Operation failed  operation=query_scheduler"]
-    asked.refuses = ""
-    asked.for_seconds(10)
-    assert asked.board.snapshot().readiness.placements == READY
-    assert asked.said[1:] == ["Operation recovered  operation=query_scheduler"]
+    assert harness.log_lines == ["Operation failed  operation=query_scheduler"]
+    harness.error_message = ""
+    harness.run_for(10)
+    assert harness.store.snapshot().readiness.placements == READY
+    assert harness.log_lines[1:] == ["Operation recovered  operation=query_scheduler"]
 
 
 @pytest.mark.parametrize("could_run", [True, False, None])
-def test_bad_health_is_tolerated_where_the_scheduler_would_run_the_service_all_the_same(
-    asked: Asked, could_run: bool | None
+def test_bad_health_is_ignored_only_if_resource_could_run(
+    harness: Harness, could_run: bool | None
 ) -> None:
     red = ("Pacemaker node health is red",)
-    asked.for_seconds(10)
-    asked.answer = {"eip": Placement(could_run)}
-    asked.shows("red", health_failures=red)
-    assert asked.board.snapshot().readiness.ignored_health_failures == (), (
-        "what it said while all was green is no yes"
+    harness.run_for(10)
+    harness.placements = {"eip": Placement(could_run)}
+    harness.set_crm_mon("red", health_failures=red)
+    assert harness.store.snapshot().readiness.ignored_health_failures == (), (
+        "a forecast from before the health failure must not count"
     )
-    asked.for_seconds(10)
-    assert asked.board.snapshot().readiness.ignored_health_failures == (red if could_run else ())
+    harness.run_for(10)
+    assert harness.store.snapshot().readiness.ignored_health_failures == (red if could_run else ())
 
 
-def test_a_cluster_that_is_too_large_is_not_asked_about_at_each_look(asked: Asked) -> None:
-    asked.refuses, asked.error = "400 resources", ClusterTooLargeError
-    asked.for_seconds(10)
-    assert len(asked.for_seconds(125)) == 2
-    assert asked.board.snapshot().readiness.placements["eip"].reason == asked.refuses
+def test_forecast_of_oversized_cluster_is_retried_only_every_minute(harness: Harness) -> None:
+    harness.error_message, harness.error_type = "400 resources", ClusterTooLargeError
+    harness.run_for(10)
+    assert len(harness.run_for(125)) == 2
+    assert harness.store.snapshot().readiness.placements["eip"].reason == harness.error_message

@@ -1,4 +1,4 @@
-"""What Pacemaker's real scheduler says of CIBs in files, as the agent asks it."""
+"""Tests placements and their reasons, using Pacemaker's real scheduler on CIB files."""
 
 from __future__ import annotations
 
@@ -6,13 +6,21 @@ import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
 from support.agent.cibs import cib, group, primitive, ran
-from support.agent.offline_cluster import APP_WITH_DB, EIP, FENCING, NOT_HERE, STOPPED, Files, votes
+from support.agent.offline_cluster import (
+    BAN_ON_N2,
+    EIP,
+    EIP_WITH_DB,
+    FENCING,
+    STOPPED,
+    OfflineCluster,
+    votes,
+)
 
 pytestmark = pytest.mark.long
 
 
-def location(resource: str, inside: str, more: str = "") -> str:
-    return f"<rsc_location id='l-{resource}' rsc='{resource}' {more}>{inside}</rsc_location>"
+def location(resource: str, rules: str, attributes: str = "") -> str:
+    return f"<rsc_location id='l-{resource}' rsc='{resource}' {attributes}>{rules}</rsc_location>"
 
 
 def ban(score: str, expression: str) -> str:
@@ -39,16 +47,16 @@ IN_GROUP = group(EIP, primitive("app", "migration-threshold=1"))
 BOTH_RAN = {"n1": ran("eip") + ran("app"), "n2": ""}
 FAILED_APP = {"n1": ran("eip") + ran("app"), "n2": ran("app", rc=1)}
 FAILED_EIP = {"n1": ran("eip"), "n2": ran("eip", rc=1)}
-YES = {
+ELIGIBLE = {
     "nothing special": cib(EIP),
     "a group": cib(IN_GROUP, nodes=BOTH_RAN),
-    "a ban elsewhere": cib(EIP, constraints=NOT_HERE.format("eip").replace("n2", "n1")),
-    "a rule whose time is over": cib(EIP, constraints=location("eip", ban("-INFINITY", PAST))),
+    "a ban elsewhere": cib(EIP, constraints=BAN_ON_N2.format("eip").replace("n2", "n1")),
+    "an expired rule": cib(EIP, constraints=location("eip", ban("-INFINITY", PAST))),
     "fencing with a device": cib(EIP + DEVICE, options=FENCING),
     "fencing with the device on the node that fails": cib(
         EIP + DEVICE, options=FENCING, nodes={"n1": ran("eip") + FENCE_RAN, "n2": ""}
     ),
-    "opt-in, and it is let in": cib(
+    "opt-in cluster with n2 allowed": cib(
         EIP,
         options="symmetric-cluster=false",
         constraints=location("eip", "", "node='n1' score='9'")
@@ -60,10 +68,10 @@ YES = {
         "</cluster_property_set>",
     ),
 }
-NO = {
-    "a ban": (cib(EIP, constraints=NOT_HERE.format("eip")), "constraint avoid keeps eip off"),
+INELIGIBLE = {
+    "a ban": (cib(EIP, constraints=BAN_ON_N2.format("eip")), "constraint avoid keeps eip off"),
     "a negative score": (
-        cib(EIP, constraints=NOT_HERE.format("eip").replace("-INFINITY", "-100")),
+        cib(EIP, constraints=BAN_ON_N2.format("eip").replace("-INFINITY", "-100")),
         "constraint avoid keeps eip off",
     ),
     "a rule about a node and the time": (
@@ -71,10 +79,10 @@ NO = {
         "constraint by-time keeps eip off",
     ),
     "a group's ban": (
-        cib(IN_GROUP, nodes=BOTH_RAN, constraints=NOT_HERE.format("web")),
+        cib(IN_GROUP, nodes=BOTH_RAN, constraints=BAN_ON_N2.format("web")),
         "constraint avoid keeps web off",
     ),
-    "opt-in, and it is not let in": (
+    "opt-in cluster without n2": (
         cib(
             EIP,
             options="symmetric-cluster=false",
@@ -91,11 +99,11 @@ NO = {
     "a resource in maintenance": (cib(primitive("eip", "maintenance=true")), "eip is not managed"),
     "unmanaged": (cib(primitive("eip", "is-managed=false")), "eip is not managed"),
     "unmanaged by its template": (cib(TEMPLATE), "eip is not managed"),
-    "to be stopped": (
+    "disabled": (
         cib(primitive("eip", "target-role=Stopped")),
         "target-role of eip is Stopped",
     ),
-    "all to be stopped": (
+    "stop-all-resources": (
         cib(EIP, options="stop-all-resources=true"),
         "stop-all-resources is true",
     ),
@@ -120,78 +128,78 @@ NO = {
         "Pacemaker node health is red",
     ),
     "fencing without a device": (cib(EIP, options="stonith-enabled=true"), STOPPED),
-    "beside something that may not run here": (
+    "colocated with a banned resource": (
         cib(
             EIP + primitive("db"),
             nodes={"n1": ran("eip") + ran("db"), "n2": ""},
-            constraints=APP_WITH_DB + NOT_HERE.format("db"),
+            constraints=EIP_WITH_DB + BAN_ON_N2.format("db"),
         ),
         STOPPED,
     ),
 }
 
 
-@pytest.mark.parametrize("kind", YES)
-def test_pacemaker_would_run_it_on_the_other_node(files: Files, kind: str) -> None:
-    assert files.ask(YES[kind]) == Placement(could_run=True, next_node="n2")
+@pytest.mark.parametrize("kind", ELIGIBLE)
+def test_eligible_peer_takes_over(cluster: OfflineCluster, kind: str) -> None:
+    assert cluster.predict(ELIGIBLE[kind]) == Placement(could_run=True, next_node="n2")
 
 
-@pytest.mark.parametrize("kind", NO)
-def test_pacemaker_would_not_run_it_on_the_other_node(files: Files, kind: str) -> None:
-    text, why = NO[kind]
-    found = files.ask(text)
-    assert (found.could_run, found.next_node, found.reason) == (False, "", why)
+@pytest.mark.parametrize("kind", INELIGIBLE)
+def test_ineligible_peer_reports_the_reason(cluster: OfflineCluster, kind: str) -> None:
+    text, reason = INELIGIBLE[kind]
+    placement = cluster.predict(text)
+    assert (placement.could_run, placement.next_node, placement.reason) == (False, "", reason)
 
 
-def test_a_failed_member_keeps_the_rest_of_its_group_from_being_whole(files: Files) -> None:
+def test_failed_group_member_makes_node_ineligible(cluster: OfflineCluster) -> None:
     failed = {"n2": "fail-count-app#start_0=INFINITY"}
     text = cib(IN_GROUP, nodes=FAILED_APP, transient=failed)
-    for_group, for_member = files.ask(text, resource="web"), files.ask(text)
-    why = "app has failed (fail count 1000000)"
+    for_group, for_member = cluster.predict(text, resource="web"), cluster.predict(text)
+    reason = "app has failed (fail count 1000000)"
     assert for_group == Placement(
-        could_run=False, next_node="", reason=why, reason_code=ReasonCode.RESOURCE_FAILED
+        could_run=False, next_node="", reason=reason, reason_code=ReasonCode.RESOURCE_FAILED
     )
-    # Pacemaker would start the first member all the same, and the address would follow it.
+    # Pacemaker would still start the first member, and the floating IP would follow it.
     assert for_member == Placement(
-        could_run=False, next_node="n2", reason=why, reason_code=ReasonCode.RESOURCE_FAILED
+        could_run=False, next_node="n2", reason=reason, reason_code=ReasonCode.RESOURCE_FAILED
     )
 
 
-def test_what_is_blocked_is_called_that_though_it_is_not_managed_either(files: Files) -> None:
+def test_blocked_resource_is_not_reported_as_unmanaged(cluster: OfflineCluster) -> None:
     stop_failed = {"n1": ran("eip") + ran("app", task="stop", rc=1), "n2": ""}
     text = cib(IN_GROUP, nodes=stop_failed, transient={"n1": "fail-count-app#stop_0=INFINITY"})
-    found = files.ask(text, "n1")
-    assert (found.could_run, found.reason) == (
+    placement = cluster.predict(text, "n1")
+    assert (placement.could_run, placement.reason) == (
         False,
-        "app is blocked: it could not be stopped, or runs more than once",
+        "app is blocked: it failed to stop or is active on multiple nodes",
     )
 
 
-def test_a_disabled_member_would_not_run_though_its_group_does(files: Files) -> None:
+def test_disabled_member_stops_only_itself_and_later_members(cluster: OfflineCluster) -> None:
     text = cib(group(EIP, primitive("eip2", "target-role=Stopped"), primitive("eip3")))
-    assert files.ask(text, resource="eip").could_run is True
-    assert files.ask(text, resource="eip2").could_run is False
-    assert files.ask(text, resource="eip3").could_run is False
+    assert cluster.predict(text, resource="eip").could_run is True
+    assert cluster.predict(text, resource="eip2").could_run is False
+    assert cluster.predict(text, resource="eip3").could_run is False
 
 
-def test_a_failure_that_has_expired_bans_nothing(files: Files) -> None:
+def test_expired_monitor_failure_does_not_ban_node(cluster: OfflineCluster) -> None:
     meta = "migration-threshold=1 failure-timeout=60s"
     failed = {"n2": "fail-count-eip#monitor_10000=1 last-failure-eip#monitor_10000=1700000000"}
     text = cib(primitive("eip", meta), transient=failed)
-    assert files.ask(text) == Placement(could_run=True, next_node="n2")
+    assert cluster.predict(text) == Placement(could_run=True, next_node="n2")
 
 
-def test_the_holder_says_the_same_of_the_next_node(files: Files) -> None:
-    assert files.ask(cib(EIP), "n1") == Placement(could_run=True, next_node="n2")
-    banned = files.ask(NO["a ban"][0], "n1")
+def test_holder_predicts_same_next_node_as_peer(cluster: OfflineCluster) -> None:
+    assert cluster.predict(cib(EIP), "n1") == Placement(could_run=True, next_node="n2")
+    banned = cluster.predict(INELIGIBLE["a ban"][0], "n1")
     assert (banned.could_run, banned.next_node) == (True, "")
     assert banned.reason == "Pacemaker's scheduler would leave it stopped"
 
 
-def test_of_three_nodes_the_scheduler_names_the_one_that_it_prefers(files: Files) -> None:
+def test_next_node_follows_location_preference(cluster: OfflineCluster) -> None:
     nodes = {"n1": ran("eip"), "n2": "", "n3": ""}
     prefers = "<rsc_location id='p' rsc='eip' node='n3' score='5'/>"
     majority = votes(1, 1, 1, quorum=2)
     text = cib(EIP, nodes=nodes, constraints=prefers)
-    assert files.ask(text, "n2", quorum=majority) == Placement(could_run=True, next_node="n3")
-    assert files.ask(text, "n3", quorum=majority) == Placement(could_run=True, next_node="n3")
+    assert cluster.predict(text, "n2", quorum=majority) == Placement(could_run=True, next_node="n3")
+    assert cluster.predict(text, "n3", quorum=majority) == Placement(could_run=True, next_node="n3")

@@ -1,11 +1,12 @@
-"""A group whose later member has failed here and stays stopped is broken, whatever it is."""
+"""Tests that a group counts as failed if a later member has failed and remains stopped."""
 
 from __future__ import annotations
 
 import pytest
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
 
-HALF = """<pacemaker-result><nodes><node name="n1" id="1" online="true" type="member"/></nodes>
+PARTIALLY_STARTED_GROUP = """<pacemaker-result>
+<nodes><node name="n1" id="1" online="true" type="member"/></nodes>
 <resources><group id="web">
 <resource id="eip" role="Started" active="true"><node name="n1" id="1"/></resource>
 <resource id="later" role="Stopped" active="false"/>
@@ -14,5 +15,5 @@ HALF = """<pacemaker-result><nodes><node name="n1" id="1" online="true" type="me
 
 
 @pytest.mark.parametrize("watched", [("eip",), ("eip", "later")], ids=["service", "address"])
-def test_a_later_member_that_failed_breaks_the_group(watched: tuple[str, ...]) -> None:
-    assert parse_crm_mon(HALF, "n1", watched).resources.failed_groups == {"web"}
+def test_group_is_failed_if_later_member_failed(watched: tuple[str, ...]) -> None:
+    assert parse_crm_mon(PARTIALLY_STARTED_GROUP, "n1", watched).resources.failed_groups == {"web"}

@@ -1,4 +1,4 @@
-"""The parser reads what Pacemaker and Corosync really printed (`samples/`), and what they may."""
+"""Tests the parsers with recorded (`samples/`) and synthetic Pacemaker and Corosync output."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from eip_agent.state import ClusterView
 SAMPLES = Path(__file__).parents[3] / "support/agent/samples"
 
 
-def sample(state: str, node: str) -> ClusterView:
+def parse_sample(state: str, node: str) -> ClusterView:
     return parse_crm_mon((SAMPLES / f"{state}.{node}.xml").read_text(), node, ["eip"])
 
 
 @pytest.mark.parametrize(
-    ("name", "node", "state", "members", "lost", "left", "role"),
+    ("name", "node", "state", "members", "lost", "shut_down", "role"),
     [
         ("healthy", "n1", "online", ("n1", "n2"), set(), set(), "started"),
         ("healthy", "n2", "online", ("n1", "n2"), set(), set(), "stopped"),
@@ -35,40 +35,43 @@ def sample(state: str, node: str) -> ClusterView:
         ("api_outage_both_failed", "n1", "online", ("n1", "n2"), set(), set(), "stopped"),
     ],
 )
-def test_every_real_sample_is_read(
+def test_recorded_samples_are_parsed(
     *,
     name: str,
     node: str,
     state: str,
     members: tuple[str, ...],
     lost: set[str],
-    left: set[str],
+    shut_down: set[str],
     role: str,
 ) -> None:
-    view = sample(name, node)
+    view = parse_sample(name, node)
     assert (view.state, view.membership.members) == (state, members)
-    assert (set(view.membership.lost), set(view.membership.shut_down)) == (lost, left)
+    assert (set(view.membership.lost), set(view.membership.shut_down)) == (lost, shut_down)
     assert view.resources.roles == {"eip": role}
     assert view.membership.node_ids == {"n1": 1, "n2": 2}
 
 
-def test_a_node_without_pacemaker_is_offline() -> None:
-    assert sample("peer_stopped_gracefully", "n2").state == "offline"
+def test_node_without_pacemaker_is_offline() -> None:
+    assert parse_sample("peer_stopped_gracefully", "n2").state == "offline"
 
 
-def test_quorum_and_the_dc_are_read() -> None:
-    assert (sample("healthy", "n1").membership.dc, sample("healthy", "n1").membership.quorate) == (
+def test_quorum_and_dc_are_parsed() -> None:
+    assert (
+        parse_sample("healthy", "n1").membership.dc,
+        parse_sample("healthy", "n1").membership.quorate,
+    ) == (
         "n2",
         True,
     )
-    assert not sample("cold_start_alone", "n1").membership.quorate
+    assert not parse_sample("cold_start_alone", "n1").membership.quorate
 
 
-def test_a_failed_start_is_this_nodes_only() -> None:
-    view = sample("api_outage_both_failed", "n1")
+def test_failed_start_counts_as_local_failure_but_failed_stop_does_not() -> None:
+    view = parse_sample("api_outage_both_failed", "n1")
     other = parse_crm_mon((SAMPLES / "api_outage_both_failed.n1.xml").read_text(), "n9", ["eip"])
     assert (view.resources.failed_here, other.state) == (frozenset({"eip"}), "unknown")
-    assert sample("failed_stop_blocked", "n1").resources.failed_here == frozenset()
+    assert parse_sample("failed_stop_blocked", "n1").resources.failed_here == frozenset()
 
 
 @pytest.mark.parametrize(
@@ -85,43 +88,43 @@ def test_a_failed_start_is_this_nodes_only() -> None:
         ("eip_migrate_to_0", set()),
     ],
 )
-def test_a_failed_start_or_monitor_is_told_by_its_operations_key(
-    key: str, failed: set[str]
-) -> None:
+def test_failed_resource_is_parsed_from_operation_key(key: str, failed: set[str]) -> None:
     text = (SAMPLES / "api_outage_both_failed.n1.xml").read_text()
-    one = f'<failures><failure op_key="{key}" node="n1" exitstatus="x" exitreason=""/></failures>'
+    failures = (
+        f'<failures><failure op_key="{key}" node="n1" exitstatus="x" exitreason=""/></failures>'
+    )
     view = parse_crm_mon(
-        re.sub(r"<failures>.*</failures>", one, text, flags=re.DOTALL), "n1", ["eip"]
+        re.sub(r"<failures>.*</failures>", failures, text, flags=re.DOTALL), "n1", ["eip"]
     )
     assert view.resources.failed_here == failed
 
 
-def test_a_resource_that_failed_there_does_not_run_there_unharmed() -> None:
-    assert sample("failed_stop_blocked", "n2").resources.running_on == {"eip": frozenset()}
-    assert sample("healthy", "n2").resources.running_on == {"eip": frozenset({"n1"})}
+def test_failed_resource_does_not_count_as_running() -> None:
+    assert parse_sample("failed_stop_blocked", "n2").resources.running_on == {"eip": frozenset()}
+    assert parse_sample("healthy", "n2").resources.running_on == {"eip": frozenset({"n1"})}
 
 
-def test_after_a_heal_a_waiting_start_there_does_not_look_like_ours() -> None:
+def test_pending_start_on_peer_does_not_affect_holder_after_partition() -> None:
     text = (SAMPLES / "heal_while_starting.n2.xml").read_text()
-    holder, loser = (parse_crm_mon(text, node, ["eip"]) for node in ("n1", "n2"))
-    assert (holder.resources.roles, loser.resources.roles) == (
+    holder, peer = (parse_crm_mon(text, node, ["eip"]) for node in ("n1", "n2"))
+    assert (holder.resources.roles, peer.resources.roles) == (
         {"eip": "started"},
         {"eip": "starting"},
     )
-    assert loser.resources.running_on == {"eip": frozenset({"n1"})}
+    assert peer.resources.running_on == {"eip": frozenset({"n1"})}
 
 
-def test_after_a_heal_a_failed_start_there_is_no_failure_here() -> None:
+def test_failed_start_on_peer_does_not_affect_holder_after_partition() -> None:
     text = (SAMPLES / "heal_after_refusal.n2.xml").read_text()
-    holder, loser = (parse_crm_mon(text, node, ["eip"]) for node in ("n1", "n2"))
-    assert (holder.resources.roles, loser.resources.roles) == (
+    holder, peer = (parse_crm_mon(text, node, ["eip"]) for node in ("n1", "n2"))
+    assert (holder.resources.roles, peer.resources.roles) == (
         {"eip": "started"},
         {"eip": "failed"},
     )
 
 
-def test_after_a_heal_another_resources_failure_is_no_failure_of_this_one() -> None:
-    """Its name may begin with this one's."""
+def test_failure_of_other_resource_is_ignored_after_partition() -> None:
+    """The other resource's name starts with the name of the watched resource."""
     text = (SAMPLES / "heal_after_refusal.n2.xml").read_text()
     failed = '<failure op_key="eip_metrics_monitor_10000" node="n1" exitstatus="not running"/>'
     holder = parse_crm_mon(text.replace("</failures>", f"{failed}</failures>"), "n1", ["eip"])
@@ -130,11 +133,11 @@ def test_after_a_heal_another_resources_failure_is_no_failure_of_this_one() -> N
 
 
 @pytest.mark.parametrize("text", ["", "Pacemaker is running", "<a", "<pacemaker-result/>"])
-def test_what_cannot_be_read_is_unknown(text: str) -> None:
+def test_invalid_output_gives_unknown_state(text: str) -> None:
     assert parse_crm_mon(text, "n1", ["eip"]).state == "unknown"
 
 
-def built(resources: str, node: str = 'online="true"', options: str = "") -> ClusterView:
+def build_view(resources: str, node: str = 'online="true"', options: str = "") -> ClusterView:
     text = (
         f"<pacemaker-result><summary><cluster_options {options}/></summary><nodes>"
         f'<node name="n1" id="1" {node}/><node name="n2" id="2" online="true"/></nodes>'
@@ -143,16 +146,16 @@ def built(resources: str, node: str = 'online="true"', options: str = "") -> Clu
     return parse_crm_mon(text, "n1", ["eip"])
 
 
-def primitive(identity: str, role: str, node: str, extra: str = "") -> str:
-    return f'<resource id="{identity}" role="{role}" {extra}><node name="{node}"/></resource>'
+def primitive(resource_id: str, role: str, node: str, extra: str = "") -> str:
+    return f'<resource id="{resource_id}" role="{role}" {extra}><node name="{node}"/></resource>'
 
 
 MEMBER_A = primitive("a", "Started", "n1")
-COPY_THERE = primitive("eip", "Unpromoted", "n2")
+UNPROMOTED_ON_N2 = primitive("eip", "Unpromoted", "n2")
 
 
 @pytest.mark.parametrize(
-    ("resources", "state", "top"),
+    ("resources", "state", "top_level"),
     [
         (f"<group id='g'>{primitive('eip', 'Started', 'n1')}</group>", "started", "g"),
         (f"<clone id='c'>{primitive('eip', 'Promoted', 'n1')}</clone>", "started", "c"),
@@ -166,12 +169,18 @@ COPY_THERE = primitive("eip", "Unpromoted", "n2")
         (primitive("eip", "Started", "n2"), "stopped", "eip"),
         (f"<group id='eip'>{MEMBER_A}{primitive('b', 'Started', 'n1')}</group>", "started", "eip"),
         (f"<group id='eip'>{MEMBER_A}<resource id='b' role='Stopped'/></group>", "starting", "eip"),
-        (f"<clone id='c'>{COPY_THERE}{primitive('eip', 'Promoted', 'n1')}</clone>", "started", "c"),
+        (
+            f"<clone id='c'>{UNPROMOTED_ON_N2}{primitive('eip', 'Promoted', 'n1')}</clone>",
+            "started",
+            "c",
+        ),
     ],
 )
-def test_groups_clones_and_roles_become_one_state(resources: str, state: str, top: str) -> None:
-    view = built(resources)
-    assert (view.resources.roles["eip"], view.resources.top_level["eip"]) == (state, top)
+def test_groups_clones_and_roles_are_reduced_to_one_state(
+    resources: str, state: str, top_level: str
+) -> None:
+    view = build_view(resources)
+    assert (view.resources.roles["eip"], view.resources.top_level["eip"]) == (state, top_level)
 
 
 @pytest.mark.parametrize(
@@ -184,12 +193,14 @@ def test_groups_clones_and_roles_become_one_state(resources: str, state: str, to
         ('online="true"', 'maintenance-mode="true"', "maintenance"),
     ],
 )
-def test_the_nodes_own_state(node: str, options: str, state: str) -> None:
-    assert built("", node, options).state == state
+def test_node_state_follows_node_flags_and_maintenance_mode(
+    node: str, options: str, state: str
+) -> None:
+    assert build_view("", node, options).state == state
 
 
 @pytest.mark.parametrize(
-    ("name", "agent", "followed"),
+    ("name", "agent", "externally_managed"),
     [
         ("eip", "ocf:heartbeat:awseip", ("eip",)),
         ("eip", "ocf::heartbeat:aws-vpc-move-ip", ("eip",)),
@@ -197,23 +208,23 @@ def test_the_nodes_own_state(node: str, options: str, state: str) -> None:
         ("other", "ocf:heartbeat:awseip", ()),
     ],
 )
-def test_an_address_that_another_agent_moves_is_only_followed(
-    name: str, agent: str, followed: tuple[str, ...]
+def test_watched_resource_with_third_party_agent_is_externally_managed(
+    name: str, agent: str, externally_managed: tuple[str, ...]
 ) -> None:
     assert (
-        built(
+        build_view(
             primitive(name, "Started", "n1", f'resource_agent="{agent}"')
         ).resources.externally_managed
-        == followed
+        == externally_managed
     )
 
 
-def test_red_node_health_is_a_failing_health_check() -> None:
-    assert built("", 'online="true" health="red"').health_failures
-    assert not built("", 'online="true" health="green"').health_failures
+def test_red_node_health_is_a_health_failure() -> None:
+    assert build_view("", 'online="true" health="red"').health_failures
+    assert not build_view("", 'online="true" health="green"').health_failures
 
 
-def test_the_quorum_mode_comes_from_the_flags() -> None:
+def test_quorum_mode_is_parsed_from_flags() -> None:
     assert parse_quorum_mode((SAMPLES / "healthy.n1.quorumtool.txt").read_text()) == "two_node"
     alone = (SAMPLES / "cold_start_alone.n1.quorumtool.txt").read_text()
     assert parse_quorum_mode(alone) == "two_node"
@@ -222,7 +233,7 @@ def test_the_quorum_mode_comes_from_the_flags() -> None:
     assert parse_quorum_mode("Cannot initialize QUORUM service") == "unknown"
 
 
-def test_cfgtool_tells_who_is_reachable() -> None:
+def test_reachable_nodes_are_parsed_from_cfgtool() -> None:
     assert parse_cfgtool((SAMPLES / "healthy.n1.cfgtool.txt").read_text()) == {2: True}
     assert parse_cfgtool((SAMPLES / "splitbrain.n1.cfgtool.txt").read_text()) == {}
     assert parse_cfgtool("nodeid: 2 not reachable\n") == {2: False}
@@ -236,12 +247,12 @@ def test_cfgtool_tells_who_is_reachable() -> None:
         ("peer_stopped_gracefully.n2", None),
     ],
 )
-def test_the_command_tells_links_as_the_library_does(name: str, links: object) -> None:
+def test_command_links_have_same_format_as_library_links(name: str, links: object) -> None:
     path = SAMPLES / f"{name}.cfgtool.txt"
     assert CommandLinks(["sh", "-c", f"cat {path}", "-"]).read([2]) == links
 
 
-def test_nodes_without_corosync_are_nobodys_peers() -> None:
+def test_remote_nodes_and_invalid_names_are_excluded_from_membership() -> None:
     guests = "".join(
         f'<node name="{name}" id="{name}" online="true" type="remote"/>'
         for name in ("httpd-bundle-0", "_worker")
@@ -254,18 +265,18 @@ def test_nodes_without_corosync_are_nobodys_peers() -> None:
     view = parse_crm_mon(text, "n1", ("eip",))
     assert view.membership.members == ("n1", "n2")
     assert set(view.membership.node_ids) == {"n1", "n2"}
-    assert (view.membership.dc, view.membership.quorate) == (None, True), "a report may not name it"
+    assert (view.membership.dc, view.membership.quorate) == (None, True), "the DC's name is invalid"
     assert view.membership.invalid_names == ("n 3",)
-    assert "a report cannot carry" in parse_crm_mon(text, "n 3", ("eip",)).error
+    assert "is not valid in reports" in parse_crm_mon(text, "n 3", ("eip",)).error
 
 
-def test_a_members_name_may_begin_with_an_underscore_as_in_pacemaker() -> None:
+def test_node_name_may_start_with_underscore() -> None:
     text = (SAMPLES / "healthy.n1.xml").read_text().replace('"n2"', '"_n2"')
     assert parse_crm_mon(text, "n1", ["eip"]).membership.members == ("_n2", "n1")
 
 
 @pytest.mark.parametrize("name", ["hana01", "HANA01", "Hana01"])
-def test_a_nodes_name_is_compared_without_regard_to_case(name: str) -> None:
+def test_node_name_is_matched_case_insensitively(name: str) -> None:
     text = (SAMPLES / "healthy.n1.xml").read_text()
     text = text.replace('"n1"', '"HANA01"').replace('"n2"', '"HANA02"')
     view = parse_crm_mon(text, name, ["eip"])
@@ -279,8 +290,8 @@ def test_a_nodes_name_is_compared_without_regard_to_case(name: str) -> None:
     assert (other.node_name, other.resources.roles) == ("HANA02", {"eip": "stopped"})
 
 
-def test_two_nodes_whose_names_differ_in_case_alone_are_two() -> None:
-    """Pacemaker itself would not have them; what is spelled alike goes first all the same."""
+def test_exact_node_name_wins_over_case_insensitive_match() -> None:
+    """Pacemaker does not allow such a pair of names, but the parser still handles it."""
     text = (SAMPLES / "healthy.n1.xml").read_text().replace('"n2"', '"N1"')
     assert parse_crm_mon(text, "n1", ["eip"]).node_name == "n1"
     assert parse_crm_mon(text, "N1", ["eip"]).node_name == "N1"
@@ -289,26 +300,26 @@ def test_two_nodes_whose_names_differ_in_case_alone_are_two() -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("", "crm_mon prints no XML"),
-        ("<pacemaker-result><nodes/></pacemaker-result>", "shows no node: Pacemaker's ACLs may"),
+        ("", "crm_mon did not return XML"),
+        ("<pacemaker-result><nodes/></pacemaker-result>", "shows no nodes: Pacemaker's ACLs may"),
         (
             "<r><status code='4' message='Denied'><errors><error>why</error></errors></status></r>",
-            "crm_mon says 'Denied'; why",
+            "crm_mon reported 'Denied'; why",
         ),
         (
             "<r><nodes><node name='a' type='member'/><node name='b'/></nodes></r>",
-            "Pacemaker knows no node n1, but a, b",
+            "Pacemaker has no node n1; its nodes are a, b",
         ),
     ],
 )
-def test_an_unknown_view_says_why(text: str, reason: str) -> None:
+def test_unknown_view_has_error_message(text: str, reason: str) -> None:
     view = parse_crm_mon(text, "n1", ["eip"])
     assert view.state == "unknown"
     assert reason in view.error
 
 
-def test_a_dead_cib_daemon_is_told_in_the_tools_own_words_and_not_as_acls() -> None:
-    """`crm_mon` ends with status 0 then, and shows no node."""
+def test_dead_cib_daemon_is_not_reported_as_acl_problem() -> None:
+    """In this case, `crm_mon` exits with status 0 and lists no nodes."""
     view = parse_crm_mon((SAMPLES / "no_cib_daemon.xml").read_text(), "n1", ["eip"])
-    why = "crm_mon says 'Could not connect to the CIB: Transport endpoint is not connected'"
-    assert (view.state, view.error) == ("unknown", why)
+    reason = "crm_mon reported 'Could not connect to the CIB: Transport endpoint is not connected'"
+    assert (view.state, view.error) == ("unknown", reason)
