@@ -81,7 +81,7 @@ def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
     assert "exit status 102" in pacemaker.said[0]
     view = pacemaker.poll("ip-10-0-1-11")
     assert view.state == "unknown"
-    assert view.error == "Pacemaker knows no node ip-10-0-1-11, but n1, n2"
+    assert view.error == "Pacemaker has no node ip-10-0-1-11; its nodes are n1, n2"
     pacemaker.calls_it("n2")
     assert pacemaker.poll("ip-10-0-1-11").node_name == "n2"
 
@@ -89,9 +89,13 @@ def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
 @pytest.mark.parametrize(
     ("text", "status", "reason"),
     [
-        (DENIED, 4, "crm_mon: exit status 4: crm_mon says 'Insufficient privileges'; crm_mon: P"),
+        (
+            DENIED,
+            4,
+            "crm_mon: exit status 4: crm_mon reported 'Insufficient privileges'; crm_mon: P",
+        ),
         ("", 1, "crm_mon: exit status 1: no output"),
-        ("", 0, "crm_mon prints no XML"),
+        ("", 0, "crm_mon did not return XML"),
     ],
 )
 def test_a_look_that_fails_says_why(
