@@ -219,11 +219,10 @@ def test_checks_warn_when_the_cluster_is_too_large_to_simulate(doctor: DoctorRun
     members = "".join(build_dummy(f"d{number}") for number in range(400))
     cib = build_cib(f"<group id='web'>{build_eip()}{members}</group>")
     output = format_problems(doctor.run(cib))
-    reason = (
-        "the cluster is too large to ask Pacemaker's scheduler: 401 resources bear on each other"
-    )
+    reason = "the cluster is too large to ask Pacemaker's scheduler: 401 resources are related"
     assert (
-        f"cannot determine whether n2 could take over eip: {reason}, 150 may -> Test the" in output
+        f"cannot determine whether n2 could take over eip: {reason}, and the limit is 150 -> Test the"
+        in output
     )
     assert f"warning: Resource eip: the check is incomplete: {reason}" in output
     assert "as root" not in "".join(line for line in output.splitlines() if reason in line)
