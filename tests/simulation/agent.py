@@ -65,7 +65,7 @@ class AgentProcess:
         identity = Identity(node.instance_id, "eu-central-1", node.zone, "123456789012", "aws")
         agent = self._agent = Agent(self.settings, identity, self._build_environment())
         node.incarnation = product.get_incarnation(agent)
-        agent.start(during=lambda step: step())
+        agent.start(run_step=lambda step: step())
         while not self._is_stopping:
             agent.report_and_wait()
         agent.shut_down()

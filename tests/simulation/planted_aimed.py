@@ -32,7 +32,7 @@ def any_counter_is_taken() -> list[Patch]:
 @mutant
 def agent_stays_behind_its_own_reports() -> list[Patch]:
     """An agent whose node said a later number to the control plane goes on below it, unheard."""
-    return [(Reporter, "_keep_ahead", lambda self, s: False)]
+    return [(Reporter, "_advance_incarnation_if_behind", lambda self, s: False)]
 
 
 @mutant
@@ -50,7 +50,7 @@ def copies_of_a_clone_claim_for_ever() -> list[Patch]:
 @mutant
 def claim_is_never_old_news() -> list[Patch]:
     """A claim that nothing answers is repeated four times a second for ever."""
-    return [(contents, "URGENT_SECONDS", 10.0**9)]
+    return [(contents, "NEW_CLAIM_SECONDS", 10.0**9)]
 
 
 @mutant

@@ -1,8 +1,34 @@
-"""The node's side: reports what Pacemaker and Corosync say here, and waits for grants.
+"""The EIP Arbiter node agent.
 
-The package knows the wire contract (`eip_contract`) and the standard library, nothing else: the
-distribution's botocore alone would take more memory than the whole agent does. It holds no EC2
-permission and decides nothing about an address; Pacemaker decides here, the arbiter in the region.
+The agent reports this node's cluster state to the arbiter, the service on AWS that moves floating
+IPs. Pacemaker decides where a resource runs, and the arbiter decides which node gets its IP. The
+agent has no EC2 permissions. It imports only `eip_contract` and the standard library, because
+botocore alone would use more memory than the whole agent.
+
+Entry points:
+    __main__: The command line.
+    daemon: Creates the components and runs their threads. Start reading here.
+    tools/: The status, doctor, setup and break-glass commands. The daemon never imports them.
+
+Start, stop and monitor actions:
+    control: The Unix socket that the OCF resource agent calls.
+    resources: The state machine that handles each action.
+    ownership: The rules for whether this node may start or keep a resource.
+
+Heartbeats:
+    heartbeat: Builds reports and sends them.
+    report: The rules for the contents and timing of reports.
+    arbiter: Calls the arbiter, and tracks the cluster status that it returns.
+
+Inputs:
+    source: The interface to the cluster manager.
+    pacemaker/: The implementation of that interface for Pacemaker and Corosync.
+    health: Optional local health checks.
+
+Support:
+    state: The node state that all threads share.
+    aws/: Clients for the AWS APIs and the instance metadata service.
+    config, log, metrics, system: Settings, logging, Prometheus metrics and OS access.
 """
 
 __version__ = "0.3.0"

@@ -1,15 +1,17 @@
-"""The arbiter's API, and the cluster status that it returns.
+"""The client for the arbiter, and the components that track the cluster status that it returns.
 
-All that a node exchanges with the control plane: reports go out, the state comes back.
+The arbiter is the service on AWS that moves floating IPs. A node sends it reports via EventBridge
+or a Lambda function URL. The arbiter records its decisions, the cluster status, in a DynamoDB
+table. `StatusPoller` reads that table, `StatusTracker` copies the status to the agent's
+`StateStore`, and `StatusCache` saves it to disk. `OutageHook` notifies operators if the arbiter is
+unreachable.
 
-What the control plane says of the cluster: read from its table, or answered to a report.
-
-The last state that the control plane told, kept on disk.
-
-While nobody answers for the control plane, a person finds the ids there that EC2 wants, and an
-agent that was started anew knows which address may come to this node.
-
-Tells people that the arbiter is away, by a command of theirs: it cannot say so itself.
+Terms:
+    holder: The node to which the arbiter has assigned a floating IP.
+    claim: A node's request for a floating IP.
+    grant: The assignment of a floating IP to a node.
+    term: A counter that increases with each grant of a floating IP.
+    last_report: The number of a node's newest report, as a pair that sorts in sending order.
 """
 
 from __future__ import annotations
@@ -56,56 +58,80 @@ from eip_agent.system import CHANGE_TIMEOUT_SECONDS
 logger = Logger(__name__)
 
 
-_STATUS_STARTING_SECONDS = 0.1
+OUTAGE_THRESHOLD_SECONDS = 60.0
+"""How long reports must fail to arrive before the arbiter counts as unreachable.
+
+This is six default report intervals, and leaves time to notify operators within 90 seconds.
+"""
+_OUTAGE_POLL_SECONDS = 5.0
+"""How often the outage hook checks whether reports arrive."""
+_OUTAGE_RETRY_SECONDS = 15.0
+"""The delay before a failed `unreachable_command` runs again."""
+_OUTAGE_STARTUP_SECONDS = 15.0
+"""How long after startup a report in the status does not yet count as the end of an outage."""
+_OUTAGE_FLAG = "away", "arbiter"
+"""The kind and name of the flag file that remembers an announced outage across agent restarts."""
+_URGENT_POLL_SECONDS = 0.1
+"""The status poll interval while a start action or the quorum device waits for the arbiter."""
+_CACHE_POLL_SECONDS = 5.0
+"""How often the status is compared with the cached status."""
+_CACHE_REFRESH_SECONDS = 60.0
+"""How often an unchanged status is rewritten to update its timestamp."""
 
 
 class ArbiterClient(Protocol):
-    """Sends reports to the arbiter and reads its state. A failed call raises `ExchangeError`."""
+    """Sends reports to the arbiter and reads the cluster status. Failed calls raise `AwsError`."""
 
     def put_report(self, source: str, report: NodeReport) -> None:
         """Send a report via EventBridge."""
 
     def call_function(self, report: NodeReport) -> ClusterStatus | None:
-        """Send a report to the function URL, and return the state in the response."""
+        """Send a report to the function URL, and return the status in the response, if any."""
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
-        """Read the cluster's state; return None if the arbiter does not know the cluster."""
+        """Read the cluster status. Return None if the arbiter does not know the cluster."""
 
     def close_ipv4_connections(self) -> None:
         """Stop reusing the open IPv4 connections."""
 
 
 class AwsArbiterClient:
-    """Three calls, each with its own connection and for one thread; they raise `AwsError`."""
+    """The `ArbiterClient` that calls AWS.
 
-    def __init__(self, settings: Settings, keyring: CredentialProvider, clock: AwsClock) -> None:
+    EventBridge, the function URL and DynamoDB each have one connection, which only one thread may
+    use at a time.
+    """
+
+    def __init__(
+        self, settings: Settings, credentials: CredentialProvider, clock: AwsClock
+    ) -> None:
         self._settings = settings
-        self._events = ServiceClient("events", "1.1", settings, keyring, clock)
-        self._function = ServiceClient("lambda", "", settings, keyring, clock)
-        self._table = ServiceClient("dynamodb", "1.0", settings, keyring, clock)
+        self._events = ServiceClient("events", "1.1", settings, credentials, clock)
+        self._function = ServiceClient("lambda", "", settings, credentials, clock)
+        self._table = ServiceClient("dynamodb", "1.0", settings, credentials, clock)
 
     def put_report(self, source: str, report: NodeReport) -> None:
-        """Hands a report to EventBridge."""
+        """Send a report via EventBridge, with `source` as the event source."""
         entry = {
             "EventBusName": self._settings.bus,
             "Source": source,
             "DetailType": DETAIL_TYPE,
             "Detail": json.dumps(report.to_detail(), separators=(",", ":")),
         }
-        answer = self._events.call("AWSEvents.PutEvents", {"Entries": [entry]})
-        if answer.get("FailedEntryCount"):
+        response = self._events.call("AWSEvents.PutEvents", {"Entries": [entry]})
+        if response.get("FailedEntryCount"):
             try:
-                failed = answer["Entries"][0]
+                failed = response["Entries"][0]
                 code, message = failed["ErrorCode"], failed.get("ErrorMessage", "")
             except (LookupError, TypeError, AttributeError):
                 code, message = "?", ""
             cause = classify_aws_error(HTTPStatus.OK, str(code), str(message))
             kind = "throttled" if cause is ErrorCode.THROTTLED else "refused"
-            text = f"EventBridge did not take the entry: {code} {message}"
+            text = f"EventBridge rejected the report: {code} {message}"
             raise AwsError(kind, text, cause)
 
     def call_function(self, report: NodeReport) -> ClusterStatus | None:
-        """Hands a report to the function's URL: no bus, no queue, and the state is the answer."""
+        """Send a report to the function URL, and return the status in the response, if any."""
         try:
             return parse_status_response(self._function.call("", report.to_detail()))
         except AwsError as error:
@@ -115,94 +141,86 @@ class AwsArbiterClient:
             raise
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
-        """The state from the table, or None if the control plane does not know the cluster."""
-        return parse_status_response(self._get(STATE_SORT_KEY, consistent=consistent))
+        """Read the cluster status. Return None if the arbiter does not know the cluster."""
+        return parse_status_response(self._get_item(STATE_SORT_KEY, consistent=consistent))
 
     def get_problems(self) -> list[dict[str, Any]]:
-        """The cluster's problems at the last per-minute check, without their consequences."""
+        """Return the open problems from the arbiter's last check, which runs once a minute.
+
+        Each problem has the keys `severity`, `message`, `details` and `command`. Problems that are
+        caused by another problem are omitted.
+        """
         try:
-            found = self._get(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
-            episodes = json.loads(found["S"]).get("alerts", {}).values()
-            now = (each["problem"] for each in episodes if not each["cleared_at_ms"])
-            shown = ("severity", "message", "details", "command")
-            return [{name: str(p[name]) for name in shown} for p in now if not p["cause"]]
+            attribute = self._get_item(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
+            alerts = json.loads(attribute["S"]).get("alerts", {}).values()
+            problems = (alert["problem"] for alert in alerts if not alert["cleared_at_ms"])
+            fields = ("severity", "message", "details", "command")
+            return [
+                {name: str(problem[name]) for name in fields}
+                for problem in problems
+                if not problem["cause"]
+            ]
         except PARSE_ERRORS as error:
             raise AwsError("http", "the list of problems cannot be read") from error
 
-    def _get(self, sort_key: str, *, consistent: bool = True) -> dict[str, Any]:
+    def _get_item(self, sort_key: str, *, consistent: bool = True) -> dict[str, Any]:
         key = {"pk": {"S": cluster_partition_key(self._settings.cluster_id)}, "sk": {"S": sort_key}}
         request = {"TableName": self._settings.table, "Key": key, "ConsistentRead": consistent}
         return self._table.call("DynamoDB_20120810.GetItem", request)
 
     def close_ipv4_connections(self) -> None:
-        """Has no kept connection over IPv4 used again; from any thread."""
-        for endpoint in (self._events, self._function, self._table):
-            endpoint.close_ipv4_connections()
+        """Stop reusing the open IPv4 connections. Any thread may call this method."""
+        for client in (self._events, self._function, self._table):
+            client.close_ipv4_connections()
 
 
-def parse_status_response(answer: Mapping[str, Any]) -> ClusterStatus | None:
-    """The state in an answer of the table's or of the function's, None where there is none.
+def parse_status_response(response: Mapping[str, Any]) -> ClusterStatus | None:
+    """Return the cluster status in a DynamoDB or function URL response, or None if it has none.
 
     Raises:
-        ExchangeError: it cannot be read.
+        AwsError: The status is malformed.
     """
-    if "Item" not in answer:
+    if "Item" not in response:
         return None
     try:
-        return read_status(answer["Item"])
+        return read_status(response["Item"])
     except PARSE_ERRORS as error:
         text = f"the state item cannot be read ({type(error).__name__}: {error})"
         raise AwsError("http", text, ErrorCode.STATE_UNREADABLE) from error
 
 
 class StatusTracker:
-    """Puts it on the board, with what follows from it; every method from any thread."""
+    """Writes the cluster status to the store, and wakes the threads that act on it.
+
+    Any thread may call the methods. `requested_at` is the monotonic time at which the call that
+    returned the status began.
+    """
 
     def __init__(self, store: StateStore, settings: Settings) -> None:
         self._store, self._settings = store, settings
-        self._unregistered_told = False
+        self._has_warned_unregistered = False
 
-    def apply_response(self, status: ClusterStatus, began: float) -> None:
-        """Takes in the state with which the control plane answered a report; from any thread.
+    def apply_response(self, status: ClusterStatus, requested_at: float) -> None:
+        """Store a status from the function URL, unless the store already has a newer status.
 
-        An answer may come late, after the table was read. Its version tells whether it is older.
+        A slow response can arrive after a later read of the table, so the versions are compared.
         """
         with self._store.changed:
-            known, read_at = self._store.peek().arbiter.status, self._store.peek().arbiter.read_at
-            same = known is not None and known.table_id == status.table_id
-            if known is None or not same or status.version > known.version:
-                self.apply_status(status, max(began, read_at))
-            elif status.version == known.version and began > read_at:
-                self.apply_status(status, began)
+            current, read_at = self._store.peek().arbiter.status, self._store.peek().arbiter.read_at
+            is_same_table = current is not None and current.table_id == status.table_id
+            if current is None or not is_same_table or status.version > current.version:
+                self.apply_status(status, max(requested_at, read_at))
+            elif status.version == current.version and requested_at > read_at:
+                self.apply_status(status, requested_at)
 
-    def apply_status(self, status: ClusterStatus | None, began: float) -> None:
-        """Takes in a state that was asked for at that time; None for a cluster that has none."""
+    def apply_status(self, status: ClusterStatus | None, requested_at: float) -> None:
+        """Store a status unconditionally. None means that the arbiter does not know the cluster."""
         with self._store.changed:
-            self._apply_status(self._store.snapshot(), status, began)
+            self._apply_status(self._store.snapshot(), status, requested_at)
 
     def _apply_status(
-        self, snapshot: NodeState, status: ClusterStatus | None, began: float
+        self, snapshot: NodeState, status: ClusterStatus | None, requested_at: float
     ) -> None:
-        same = (
-            snapshot.arbiter.status is not None
-            and status is not None
-            and snapshot.arbiter.status.table_id == status.table_id
-        )
-        before = (
-            snapshot.arbiter.status.nodes if snapshot.arbiter.status is not None and same else {}
-        )
-        advanced = {
-            # A word that comes late, as after an outage, may be that of a node that is dead; and
-            # this read, which need not be consistent, may be older than the last one.
-            instance: snapshot.arbiter.report_seen_at.get(
-                instance, NEVER if node.is_late else began
-            )
-            if (before.get(instance, UNKNOWN_NODE).last_report or (0, 0)) >= node.last_report
-            or node.is_late
-            else began
-            for instance, node in (status.nodes if status else {}).items()
-            if node.last_report
-        }
         for address in () if status is None else status.addresses.values():
             old = snapshot.get_address(address.resource)
             if old is None or (old.holder, old.term) != (address.holder, address.term):
@@ -218,32 +236,37 @@ class StatusTracker:
         self._store.update(
             arbiter=ArbiterView(
                 status=status,
-                read_at=began,
-                report_seen_at=advanced,
-                unregistered_since=self._unregistered_since(snapshot, status, began),
+                read_at=requested_at,
+                report_seen_at=_compute_report_seen_at(snapshot.arbiter, status, requested_at),
+                unregistered_since=self._track_unregistered_since(snapshot, status, requested_at),
             )
         )
-        is_news = self._store.peek().failover_requests.keys() != snapshot.failover_requests.keys()
-        if is_news:
+        have_requests_changed = (
+            self._store.peek().failover_requests.keys() != snapshot.failover_requests.keys()
+        )
+        if have_requests_changed:
             self._store.cluster_wake.set()
-        if is_news or snapshot.pending_cleanups:
+        if have_requests_changed or snapshot.pending_cleanups:
             self._store.action_wake.set()
-        self._renew_words()
+        self._refresh_grants()
 
-    def _unregistered_since(
-        self, snapshot: NodeState, status: ClusterStatus | None, began: float
+    def _track_unregistered_since(
+        self, snapshot: NodeState, status: ClusterStatus | None, requested_at: float
     ) -> float | None:
-        """Since when the state does not have this instance; told once that is no delay any more."""
+        """Return when this instance was first missing from the status, or None if it is present.
+
+        Log one warning if the instance is missing for longer than registration normally takes.
+        """
         if status and status.node(snapshot.instance_id).last_report:
-            self._unregistered_told = False
+            self._has_warned_unregistered = False
             return None
         since = (
-            began
+            requested_at
             if snapshot.arbiter.unregistered_since is None
             else snapshot.arbiter.unregistered_since
         )
-        if not self._unregistered_told and began - since >= REGISTRATION_GRACE_SECONDS:
-            self._unregistered_told = True
+        if not self._has_warned_unregistered and requested_at - since >= REGISTRATION_GRACE_SECONDS:
+            self._has_warned_unregistered = True
             logger.warning(
                 "Instance is not registered with the arbiter; its reports are ignored",
                 instance=snapshot.instance_id,
@@ -251,13 +274,14 @@ class StatusTracker:
             )
         return since
 
-    def _renew_words(self) -> None:
-        """A copy that runs by a grant remembers the grant in force, not the one of its start.
+    def _refresh_grants(self) -> None:
+        """Record the current grant for each started resource whose floating IP this node holds.
 
-        Another table counts its terms anew; whoever holds the address there holds it by those.
+        The grant can change while a resource runs. The table ID is recorded with the term, because
+        terms start over if the table is recreated.
         """
         snapshot = self._store.snapshot()
-        for resource, word in snapshot.last_actions.items():
+        for resource, action in snapshot.last_actions.items():
             address = snapshot.get_address(resource)
             if (
                 snapshot.arbiter.status is None
@@ -265,28 +289,52 @@ class StatusTracker:
                 or address.holder != snapshot.instance_id
             ):
                 continue
-            table_id, seen = (
-                snapshot.arbiter.status.table_id,
-                snapshot.own_node.last_report or (0, 0),
+            table_id = snapshot.arbiter.status.table_id
+            last_report = snapshot.own_node.last_report or (0, 0)
+            # Reads are eventually consistent, so ignore a status from before the resource started.
+            is_status_after_start = (
+                action.state == "started"
+                and snapshot.arbiter.read_at > action.recorded_at
+                and last_report >= action.claim
             )
-            # A read may be older than the last one: nothing from before the start renews its word.
-            counts = (
-                word.state == "started"
-                and snapshot.arbiter.read_at > word.recorded_at
-                and seen >= word.claim
+            has_ip_arrived = (
+                address.phase == SETTLED and not action.public_ip and address.metadata_ip
             )
-            came = address.phase == SETTLED and not word.public_ip and address.metadata_ip
-            first = word.unconfirmed or came
-            if counts and (first or (word.term, word.table_id) != (address.term, table_id)):
-                new = dataclasses.replace(
-                    word,
+            is_new_grant = (action.term, action.table_id) != (address.term, table_id)
+            if is_status_after_start and (action.unconfirmed or has_ip_arrived or is_new_grant):
+                updated = dataclasses.replace(
+                    action,
                     term=address.term,
                     table_id=table_id,
-                    public_ip=address.metadata_ip if address.phase == SETTLED else word.public_ip,
+                    public_ip=address.metadata_ip if address.phase == SETTLED else action.public_ip,
                     granted_at=snapshot.arbiter.read_at,
                     unconfirmed=False,
                 )
-                self._store.set_last_action(resource, new)
+                self._store.set_last_action(resource, updated)
+
+
+def _compute_report_seen_at(
+    previous: ArbiterView, status: ClusterStatus | None, requested_at: float
+) -> dict[str, float]:
+    """Return, by instance ID, when the status last showed a new report from each node."""
+    if status is None:
+        return {}
+    old_status = previous.status
+    old_nodes = old_status.nodes if old_status and old_status.table_id == status.table_id else {}
+    seen_at = {}
+    for instance_id, node in status.nodes.items():
+        if not node.last_report:
+            continue
+        old_report = old_nodes.get(instance_id, UNKNOWN_NODE).last_report or (0, 0)
+        if node.is_late:
+            # The report was delayed, for example by an outage, so its sender may have died since.
+            seen_at[instance_id] = previous.report_seen_at.get(instance_id, NEVER)
+        elif node.last_report > old_report:
+            seen_at[instance_id] = requested_at
+        else:
+            # The report is unchanged, or an eventually consistent read returned an older report.
+            seen_at[instance_id] = previous.report_seen_at.get(instance_id, requested_at)
+    return seen_at
 
 
 class StatusPoller:
@@ -299,8 +347,8 @@ class StatusPoller:
         self._arbiter, self._tracker = arbiter, tracker
 
     def poll(self) -> float:
-        """Reads the cluster's state from the table."""
-        began = self._system.monotonic()
+        """Read the cluster status, and return the number of seconds until the next poll."""
+        requested_at = self._system.monotonic()
         try:
             status = self._arbiter.get_status(
                 consistent=is_any_resource_starting(self._store.peek())
@@ -309,24 +357,29 @@ class StatusPoller:
             self._store.status_reads.record_failure(error.code, str(error))
         else:
             self._store.status_reads.record_success()
-            self._tracker.apply_status(status, began)
-        if (
-            is_any_resource_starting(snapshot := self._store.snapshot())
-            or snapshot.quorum_vote.state == VOTE_PENDING
-        ):
-            return _STATUS_STARTING_SECONDS
-        # What an order had Pacemaker do is taken back once it is over.
-        ordered = self._store.peek().failover_requests
-        calm = not ordered and self._store.report_interval_seconds >= self._settings.report_seconds
-        return self._settings.status_seconds if calm else self._settings.fast_report_seconds
-
-
-_CACHE_POLL_SECONDS, _KEEP_SECONDS = 5.0, 60.0
+            self._tracker.apply_status(status, requested_at)
+        snapshot = self._store.snapshot()
+        if is_any_resource_starting(snapshot) or snapshot.quorum_vote.state == VOTE_PENDING:
+            return _URGENT_POLL_SECONDS
+        # Poll faster during an operator's failover request, so that its Pacemaker constraint is
+        # removed soon after the request ends.
+        requests = self._store.peek().failover_requests
+        is_steady = (
+            not requests and self._store.report_interval_seconds >= self._settings.report_seconds
+        )
+        return self._settings.status_seconds if is_steady else self._settings.fast_report_seconds
 
 
 @dataclass(frozen=True)
 class CachedStatus:
-    """What was known, by which instance, and when it was read, in seconds since the epoch."""
+    """The contents of the cache file.
+
+    Attributes:
+        status: The last known cluster status.
+        instance_id: The instance that wrote the file.
+        region: The AWS Region of the arbiter.
+        read_at: When the status was read, in seconds since the epoch.
+    """
 
     status: ClusterStatus
     instance_id: str
@@ -335,56 +388,63 @@ class CachedStatus:
 
 
 def get_cache_path(state_dir: str) -> str:
-    """Where it is kept."""
+    """Return the path of the cache file."""
     return os.path.join(state_dir, "last-known.json")
 
 
 def read_cached_status(
     path: str, cluster_id: str, files: Files = REAL_FILES
 ) -> CachedStatus | None:
-    """What was kept of this cluster; None where there is nothing that can be read."""
-    raw = files.read_json(path)
+    """Read the cache file. Return None if it is missing, malformed or for another cluster."""
+    document = files.read_json(path)
     try:
-        if raw["cluster_id"] != cluster_id:
+        if document["cluster_id"] != cluster_id:
             return None
-        status = read_status(raw["item"])
+        status = read_status(document["item"])
         return CachedStatus(
-            status, str(raw["instance_id"]), str(raw["region"]), int(raw["read_at"])
+            status, str(document["instance_id"]), str(document["region"]), int(document["read_at"])
         )
     except PARSE_ERRORS:
         return None
 
 
 class StatusCache:
-    """Writes the state when it tells something new, and each minute how recent it is."""
+    """Keeps the last known cluster status on disk, for use while the arbiter is unreachable.
+
+    The file gives an operator the EC2 IDs for a manual failover. It also tells a restarted agent
+    which floating IPs may be moved to this node.
+    """
 
     def __init__(
         self, store: StateStore, settings: Settings, now_ms: Callable[[], int], files: Files
     ) -> None:
         self._store, self._settings, self._now_ms = store, settings, now_ms
         self._files, self._path = files, get_cache_path(settings.state_dir)
-        self._kept: object = None
-        self._kept_at = NEVER
+        self._written_content: object = None
+        self._written_read_at = NEVER
 
     def load(self) -> None:
-        """Puts on the board what an earlier agent of this instance knew, as an old reading."""
-        known = read_cached_status(self._path, self._settings.cluster_id, self._files)
-        if known is not None and known.instance_id == self._store.peek().instance_id:
-            self._store.update_record("arbiter", status=known.status)
+        """Copy this instance's cached status to the store, without marking it as freshly read."""
+        cached = read_cached_status(self._path, self._settings.cluster_id, self._files)
+        if cached is not None and cached.instance_id == self._store.peek().instance_id:
+            self._store.update_record("arbiter", status=cached.status)
 
     def step(self) -> float:
-        """Keeps what is new; returns the seconds until the next look."""
+        """Update the cache file if needed, and return the seconds until the next check."""
         snapshot = self._store.snapshot()
         if snapshot.arbiter.status is None or snapshot.arbiter.read_at == NEVER:
             return _CACHE_POLL_SECONDS
         nodes = {
-            i: (n.name, n.interface_id, n.private_ips)
-            for i, n in snapshot.arbiter.status.nodes.items()
+            instance_id: (node.name, node.interface_id, node.private_ips)
+            for instance_id, node in snapshot.arbiter.status.nodes.items()
         }
-        told = snapshot.arbiter.status.addresses, nodes
-        if told == self._kept and snapshot.arbiter.read_at - self._kept_at < _KEEP_SECONDS:
+        content = snapshot.arbiter.status.addresses, nodes
+        if (
+            content == self._written_content
+            and snapshot.arbiter.read_at - self._written_read_at < _CACHE_REFRESH_SECONDS
+        ):
             return _CACHE_POLL_SECONDS
-        raw = {
+        document = {
             "cluster_id": self._settings.cluster_id,
             "region": self._settings.region,
             "instance_id": snapshot.instance_id,
@@ -392,61 +452,64 @@ class StatusCache:
             "item": snapshot.arbiter.status.item,
         }
         try:
-            self._files.write_json(self._path, raw)
+            self._files.write_json(self._path, document)
         except OSError as error:
             self._store.cache_writes.record_failure("disk", error.strerror or str(error))
         else:
             self._store.cache_writes.record_success()
-            self._kept, self._kept_at = told, snapshot.arbiter.read_at
+            self._written_content, self._written_read_at = content, snapshot.arbiter.read_at
         return _CACHE_POLL_SECONDS
 
 
-OUTAGE_THRESHOLD_SECONDS = 60.0
-"""Six calm reports. With the command's own time, people know within 90 s."""
-_LOOK_SECONDS, _AGAIN_SECONDS = 5.0, 15.0
-_NOTE = "away", "arbiter"
-"""It outlasts a restart of the agent, which then still says that the arbiter is back."""
-
-
 class OutageHook:
-    """Runs `unreachable_command` when the arbiter becomes unreachable, and when it recovers."""
+    """Runs `unreachable_command` when the arbiter becomes unreachable, and when it recovers.
+
+    Operators configure this command because the arbiter cannot alert them to its own outage.
+    """
 
     def __init__(self, store: StateStore, settings: Settings) -> None:
         self._store, self._settings = store, settings
-        self._began_at, self._is_told = (
-            store.system.monotonic(),
-            store.runtime_files.has_flag(*_NOTE),
-        )
-        self._seconds = max(OUTAGE_THRESHOLD_SECONDS, 3 * settings.report_seconds)
+        self._started_at = store.system.monotonic()
+        self._is_outage_announced = store.runtime_files.has_flag(*_OUTAGE_FLAG)
+        self._threshold_seconds = max(OUTAGE_THRESHOLD_SECONDS, 3 * settings.report_seconds)
 
     def step(self) -> float:
-        """One look; returns the seconds until the next. A command that fails is run again."""
+        """Run the command if an outage began or ended; return the seconds until the next check."""
         snapshot, cluster = self._store.snapshot(), self._settings.cluster_id
-        heard_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
-        is_away = snapshot.now - max(heard_at, self._began_at) >= self._seconds
-        # The first read shows a report of any age.
-        is_back = not is_away and heard_at > self._began_at + _AGAIN_SECONDS
-        if not (is_back if self._is_told else is_away):
-            return _LOOK_SECONDS
-        sentence = f"{snapshot.node_name} cannot reach the arbiter: {cluster} may have no automatic"
-        sentence += " failover. A service that runs keeps running."
-        told = {
-            "EIP_EVENT": "unreachable" if is_away else "reachable",
+        report_seen_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
+        is_unreachable = (
+            snapshot.now - max(report_seen_at, self._started_at) >= self._threshold_seconds
+        )
+        # The first read after startup treats any stored report as new, however old it is.
+        has_recovered = (
+            not is_unreachable and report_seen_at > self._started_at + _OUTAGE_STARTUP_SECONDS
+        )
+        should_notify = has_recovered if self._is_outage_announced else is_unreachable
+        if not should_notify:
+            return _OUTAGE_POLL_SECONDS
+        if is_unreachable:
+            message = (
+                f"{snapshot.node_name} cannot reach the arbiter: {cluster} may have no automatic"
+                " failover. Running services are not affected."
+            )
+        else:
+            message = f"{snapshot.node_name} can reach the arbiter again."
+        variables = {
+            "EIP_EVENT": "unreachable" if is_unreachable else "reachable",
             "EIP_KEY": f"{cluster}/{snapshot.instance_id}/unreachable",
-            "EIP_MESSAGE": sentence
-            if is_away
-            else f"{snapshot.node_name} reaches the arbiter again.",
-            "EIP_COMMAND": "eip-agent break-glass" if is_away else "eip-agent status",
+            "EIP_MESSAGE": message,
+            "EIP_COMMAND": "eip-agent break-glass" if is_unreachable else "eip-agent status",
         }
         command = shlex.split(self._settings.unreachable_command)
-        done = self._store.system.run(command, CHANGE_TIMEOUT_SECONDS, told)
-        if done.status != 0:
+        result = self._store.system.run(command, CHANGE_TIMEOUT_SECONDS, variables)
+        if result.status != 0:
             logger.warning(
-                "The unreachable_command failed; will retry", reason=done.describe_error()
+                "The unreachable_command failed; will retry", reason=result.describe_error()
             )
-            return _AGAIN_SECONDS
-        self._is_told = is_away
-        (self._store.runtime_files.set_flag if is_away else self._store.runtime_files.clear_flag)(
-            *_NOTE
-        )
-        return _LOOK_SECONDS
+            return _OUTAGE_RETRY_SECONDS
+        self._is_outage_announced = is_unreachable
+        if is_unreachable:
+            self._store.runtime_files.set_flag(*_OUTAGE_FLAG)
+        else:
+            self._store.runtime_files.clear_flag(*_OUTAGE_FLAG)
+        return _OUTAGE_POLL_SECONDS

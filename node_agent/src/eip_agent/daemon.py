@@ -1,11 +1,12 @@
-"""Wires the parts together and runs their threads.
+"""The agent's daemon: creates the components, runs their threads, and notifies systemd.
 
-Everything outside the agent's process, and the real implementation of each part.
+`run` is the entry point. Background threads poll Pacemaker, the instance metadata service (IMDS)
+and the arbiter, which is the service on AWS that moves floating IPs. They write their results to a
+shared `StateStore`. The main thread loops over `Agent.report_and_wait`, which sends the arbiter a
+report whenever that state changes or a heartbeat is due (see `eip_agent.heartbeat`).
 
-`Agent` reaches the machine, the cluster stack and AWS only through an `Environment`. The
-simulation passes one that consists of fakes.
-
-The agent: its parts put together, its threads, and the beat of its main thread.
+`Agent` accesses the machine, the cluster stack and AWS only through an `Environment`, so that the
+simulation tests can replace them with fakes.
 """
 
 from __future__ import annotations
@@ -66,17 +67,73 @@ if TYPE_CHECKING:
 logger = Logger(__name__)
 
 EX_SOFTWARE = 70
-_M_ARENA_MAX = -8  # as in malloc.h
-_STACK_BYTES = 2 * 1024 * 1024  # votequorum_dispatch takes 1 MB; what is not used takes no memory
-_PAT_SECONDS, _LOOK_UP_SECONDS = 1.0, 0.25
+"""The exit status after an internal error, from sysexits.h."""
+_M_ARENA_MAX = -8
+"""The `mallopt` parameter that limits the number of memory arenas, from malloc.h."""
+_STACK_BYTES = 2 * 1024 * 1024
+"""The stack size per thread. `votequorum_dispatch` needs 1 MB, and unused stack costs no memory."""
+_WATCHDOG_PING_SECONDS = 1.0
+"""The minimum time between keep-alive pings to systemd."""
+_STARTUP_POLL_SECONDS = 0.25
+"""How often the main thread checks for a stop signal while a startup step runs."""
+_MAX_WAIT_SECONDS = 5.0
+"""The main loop's longest wait. The loop pings systemd, so this is well below `WatchdogSec`."""
+_MISMATCH_WAIT_SECONDS = 1.0
+"""The main loop's longest wait while Pacemaker shows a started resource as stopped."""
+
 Result = TypeVar("Result")
+
+
+def run(settings: Settings) -> int:
+    """Run the daemon until SIGTERM or SIGINT, and return the exit status."""
+    configure_logging(settings.log_level)
+    sys.excepthook = lambda _type, error, _traceback: log_crash(error)
+    _acquire_daemon_lock(f"{settings.socket}.lock")
+    with contextlib.suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
+        name.write("eip-agent")  # Otherwise `ps` and `pgrep` would see "python".
+    # A slow DNS server must not delay a report. glibc reads this variable at the first lookup.
+    os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:2")
+    threading.stack_size(_STACK_BYTES)
+    _try_glibc_call("mallopt", _M_ARENA_MAX, 1)  # By default, glibc keeps an arena per thread.
+    threading.excepthook = _exit_on_thread_error
+    stopping = threading.Event()
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signal_number, lambda _number, _frame: stopping.set())
+    # Corosync and Pacemaker start after this unit. Report readiness before the first network call,
+    # so that they never wait for AWS.
+    _notify_systemd("READY=1\nSTATUS=reading the instance identity from IMDS")
+    watchdog = _Watchdog(stopping)
+    metadata = ImdsClient(settings.metadata_endpoint)
+    identity = watchdog.run_startup_step(lambda: _wait_for_identity(metadata))
+    credentials = read_environment_credentials()
+    environment = watchdog.run_startup_step(
+        lambda: build_environment(settings, metadata, credentials)
+    )
+    agent = watchdog.run_startup_step(lambda: Agent(settings, identity, environment))
+    agent.start(watchdog.run_startup_step)
+    _try_glibc_call("malloc_trim", 0)  # Release the memory that only startup needed.
+    logger.info(
+        "The agent is ready",
+        node=agent.node_name,
+        instance=identity.instance_id,
+        cluster=settings.cluster_id,
+        resources=",".join(settings.resources),
+    )
+    _notify_systemd(f"STATUS=reporting as {agent.node_name} of {settings.cluster_id}")
+    while not stopping.is_set():
+        agent.report_and_wait()
+        watchdog.ping()
+    _notify_systemd("STOPPING=1")
+    agent.shut_down()
+    logger.info("The agent is exiting; resources are left unchanged")
+    return 0
 
 
 class Server(Protocol):
     """The agent's Unix socket."""
 
     def start(self) -> None:
-        """Start to answer requests."""
+        """Start serving requests."""
 
 
 @dataclass(frozen=True)
@@ -117,16 +174,11 @@ def build_environment(
     )
 
 
-_CONTRADICTED_WAIT_SECONDS = 1.0
-_LONGEST_WAIT_SECONDS = 5.0
-"""Well below the unit's `WatchdogSec`, which this loop answers."""
-
-
 class Agent:
-    """One node's agent, from its first look at the cluster to its last report."""
+    """The daemon's components and their life cycle."""
 
     def __init__(self, settings: Settings, identity: Identity, environment: Environment) -> None:
-        self._settings = settings = _located(settings, identity)
+        self._settings = settings = _with_default_region(settings, identity)
         self._system = system = environment.system
         files, metadata = environment.files, environment.metadata
         run_dir = os.path.dirname(settings.socket)
@@ -134,18 +186,20 @@ class Agent:
         files.make_directory(settings.state_dir)
 
         self._clock = AwsClock(system)
-        self._credentials = keyring = CredentialCache(
+        self._credentials = credentials = CredentialCache(
             metadata, environment.credentials, self._clock
         )
         try:
-            keyring.refresh()
+            credentials.refresh()
         except AwsError as error:
             logger.warning("AWS credentials are not available yet", reason=error)
-        self._arbiter = arbiter = environment.connect(settings, keyring, self._clock)
-        incarnation = _epoch_seconds(self._clock, metadata, arbiter)
+        self._arbiter = arbiter = environment.connect(settings, credentials, self._clock)
+        incarnation = _choose_incarnation(self._clock, metadata, arbiter)
 
-        words = RuntimeFiles(run_dir, files)
-        self._store = store = StateStore(settings.node_name, identity.instance_id, words, system)
+        runtime_files = RuntimeFiles(run_dir, files)
+        self._store = store = StateStore(
+            settings.node_name, identity.instance_id, runtime_files, system
+        )
         self._status_cache = StatusCache(store, settings, self._clock.now_ms, files)
 
         self._publisher = self._build_publisher(identity)
@@ -166,7 +220,7 @@ class Agent:
             store, settings, environment.pacemaker, reporter=self._reporter, clock=self._clock
         )
 
-        operations = RequestHandler(
+        handler = RequestHandler(
             store,
             settings,
             reporter=self._reporter,
@@ -176,36 +230,38 @@ class Agent:
             ),
             source=self._source,
         )
-        self._server = environment.listen(operations.handle)
-        self._exporter = _exporter(store, settings, self._clock)
+        self._server = environment.listen(handler.handle)
+        self._exporter = _build_exporter(store, settings, self._clock)
 
     def _build_publisher(self, identity: Identity) -> Publisher:
         """Return the publisher for EventBridge, backed by one for the function URL if it is set."""
-        via_url = None
+        url_publisher = None
         if self._settings.function_url:
-            via_url = Publisher(
-                self._call_function, self._store.function_url_calls, system=self._system
+            url_publisher = Publisher(
+                self._send_via_function_url, self._store.function_url_calls, system=self._system
             )
-        put = partial(self._arbiter.put_report, _build_event_source(identity))
-        return Publisher(put, self._store.eventbridge_calls, via_url, self._system)
+        send = partial(self._arbiter.put_report, _build_event_source(identity))
+        return Publisher(send, self._store.eventbridge_calls, url_publisher, self._system)
 
-    def start(self, during: Callable[[Callable[[], object]], object]) -> None:
-        """Looks once, so that the first report is a true one, then starts all threads.
+    def start(self, run_step: Callable[[Callable[[], object]], object]) -> None:
+        """Poll once, so that the first report is accurate, and then start all threads.
 
-        A look may take longer than systemd waits for a sign: `during` does it, and gives signs.
+        Args:
+            run_step: Runs the function that it is given, and pings systemd's watchdog meanwhile.
+                The first polls can take longer than the watchdog timeout.
         """
         self._status_cache.load()
-        during(self._source.run_first_poll)
-        during(self._status_poller.poll)
-        for way in (self._publisher, self._publisher.alternate):
-            if way is not None:
-                way.start()
+        run_step(self._source.run_first_poll)
+        run_step(self._status_poller.poll)
+        for publisher in (self._publisher, self._publisher.alternate):
+            if publisher is not None:
+                publisher.start()
         self._server.start()
         if self._exporter:
             self._exporter.start()
-        never = self._system.new_event()
+        never_set = self._system.new_event()
         for task in self._list_tasks():
-            self._system.start_thread(partial(_repeat, task.step, task.wake or never))
+            self._system.start_thread(partial(_run_task, task.step, task.wake or never_set))
 
     def _list_tasks(self) -> list[Task]:
         """Return the daemon's loops in the order in which their threads start."""
@@ -223,26 +279,27 @@ class Agent:
 
     @property
     def node_name(self) -> str:
-        """This node's name as Pacemaker says it, once it did."""
+        """This node's name in Pacemaker, or the configured name until Pacemaker has responded."""
         return self._store.peek().node_name
 
     def report_and_wait(self) -> None:
-        """Reports if there is news or a report is due, then waits for more; for the main thread."""
+        """Send a report if one is needed, then wait for a state change or the next heartbeat."""
         # The lock is held until the wait begins, so that no change can slip in unnoticed.
         with self._store.changed:
-            due_in = self._reporter.tick()
+            due_in_seconds = self._reporter.tick()
             snapshot = self._store.peek()
-            # Only what Pacemaker contradicts becomes news by time alone.
-            longest = (
-                _CONTRADICTED_WAIT_SECONDS
+            # If Pacemaker keeps showing a started resource as stopped, the reported state changes
+            # after a timeout. No notification announces that change, so poll for it.
+            max_wait_seconds = (
+                _MISMATCH_WAIT_SECONDS
                 if snapshot.history.shown_stopped_since
-                else _LONGEST_WAIT_SECONDS
+                else _MAX_WAIT_SECONDS
             )
-            self._store.changed.wait(max(0.0, min(due_in, longest)))
+            self._store.changed.wait(max(0.0, min(due_in_seconds, max_wait_seconds)))
 
     def shut_down(self) -> None:
-        """Says goodbye; nothing is released."""
-        self._reporter.shut_down(left=self._source.is_uninstalled())
+        """Send a final report and stop exporting metrics. The node keeps its floating IPs."""
+        self._reporter.shut_down(is_uninstalled=self._source.is_uninstalled())
         if self._exporter:
             self._exporter.stop()
 
@@ -260,25 +317,32 @@ class Agent:
         self._store.credential_refreshes.record_success()
         return self._settings.report_seconds
 
-    def _call_function(self, report: NodeReport) -> None:
-        began = self._system.monotonic()
+    def _send_via_function_url(self, report: NodeReport) -> None:
+        """Send a report to the arbiter's Lambda function URL, and store the returned status."""
+        requested_at = self._system.monotonic()
         status = self._arbiter.call_function(report)
         if status is not None:
-            self._status_tracker.apply_response(status, began)
+            self._status_tracker.apply_response(status, requested_at)
 
 
-def _build_event_source(who: Identity) -> str:
-    return build_event_source(who.partition, who.region, who.account, who.instance_id)
+def _build_event_source(identity: Identity) -> str:
+    return build_event_source(
+        identity.partition, identity.region, identity.account, identity.instance_id
+    )
 
 
-def _located(settings: Settings, identity: Identity) -> Settings:
-    """The settings with what the metadata service says of the place, where they leave that out."""
+def _with_default_region(settings: Settings, identity: Identity) -> Settings:
+    """Return the settings with the instance's region and AWS domain in place of unset values."""
     region, domain = settings.region or identity.region, settings.domain or identity.domain
     return dataclasses.replace(settings, region=region, domain=domain)
 
 
-def _epoch_seconds(clock: AwsClock, metadata: InstanceMetadata, arbiter: ArbiterClient) -> int:
-    """Now, by the metadata service's clock, else by AWS's; this machine's own may be days off."""
+def _choose_incarnation(clock: AwsClock, metadata: InstanceMetadata, arbiter: ArbiterClient) -> int:
+    """Return the number that identifies this run of the agent: the current Unix time in seconds.
+
+    The local clock can be wrong by days, so the time comes from the Date header of an IMDS
+    response. If IMDS sent no date, a call to AWS synchronizes the clock as a side effect.
+    """
     clock.synchronize(metadata.server_date)
     if not clock.is_synchronized:
         with contextlib.suppress(AwsError):
@@ -286,139 +350,106 @@ def _epoch_seconds(clock: AwsClock, metadata: InstanceMetadata, arbiter: Arbiter
     return clock.now_ms() // 1000
 
 
-def _exporter(store: StateStore, settings: Settings, clock: AwsClock) -> Exporter | None:
+def _build_exporter(store: StateStore, settings: Settings, clock: AwsClock) -> Exporter | None:
     if not settings.metrics_file and not settings.metrics_port:
         return None
-    from eip_agent.metrics import Exporter  # noqa: PLC0415
+    from eip_agent.metrics import Exporter  # noqa: PLC0415 - saves memory if metrics are off
 
     return Exporter(store, settings, clock)
 
 
-def _repeat(step: Callable[[], float], wake: Event) -> None:
+def _run_task(step: Callable[[], float], wake: Event) -> None:
+    """Call `step` forever. After each call, wait for the seconds that it returns or for `wake`."""
     while True:
         if wake.wait(step()):
             wake.clear()
 
 
-def run(settings: Settings) -> int:
-    """The service, until SIGTERM or SIGINT."""
-    configure_logging(settings.log_level)
-    sys.excepthook = lambda _type, error, _traceback: log_crash(error)
-    _be_the_only_one(f"{settings.socket}.lock")
-    with contextlib.suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
-        name.write("eip-agent")  # for `ps` and `pgrep`: it is Python that runs
-    # A resolver that hangs must not hold a report back: glibc reads this at the first look-up.
-    os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:2")
-    threading.stack_size(_STACK_BYTES)
-    _ask_glibc("mallopt", _M_ARENA_MAX, 1)  # else it keeps memory for each thread
-    threading.excepthook = _die
-    stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda _number, _frame: stopping.set())
-    # The unit is ordered before Corosync and Pacemaker: they must not wait for anything but this.
-    notify("READY=1\nSTATUS=asking the metadata service who this instance is")
-    watchdog = _Watchdog(stopping)
-    metadata = ImdsClient(settings.metadata_endpoint)
-    identity = watchdog.during(lambda: _identity(metadata))
-    fixed = read_environment_credentials()
-    environment = watchdog.during(lambda: build_environment(settings, metadata, fixed))
-    agent = watchdog.during(lambda: Agent(settings, identity, environment))
-    agent.start(watchdog.during)
-    _ask_glibc("malloc_trim", 0)  # gives back what it took to load all this
-    logger.info(
-        "The agent is ready",
-        node=agent.node_name,
-        instance=identity.instance_id,
-        cluster=settings.cluster_id,
-        resources=",".join(settings.resources),
-    )
-    notify(f"STATUS=reporting as {agent.node_name} of {settings.cluster_id}")
-    while not stopping.is_set():
-        agent.report_and_wait()
-        watchdog.pat()
-    notify("STOPPING=1")
-    agent.shut_down()
-    logger.info("The agent is exiting; resources are left unchanged")
-    return 0
-
-
-def _ask_glibc(function: str, *arguments: int) -> None:
-    """Calls a function that only saves memory; another libc lacks it."""
-    # An older libffi is denied its own memory by the unit: see `observe.corosync`.
+def _try_glibc_call(function: str, *arguments: int) -> None:
+    """Call a glibc function that reduces memory use. Do nothing if the function is unavailable."""
+    # With an older libffi, ctypes needs writable and executable memory. The systemd unit forbids
+    # such memory, which causes a MemoryError.
     with contextlib.suppress(MemoryError, ImportError, OSError, AttributeError):
         import ctypes  # noqa: PLC0415 - may fail
 
         getattr(ctypes.CDLL(None), function)(*arguments)
 
 
-def _be_the_only_one(lock: str) -> None:
-    """Two agents would report different things for one node. A full disk must not stop this one."""
+def _acquire_daemon_lock(path: str) -> None:
+    """Lock the file until the process ends, or exit if another agent has locked it.
+
+    Two agents would send conflicting reports for the same node. If the file cannot be created, for
+    example because the disk is full, the agent runs without the lock.
+    """
     with contextlib.suppress(OSError):
-        os.makedirs(os.path.dirname(lock), exist_ok=True)
-        held = os.open(lock, os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        descriptor = os.open(path, os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
         try:
-            fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             prefix = get_journal_prefix(logging.ERROR)
             sys.exit(f"{prefix}eip-agent: an agent is already running here. Run: eip-agent status")
 
 
 class _Watchdog:
-    """Shows systemd that the main thread goes on, each time it has got somewhere."""
+    """Sends keep-alive pings to systemd's watchdog while the main thread makes progress."""
 
     def __init__(self, stopping: threading.Event) -> None:
         self._stopping = stopping
-        self._is_asked_for = "WATCHDOG_USEC" in os.environ
-        self._patted = time.monotonic()
+        self._is_enabled = "WATCHDOG_USEC" in os.environ
+        self._pinged_at = time.monotonic()
 
-    def pat(self) -> None:
-        """To be called after each step that is bounded in time; tells systemd once a second."""
-        if self._is_asked_for and time.monotonic() - self._patted >= _PAT_SECONDS:
-            notify("WATCHDOG=1")
-            self._patted = time.monotonic()
+    def ping(self) -> None:
+        """Send a keep-alive ping, at most once per second. Call this after each completed step."""
+        if self._is_enabled and time.monotonic() - self._pinged_at >= _WATCHDOG_PING_SECONDS:
+            _notify_systemd("WATCHDOG=1")
+            self._pinged_at = time.monotonic()
 
-    def during(self, step: Callable[[], Result]) -> Result:
-        """Does a step that may end late: how long a name is looked up is not ours to bound.
+    def run_startup_step(self, step: Callable[[], Result]) -> Result:
+        """Run `step` in another thread, ping the watchdog until it ends, and return its result.
+
+        A step can outlast the watchdog timeout, because the agent cannot time out a DNS lookup.
 
         Raises:
-            SystemExit: the agent is to end, which does not wait for it; nothing was reported yet.
+            SystemExit: A stop signal arrived. The step is abandoned, which is safe because the
+                agent has not sent a report yet.
         """
         results: list[Result] = []
         thread = threading.Thread(target=lambda: results.append(step()), name="start", daemon=True)
         thread.start()
         while thread.is_alive():
-            thread.join(_LOOK_UP_SECONDS)
-            self.pat()
+            thread.join(_STARTUP_POLL_SECONDS)
+            self.ping()
             if self._stopping.is_set():
-                notify("STOPPING=1")
+                _notify_systemd("STOPPING=1")
                 raise SystemExit(0)
         return results[0]
 
 
-def _identity(metadata: ImdsClient) -> Identity:
-    """Who this instance is, asked until it is answered."""
-    asking = CallStatus("read_instance_identity")
+def _wait_for_identity(metadata: ImdsClient) -> Identity:
+    """Read the instance's identity from IMDS, retrying every second until the read succeeds."""
+    call_status = CallStatus("read_instance_identity")
     while True:
         try:
             return metadata.identity()
         except AwsError as error:
-            asking.record_failure(error.code, str(error))
+            call_status.record_failure(error.code, str(error))
             time.sleep(1.0)
 
 
-def _die(arguments: Any) -> None:
-    """Ends the whole process when one thread fails, so that systemd starts it anew."""
+def _exit_on_thread_error(arguments: Any) -> None:
+    """Exit the process after an uncaught exception in any thread, so that systemd restarts it."""
     try:
         log_crash(arguments.exc_value)
     finally:
         os._exit(EX_SOFTWARE)
 
 
-def notify(state: str) -> None:
-    """Tells systemd, if it started us."""
+def _notify_systemd(state: str) -> None:
+    """Send an sd_notify(3) message. Do nothing unless systemd started this process."""
     path = os.environ.get("NOTIFY_SOCKET")
     if not path:
         return
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-        channel.connect("\0" + path[1:] if path.startswith("@") else path)
-        channel.sendall(state.encode())
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
+        connection.connect("\0" + path[1:] if path.startswith("@") else path)
+        connection.sendall(state.encode())

@@ -1,12 +1,22 @@
-"""Builds reports, decides when they are due, and sends them.
+"""Builds this node's reports and sends them to the arbiter, the service that moves floating IPs.
 
-Publishes reports from threads of their own: the newest wins, nothing queues up, nothing waits.
+A report describes the node's state. A heartbeat is a report that is sent only because the report
+interval has passed. Every report takes these steps:
+    1. The daemon's main loop calls `Reporter.tick`, which builds a report from the `StateStore`.
+    2. If the report has changed or is due, `tick` passes it to `Publisher.offer`.
+    3. The publisher's thread sends it to AWS, so the main loop never waits for the network.
 
-By EventBridge what is news, by the function's URL what is urgent, and by either what the other did
-not take. What arrives twice is one report to the control plane. While the URL answers, every other
-calm report goes by it, so that a way that is dead is known before a failover needs it.
+There are two transports, each with its own `Publisher`. EventBridge is the default. The arbiter's
+optional Lambda function URL carries urgent reports. It also carries every other heartbeat, so that
+a broken transport is noticed before a failover needs it. Each transport is the fallback for the
+other, and the arbiter ignores duplicates.
 
-Composes reports from the board and sends one when there is news or the promise falls due.
+Terms:
+    report number: The pair `(incarnation, seq)`, which orders a node's reports. The incarnation is
+        the agent's start time in Unix seconds by AWS's clock, and `seq` counts from 0.
+    holder: The node to which the arbiter has assigned a floating IP.
+    claim: This node's request for the floating IP of a resource that it starts or runs.
+    suspect: A peer with which this node has lost contact.
 """
 
 from __future__ import annotations
@@ -26,7 +36,7 @@ from eip_contract.report import (
 from eip_contract.validation import MAX_COUNTER
 
 from eip_agent import ownership
-from eip_agent import report as contents
+from eip_agent import report as report_rules
 from eip_agent.aws.http import AwsError
 from eip_agent.log import Logger
 from eip_agent.state import NEVER
@@ -41,135 +51,24 @@ if TYPE_CHECKING:
 logger = Logger(__name__)
 
 
-_CHANCE_SECONDS = 0.15
-"""How long the URL may take before EventBridge gets an urgent report too. A copy costs invocations
-and refused writes at the very time when the address is to move."""
-_CALM_CHANCE_SECONDS = 1.5
-"""The same for a calm report. The URL's call itself may last as long as a move."""
+_URGENT_HEAD_START_SECONDS = 0.15
+"""How long the function URL has to deliver an urgent report before EventBridge sends it too.
 
-
-class Publisher:
-    """Sends by one way what `offer` hands over; a report that is overtaken before is dropped.
-
-    `alternate` publishes via the other transport. It receives urgent reports, and each of the two
-    publishers receives the reports that the other failed to send.
-    """
-
-    def __init__(
-        self,
-        put: Callable[[NodeReport], None],
-        outcome: CallStatus,
-        alternate: Publisher | None = None,
-        system: System = REAL_SYSTEM,
-    ) -> None:
-        self._system = system
-        self._put, self._outcome, self.alternate = put, outcome, alternate
-        if alternate is not None:
-            alternate.alternate = self
-        self._changed = system.new_condition()
-        self._next: NodeReport | None = None
-        self.newest = (0, -1)
-        """The number of the newest report that was handed over."""
-
-        self._gives_way_until = 0.0
-        """Until when the other way has the first chance with the next report; 0 for none."""
-
-        self._sent: Callable[[NodeReport], None] = self._note_sent
-        if alternate is not None:
-            alternate._sent = self._note_sent  # noqa: SLF001 - one counts what went by both
-        self._sent_seq = -1
-        self.sent_count = 0
-        self.last_sent: tuple[NodeReport, float] | None = None
-        """The last report that AWS took, and when it did, by this machine's seconds."""
-
-    def offer(self, report: NodeReport, *, urgent: bool = False, repeated: bool = False) -> None:
-        """Hands over the newest report and returns at once; a repeated one tells no news."""
-        is_well = self.alternate is not None and self.alternate.is_well
-        its_turn = repeated and not urgent and report.seq % 2 == 1
-        chance = _CHANCE_SECONDS if urgent else _CALM_CHANCE_SECONDS if its_turn else 0.0
-        self._hand_over(report, chance if is_well else 0.0)
-        if urgent or its_turn:
-            self.offer_to_alternate(report)
-
-    def _hand_over(self, report: NodeReport, chance_seconds: float = 0.0) -> None:
-        with self._changed:
-            until = self._system.monotonic() + chance_seconds if chance_seconds else 0.0
-            # A report that takes the place of one that waits does not begin the wait again.
-            self._gives_way_until = min(until, self._gives_way_until) if self._next else until
-            # What the other way could not send may come after newer news.
-            if _number(report) > self.newest:
-                self._next, self.newest = report, _number(report)
-            self._changed.notify_all()
-
-    def _is_done(self) -> bool:
-        """Whether AWS took the next report by the other way, which had the first chance."""
-        return bool(
-            self._gives_way_until
-            and self._next
-            and self.last_sent
-            and _number(self.last_sent[0]) >= _number(self._next)
-        )
-
-    @property
-    def is_well(self) -> bool:
-        """Whether the last report that was sent by this way arrived."""
-        return not self._outcome.error and self._outcome.succeeded_at > float("-inf")
-
-    def offer_to_alternate(self, report: NodeReport) -> None:
-        """Hands a report to the second way, if there is one that has not had it or a newer one."""
-        if self.alternate is not None:
-            self.alternate._hand_over(report)  # noqa: SLF001 - each is the other's second way
-
-    def wait_sent(self, seq: int, seconds: float) -> bool:
-        """Waits until a report with this `seq` or a later one is sent, at most so long.
-
-        It is sent by both ways at once: EventBridge takes it sooner than the URL answers.
-        """
-        with self._changed:
-            self._gives_way_until = 0.0
-            self._changed.notify_all()
-            return self._changed.wait_for(lambda: self._sent_seq >= seq, seconds)
-
-    def start(self) -> None:
-        """Start the thread that sends the reports."""
-        self._system.start_thread(self._run)
-
-    def _run(self) -> None:
-        while True:
-            with self._changed:
-                self._changed.wait_for(lambda: self._next is not None)
-                while not self._is_done() and self._gives_way_until > self._system.monotonic():
-                    self._changed.wait(self._gives_way_until - self._system.monotonic())
-                report = None if self._is_done() else self._next
-                self._next = None
-            if report is None:
-                continue
-            try:
-                self._put(report)
-            except AwsError as error:
-                self._outcome.record_failure(error.code, str(error))
-                self.offer_to_alternate(report)
-                continue
-            self._outcome.record_success()
-            self._sent(report)
-
-    def _note_sent(self, report: NodeReport) -> None:
-        """By whichever way; the same one is counted once."""
-        with self._changed:
-            if self.last_sent is None or _number(report) > _number(self.last_sent[0]):
-                self.last_sent = report, self._system.monotonic()
-                self._sent_seq, self.sent_count = report.seq, self.sent_count + 1
-            self._changed.notify_all()
-
-
-def _number(report: NodeReport) -> tuple[int, int]:
-    return report.incarnation, report.seq
+A duplicate causes extra Lambda invocations and write conflicts just when the IP needs to move.
+"""
+_HEARTBEAT_HEAD_START_SECONDS = 1.5
+"""The head start for a heartbeat. It is limited because a call can last as long as an IP move."""
+_SHUTDOWN_TIMEOUT_SECONDS = 1.0
+"""How long the agent waits for its final report to be sent."""
 
 
 class Reporter:
-    """The order of this node's reports; every method may be called from any thread.
+    """Builds, numbers and schedules this node's reports. Any thread may call its methods.
 
-    `incarnation` is the agent's start in seconds since the epoch, by AWS's clock.
+    Attributes:
+        last_report: The last report that was passed to the publisher.
+        conflicting_report: Normally empty. If the arbiter had a newer report for this node than
+            this agent had sent, the number of that report as "incarnation.seq".
     """
 
     def __init__(
@@ -188,79 +87,109 @@ class Reporter:
         self._publisher, self._get_request_progress = publisher, get_request_progress
         self._next_seq = 0
         self._sent_at = NEVER
-        self._since: dict[str, tuple[str, float]] = {}
+        # For each key of `_track_age_ms`: the current value, and when it was first seen.
+        self._tracked_values: dict[str, tuple[str, float]] = {}
         self.last_report: NodeReport | None = None
         self.conflicting_report = ""
-        """The report of this node in the table that was ahead of this agent; empty if none was."""
 
     @property
     def next_report_number(self) -> tuple[int, int]:
-        """Incarnation and `seq` of the next report; to be read with the board held."""
-        self._keep_ahead(self._store.snapshot())
+        """The `(incarnation, seq)` of the next report. The caller must hold the store's lock."""
+        self._advance_incarnation_if_behind(self._store.snapshot())
         return self._incarnation, self._next_seq
 
-    def _keep_ahead(self, snapshot: NodeState) -> bool:
-        """Goes on above what the table has of this node, where that is ahead; tells whether it was.
+    def tick(self) -> float:
+        """Send a report if the state has changed or a heartbeat is due.
 
-        A clock that was wrong, a quick restart or somebody else's report did that. The control
-        plane takes in only what is newer than it has, so that this node would not be heard; nor
-        would one that it has forgotten meanwhile.
+        Otherwise, if AWS accepted the last report but the arbiter has not received it, resend that
+        report via the function URL.
+
+        Returns:
+            The number of seconds until the next heartbeat is due.
+        """
+        with self._store.changed:
+            snapshot = self._store.snapshot()
+            was_behind = self._advance_incarnation_if_behind(snapshot)
+            report = self._build_report(snapshot)
+            has_changed = (
+                self.last_report is None
+                or was_behind
+                or report_rules.extract_significant_fields(report)
+                != report_rules.extract_significant_fields(self.last_report)
+            )
+            if has_changed or self._system.monotonic() >= self._get_next_due_time():
+                self._send(
+                    report,
+                    urgent=report_rules.is_urgent(snapshot, report),
+                    repeated=not has_changed,
+                )
+            elif last_sent := self._publisher.last_sent:
+                sent_report, sent_at = last_sent
+                if report_rules.is_report_undelivered(snapshot, sent_report, sent_at):
+                    self._publisher.offer_to_alternate(sent_report)
+            return self._get_next_due_time() - self._system.monotonic()
+
+    def flush(self, timeout_seconds: float) -> None:
+        """Report any change, and wait until the newest report is sent or the timeout expires."""
+        self.tick()
+        if self.last_report is not None:
+            self._publisher.wait_sent(self.last_report.seq, timeout_seconds)
+
+    def shut_down(self, *, is_uninstalled: bool = False) -> None:
+        """Send a final report. It releases no IP, because Pacemaker has not stopped any resource.
+
+        Args:
+            is_uninstalled: The cluster no longer uses the agent.
+        """
+        with self._store.changed:
+            interval_ms = int(self._settings.report_seconds * 1000)
+            report = self._build_report(self._store.snapshot())
+            report = dataclasses.replace(
+                report, cause="shutdown", next_report_within_ms=interval_ms, left=is_uninstalled
+            )
+            self._send(report, urgent=False)
+        self._publisher.wait_sent(report.seq, _SHUTDOWN_TIMEOUT_SECONDS)
+
+    def get_state_ages_seconds(self) -> dict[str, float]:
+        """Return the time since each tracked value changed, by key, such as `quorum`."""
+        now = self._system.monotonic()
+        with self._store.changed:
+            return {
+                key: round(now - since, 1) for key, (_value, since) in self._tracked_values.items()
+            }
+
+    def _advance_incarnation_if_behind(self, snapshot: NodeState) -> bool:
+        """Raise the incarnation if the arbiter would ignore the next report; return True if so.
+
+        The arbiter only accepts a report number above the last one that it stored for the node. For
+        a removed node, it keeps that number in a tombstone. The stored number can be ahead of this
+        agent after a clock error, a quick restart, or a report from another process.
         """
         tombstones = snapshot.arbiter.status.tombstones if snapshot.arbiter.status else {}
-        known = snapshot.own_node.last_report or tombstones.get(snapshot.instance_id, (0, 0))
-        if known < (self._incarnation, self._next_seq) or known[0] >= MAX_COUNTER:
+        stored = snapshot.own_node.last_report or tombstones.get(snapshot.instance_id, (0, 0))
+        stored_incarnation, stored_seq = stored
+        if stored < (self._incarnation, self._next_seq) or stored_incarnation >= MAX_COUNTER:
             return False
-        # An agent that restarts within a second finds its own last life there.
-        if self._next_seq or known[0] > self._incarnation + 1:
-            self.conflicting_report = f"{known[0]}.{known[1]}"
+        # An agent that restarts within a second finds the last report of its previous run before
+        # it has sent anything. That case is expected, and needs no warning.
+        if self._next_seq or stored_incarnation > self._incarnation + 1:
+            self.conflicting_report = f"{stored_incarnation}.{stored_seq}"
             logger.warning(
                 "The arbiter has a newer report for this node than this agent has sent",
                 arbiter_report=self.conflicting_report,
                 next_report=f"{self._incarnation}.{self._next_seq}",
             )
-        self._incarnation, self._next_seq = known[0] + 1, 0
+        self._incarnation, self._next_seq = stored_incarnation + 1, 0
         return True
 
-    def tick(self) -> float:
-        """Sends a report if there is news or one is due; returns the seconds until the next."""
-        with self._store.changed:
-            snapshot = self._store.snapshot()
-            unheard = self._keep_ahead(snapshot)
-            report = self._draft(snapshot)
-            news = (
-                self.last_report is None
-                or unheard
-                or contents.extract_significant_fields(report)
-                != contents.extract_significant_fields(self.last_report)
-            )
-            if news or self._system.monotonic() >= self._due_at():
-                self._send(report, urgent=contents.is_urgent(snapshot, report), repeated=not news)
-            elif (taken := self._publisher.last_sent) and contents.is_report_undelivered(
-                snapshot, *taken
-            ):
-                self._publisher.offer_to_alternate(taken[0])
-            return self._due_at() - self._system.monotonic()
-
-    def flush(self, seconds: float) -> None:
-        """Sends what is news, and waits at most so long until the newest report is sent."""
-        self.tick()
-        if self.last_report is not None:
-            self._publisher.wait_sent(self.last_report.seq, seconds)
-
-    def shut_down(self, *, left: bool = False) -> None:
-        """Sends a last report; nothing is released, as Pacemaker has not stopped anything."""
-        with self._store.changed:
-            calm_ms = int(self._settings.report_seconds * 1000)
-            report = self._draft(self._store.snapshot())
-            last = dataclasses.replace(report, cause="shutdown", next_report_within_ms=calm_ms)
-            self._send(dataclasses.replace(last, left=left), urgent=False)
-        self._publisher.wait_sent(report.seq, 1.0)
-
-    def _due_at(self) -> float:
-        within = 0.0 if self.last_report is None else self.last_report.next_report_within_ms / 1000
+    def _get_next_due_time(self) -> float:
+        """Return the monotonic time of the next heartbeat, which is sooner after a failed send."""
+        interval_seconds = (
+            0.0 if self.last_report is None else self.last_report.next_report_within_ms / 1000
+        )
         if self._store.publish_error:
-            within = min(within, self._settings.fast_report_seconds)
-        return self._sent_at + within
+            interval_seconds = min(interval_seconds, self._settings.fast_report_seconds)
+        return self._sent_at + interval_seconds
 
     def _send(self, report: NodeReport, *, urgent: bool, repeated: bool = False) -> None:
         self._next_seq += 1
@@ -272,7 +201,7 @@ class Reporter:
                 "Sending heartbeat", seq=report.seq, next_within_ms=report.next_report_within_ms
             )
         else:
-            states = (f"{name}:{raw.state}" for name, raw in sorted(report.resources.items()))
+            states = (f"{name}:{entry.state}" for name, entry in sorted(report.resources.items()))
             logger.info(
                 "Sending report",
                 cause=report.cause,
@@ -282,20 +211,23 @@ class Reporter:
                 awaiting=",".join(report.awaiting),
             )
 
-    def _draft(self, snapshot: NodeState) -> NodeReport:
+    def _build_report(self, snapshot: NodeState) -> NodeReport:
+        """Build the next report from the snapshot, and update the ages of the tracked values."""
         states = {
             name: ownership.get_resource_state(snapshot, name) for name in self._settings.resources
         }
         suspects = ownership.find_lost_peers(snapshot)
         for name in snapshot.membership.node_ids:
-            self._for_ms(f"peer {name}", "lost" if name in suspects else "seen", snapshot.now)
-        shown_ms = self._for_ms("pacemaker", snapshot.pacemaker.state, snapshot.now)
-        self._for_ms("quorum", str(snapshot.membership.quorate), snapshot.now)
-        self._for_ms("health", ",".join(contents.list_health_failures(snapshot)), snapshot.now)
-        pending = contents.list_pending_claims(snapshot, states)
-        claimed_for = self._claimed_for_seconds(snapshot, suspects, pending)
-        within = contents.choose_report_interval(
-            snapshot, self._settings, suspects, pending, claimed_for
+            self._track_age_ms(f"peer {name}", "lost" if name in suspects else "seen", snapshot.now)
+        pacemaker_age_ms = self._track_age_ms("pacemaker", snapshot.pacemaker.state, snapshot.now)
+        self._track_age_ms("quorum", str(snapshot.membership.quorate), snapshot.now)
+        self._track_age_ms(
+            "health", ",".join(report_rules.list_health_failures(snapshot)), snapshot.now
+        )
+        pending_claims = report_rules.list_pending_claims(snapshot, states)
+        claim_age_seconds = self._track_claim_age_seconds(snapshot, suspects, pending_claims)
+        interval_seconds = report_rules.choose_report_interval(
+            snapshot, self._settings, suspects, pending_claims, claim_age_seconds
         )
         report = NodeReport(
             cluster_id=self._settings.cluster_id,
@@ -305,93 +237,245 @@ class Reporter:
             incarnation=self._incarnation,
             seq=self._next_seq,
             observed_at_ms=int(self._system.time() * 1000),
-            next_report_within_ms=int(within * 1000),
+            next_report_within_ms=int(interval_seconds * 1000),
             cause="heartbeat",
             pacemaker=PacemakerStatus(
                 state=snapshot.pacemaker.state,
                 dc=snapshot.membership.dc,
                 quorate=snapshot.membership.quorate,
                 quorum_mode=snapshot.poll.quorum_mode,
-                members=_members(snapshot),
+                members=_list_members(snapshot),
             ),
             suspects=tuple(
-                Suspect(name, self._for_ms(f"peer {name}", "lost", snapshot.now))
+                Suspect(name, self._track_age_ms(f"peer {name}", "lost", snapshot.now))
                 for name in sorted(suspects)[:MAX_NODES]
             ),
             resources={
-                n: self._resource(snapshot, n, state, shown_ms) for n, state in states.items()
+                name: self._build_resource_state(snapshot, name, state, pacemaker_age_ms)
+                for name, state in states.items()
             },
-            awaiting=pending,
-            failing=contents.list_health_failures(snapshot),
-            public_ips=_shown(snapshot),
+            awaiting=pending_claims,
+            failing=report_rules.list_health_failures(snapshot),
+            public_ips=_list_public_ips(snapshot),
             request=self._get_request_progress(),
             peers=tuple(sorted(snapshot.history.peer_instance_ids)),
             corosync_cluster=snapshot.readiness.cluster_name,
             followed=snapshot.resources.externally_managed,
-            ballot=contents.get_current_ballot(snapshot),
+            ballot=report_rules.get_current_ballot(snapshot),
         )
-        return dataclasses.replace(report, cause=contents.classify_cause(self.last_report, report))
-
-    def _resource(self, snapshot: NodeState, name: str, state: str, shown_ms: int) -> ResourceState:
-        word, claim = snapshot.last_actions.get(name), None
-        if name in snapshot.pending_cleanups or (word and word.state == "starting"):
-            claim = word.claim[1] if word and word.claim[0] == self._incarnation else 0
-        for_ms = self._lasts_ms(snapshot, name, state, shown_ms)
-        said = ResourceState(
-            state, for_ms, claim=claim, group=contents.find_shared_group(snapshot, name)
+        return dataclasses.replace(
+            report, cause=report_rules.classify_cause(self.last_report, report)
         )
-        return contents.with_placement(snapshot, name, said)
 
-    def get_state_ages_seconds(self) -> dict[str, float]:
-        """For how long each state has been what it is: `pacemaker`, `quorum` and `health`."""
-        now = self._system.monotonic()
-        with self._store.changed:
-            return {key: round(now - at, 1) for key, (_value, at) in self._since.items()}
+    def _build_resource_state(
+        self, snapshot: NodeState, name: str, state: str, pacemaker_age_ms: int
+    ) -> ResourceState:
+        """Build a resource's report entry. Its `claim` is the `seq` at which the claim began."""
+        action, claim = snapshot.last_actions.get(name), None
+        if name in snapshot.pending_cleanups or (action and action.state == "starting"):
+            claim = 0  # A claim from an earlier incarnation counts from this one's first report.
+            if action:
+                incarnation, seq = action.claim
+                if incarnation == self._incarnation:
+                    claim = seq
+        for_ms = self._track_resource_age_ms(snapshot, name, state, pacemaker_age_ms)
+        entry = ResourceState(
+            state, for_ms, claim=claim, group=report_rules.find_shared_group(snapshot, name)
+        )
+        return report_rules.with_placement(snapshot, name, entry)
 
-    def _claimed_for_seconds(
-        self, snapshot: NodeState, suspects: frozenset[str], pending: tuple[str, ...]
+    def _track_claim_age_seconds(
+        self, snapshot: NodeState, suspects: frozenset[str], pending_claims: tuple[str, ...]
     ) -> float:
-        """For how long the youngest claim has met the same holder, with the same nodes lost."""
+        """Return the age of the newest pending claim, or 0 if there is none.
+
+        The age restarts when the holder or the suspects change, because the arbiter may then decide
+        differently.
+        """
         durations = []
         for name in self._settings.resources:
             address = snapshot.get_address(name)
-            against = f"{address and address.holder} without {','.join(sorted(suspects))}"
-            ms = self._for_ms(f"claim {name}", against if name in pending else "none", snapshot.now)
-            durations += [ms / 1000] if name in pending else []
+            situation = f"{address and address.holder} without {','.join(sorted(suspects))}"
+            age_ms = self._track_age_ms(
+                f"claim {name}", situation if name in pending_claims else "none", snapshot.now
+            )
+            if name in pending_claims:
+                durations.append(age_ms / 1000)
         return min(durations, default=0.0)
 
-    def _lasts_ms(self, snapshot: NodeState, name: str, state: str, shown_ms: int) -> int:
-        """For how long a resource has been what it is.
+    def _track_resource_age_ms(
+        self, snapshot: NodeState, name: str, state: str, pacemaker_age_ms: int
+    ) -> int:
+        """Return how long a resource has been in its current state.
 
-        A start is believed for a while without Pacemaker's view: that begins when the view is lost.
-        Else a node whose start waits for long would seem to have been silent before that.
+        If Pacemaker cannot be polled, the arbiter trusts the state "starting" only up to a certain
+        age. The age therefore restarts when Pacemaker's state becomes unknown. Otherwise, a start
+        that has waited for a long time would lose that trust immediately.
         """
-        ms = self._for_ms(f"resource {name}", state, snapshot.now)
-        is_unread = state == "starting" and snapshot.pacemaker.state == "unknown"
-        return min(ms, shown_ms) if is_unread else ms
+        age_ms = self._track_age_ms(f"resource {name}", state, snapshot.now)
+        is_unverified_start = state == "starting" and snapshot.pacemaker.state == "unknown"
+        return min(age_ms, pacemaker_age_ms) if is_unverified_start else age_ms
 
-    def _for_ms(self, key: str, value: str, now: float) -> int:
-        """For how long a value has been what it is now."""
-        known = self._since.get(key)
-        if known is None or known[0] != value:
-            known = self._since[key] = (value, now)
-        return max(0, int((now - known[1]) * 1000))
+    def _track_age_ms(self, key: str, value: str, now: float) -> int:
+        """Record the current value for `key`, and return the time since the value last changed."""
+        previous_value, since = self._tracked_values.get(key, (None, now))
+        if previous_value != value:
+            since = now
+            self._tracked_values[key] = (value, since)
+        return max(0, int((now - since) * 1000))
 
 
-def _members(snapshot: NodeState) -> tuple[str, ...]:
-    """Pacemaker's members, this node first: a report has room for some."""
+class Publisher:
+    """Sends reports via one transport, from a dedicated thread.
+
+    At most one report is queued: a newer report replaces an unsent one. Callers use the EventBridge
+    publisher, which is given the function URL's publisher as its `alternate`.
+
+    Attributes:
+        alternate: The publisher for the other transport, if any. The two publishers pass each other
+            the reports that they fail to send.
+        sent_count: The number of reports that AWS has accepted via either transport.
+        last_sent: The newest report that AWS has accepted, and the monotonic time of acceptance.
+    """
+
+    def __init__(
+        self,
+        send: Callable[[NodeReport], None],
+        call_status: CallStatus,
+        alternate: Publisher | None = None,
+        system: System = REAL_SYSTEM,
+    ) -> None:
+        self._system = system
+        self._send, self._call_status, self.alternate = send, call_status, alternate
+        if alternate is not None:
+            alternate.alternate = self
+        self._changed = system.new_condition()
+        self._queued: NodeReport | None = None
+        self._newest_number = (0, -1)  # Lower than the number of any real report.
+        # The queued report waits until this monotonic time, while the alternate publisher tries to
+        # send it. The value is 0 if the report does not have to wait.
+        self._deferred_until = 0.0
+        self._on_sent: Callable[[NodeReport], None] = self._record_sent
+        if alternate is not None:
+            alternate._on_sent = self._record_sent  # noqa: SLF001 - same class; shares the counters
+        self._sent_seq = -1
+        self.sent_count = 0
+        self.last_sent: tuple[NodeReport, float] | None = None
+
+    def offer(self, report: NodeReport, *, urgent: bool = False, repeated: bool = False) -> None:
+        """Queue a report for sending, and return immediately.
+
+        Args:
+            report: The node's newest report.
+            urgent: Try the alternate transport first.
+            repeated: The report is an unchanged heartbeat. The transports take turns sending these.
+        """
+        is_alternate_turn = repeated and report.seq % 2 == 1
+        use_alternate = urgent or is_alternate_turn
+        delay_seconds = 0.0
+        if use_alternate and self.alternate is not None and self.alternate.is_healthy:
+            delay_seconds = _URGENT_HEAD_START_SECONDS if urgent else _HEARTBEAT_HEAD_START_SECONDS
+        self._enqueue(report, delay_seconds)
+        if use_alternate:
+            self.offer_to_alternate(report)
+
+    def _enqueue(self, report: NodeReport, delay_seconds: float = 0.0) -> None:
+        with self._changed:
+            until = self._system.monotonic() + delay_seconds if delay_seconds else 0.0
+            # Replacing a queued report never extends the delay.
+            self._deferred_until = min(until, self._deferred_until) if self._queued else until
+            # A report that the alternate failed to send can arrive here after a newer report.
+            if _get_report_number(report) > self._newest_number:
+                self._queued, self._newest_number = report, _get_report_number(report)
+            self._changed.notify_all()
+
+    def _was_sent_by_alternate(self) -> bool:
+        """Return True if the queued report was deferred and the alternate has sent it since."""
+        return bool(
+            self._deferred_until
+            and self._queued
+            and self.last_sent
+            and _get_report_number(self.last_sent[0]) >= _get_report_number(self._queued)
+        )
+
+    @property
+    def is_healthy(self) -> bool:
+        """True if the last attempt to send via this transport succeeded."""
+        return not self._call_status.error and self._call_status.succeeded_at > NEVER
+
+    def offer_to_alternate(self, report: NodeReport) -> None:
+        """Queue a report on the other transport, unless it already got this or a newer report."""
+        if self.alternate is not None:
+            self.alternate._enqueue(report)  # noqa: SLF001 - same class
+
+    def wait_sent(self, seq: int, timeout_seconds: float) -> bool:
+        """Wait until report `seq` or a later report has been sent. Return False on timeout.
+
+        This cancels the function URL's head start, because EventBridge acknowledges a report sooner
+        than the function URL responds.
+        """
+        with self._changed:
+            self._deferred_until = 0.0
+            self._changed.notify_all()
+            return self._changed.wait_for(lambda: self._sent_seq >= seq, timeout_seconds)
+
+    def start(self) -> None:
+        """Start the thread that sends the reports."""
+        self._system.start_thread(self._run)
+
+    def _run(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._queued is not None)
+                while (
+                    not self._was_sent_by_alternate()
+                    and self._deferred_until > self._system.monotonic()
+                ):
+                    self._changed.wait(self._deferred_until - self._system.monotonic())
+                report = None if self._was_sent_by_alternate() else self._queued
+                self._queued = None
+            if report is None:
+                continue
+            try:
+                self._send(report)
+            except AwsError as error:
+                self._call_status.record_failure(error.code, str(error))
+                self.offer_to_alternate(report)
+                continue
+            self._call_status.record_success()
+            self._on_sent(report)
+
+    def _record_sent(self, report: NodeReport) -> None:
+        """Record that AWS accepted a report. A report sent via both transports counts once."""
+        with self._changed:
+            if self.last_sent is None or _get_report_number(report) > _get_report_number(
+                self.last_sent[0]
+            ):
+                self.last_sent = report, self._system.monotonic()
+                self._sent_seq, self.sent_count = report.seq, self.sent_count + 1
+            self._changed.notify_all()
+
+
+def _get_report_number(report: NodeReport) -> tuple[int, int]:
+    return report.incarnation, report.seq
+
+
+def _list_members(snapshot: NodeState) -> tuple[str, ...]:
+    """Return as many cluster members as fit in a report, starting with this node."""
     return tuple(
         sorted(snapshot.membership.members, key=lambda name: name != snapshot.node_name)[:MAX_NODES]
     )
 
 
-def _shown(snapshot: NodeState) -> tuple[str, ...] | None:
-    """This instance's public addresses, the cluster's own first: a report has room for some."""
+def _list_public_ips(snapshot: NodeState) -> tuple[str, ...] | None:
+    """Return as many public IPs as fit in a report, floating IPs first, or None if unknown."""
     if snapshot.imds.public_ips is None:
         return None
-    ours = (
-        {a.ip for a in snapshot.arbiter.status.addresses.values()}
+    floating_ips = (
+        {address.ip for address in snapshot.arbiter.status.addresses.values()}
         if snapshot.arbiter.status
         else set()
     )
-    return tuple(sorted(snapshot.imds.public_ips, key=lambda ip: ip not in ours)[:MAX_PUBLIC_IPS])
+    return tuple(
+        sorted(snapshot.imds.public_ips, key=lambda ip: ip not in floating_ips)[:MAX_PUBLIC_IPS]
+    )

@@ -1,6 +1,14 @@
-"""What a report says and how soon it is sent: pure functions of one `NodeState`.
+"""Pure functions that determine the contents and timing of this node's reports.
 
-What a report says and how soon it is sent: pure functions of one `NodeState`.
+`eip_agent.heartbeat` sends the reports to the arbiter, the service that moves floating IPs.
+
+Terms:
+    holder: The node to which the arbiter has assigned a floating IP.
+    claim: A node's request for a floating IP. An IP is contested if a node other than its holder
+        claims it.
+    suspect: A peer with which this node has lost contact.
+    placement: A prediction by Pacemaker's scheduler of where a resource could run.
+    ballot: The part of a report that concerns the arbiter's vote as a Corosync quorum device.
 """
 
 from __future__ import annotations
@@ -17,27 +25,31 @@ from eip_agent.config import Settings
 from eip_agent.ownership import SETTLED_STATES, get_resource_state, is_running_on_holder
 from eip_agent.state import NEVER, VOTE_PENDING, NodeState
 
-URGENT_SECONDS, PRESSING_SECONDS = 30.0, 300.0
-"""How long a claim is repeated at the claim's cadence, and at the alert one: then it is no news."""
-
+NEW_CLAIM_SECONDS = 30.0
+"""Up to this age, a pending claim is repeated at the shortest interval, `claim_seconds`."""
+RECENT_CLAIM_SECONDS = 300.0
+"""Up to this age, a pending claim is repeated at least every `fast_report_seconds`."""
 DELIVERY_SECONDS = 3.0
-"""EventBridge and Lambda deliver within half a second as a rule."""
-
+"""The time allowed for a report to reach the arbiter. Delivery usually takes under 0.5 seconds."""
 PLACEMENT_MAX_AGE_SECONDS = 600.0
-"""For so long an answer of Pacemaker's scheduler counts after `outlook` last confirmed it."""
+"""How long a prediction of Pacemaker's scheduler stays valid after it was last confirmed."""
 
 
 def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple[str, ...]:
-    """Resources that run or start here without our knowing that the address is ours."""
+    """Return the resources that are starting here, or run here and still need their floating IP."""
     return tuple(
         resource
         for resource, state in sorted(states.items())
-        if state == "starting" or (state == "started" and not _held(snapshot, resource))
+        if state == "starting"
+        or (state == "started" and not _is_claim_unnecessary(snapshot, resource))
     )
 
 
-def _held(snapshot: NodeState, resource: str) -> bool:
-    """Whether the address is ours, or also served at its holder."""
+def _is_claim_unnecessary(snapshot: NodeState, resource: str) -> bool:
+    """Return True if this node is the holder, or the resource is a clone that the holder runs too.
+
+    The second case applies only if the agent observes the resource without handling its actions.
+    """
     address = snapshot.get_address(resource)
     if address is None or address.holder is None:
         return False
@@ -51,153 +63,175 @@ def _held(snapshot: NodeState, resource: str) -> bool:
 def is_running_here_and_on_holder(
     snapshot: NodeState, resource: str, address: AddressStatus
 ) -> bool:
-    """Whether Pacemaker runs a resource here and on the holder, both in its sight.
+    """Return True if Pacemaker shows the resource running on this node and on a reachable holder.
 
-    Of one that is watched as it is, a clone that runs on every node, that is no split-brain.
+    For a clone that the agent only observes, this is normal and does not indicate split-brain.
     """
     running_on = snapshot.resources.running_on.get(resource, frozenset())
     return snapshot.node_name in running_on and is_running_on_holder(snapshot, resource, address)
 
 
 def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
-    """What makes this node unhealthy now; a view that only stands tells how it was.
+    """Return the reasons why this node is unhealthy.
 
-    Whether bad health matters is Pacemaker's to say: by `allow-unhealthy-nodes`, or by a strategy
-    that weighs it against a base, it may well run the service here, and then it needs its address.
+    The result is empty if the last cluster poll failed, because the data is then outdated. It is
+    also empty if Pacemaker tolerates the failures, through `allow-unhealthy-nodes` or
+    `node-health-base`. Pacemaker may then run the service here, and the service needs its IP.
     """
-    found = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_failures
+    failures = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_failures
     is_tolerated = (
         snapshot.now - snapshot.readiness.checked_at <= PLACEMENT_MAX_AGE_SECONDS
-        and found == snapshot.readiness.ignored_health_failures
+        and failures == snapshot.readiness.ignored_health_failures
     )
-    return () if is_tolerated else found
+    return () if is_tolerated else failures
 
 
 def choose_report_interval(
     snapshot: NodeState,
     settings: Settings,
     suspects: frozenset[str],
-    pending: tuple[str, ...],
-    pending_seconds: float = 0.0,
+    pending_claims: tuple[str, ...],
+    claim_age_seconds: float = 0.0,
 ) -> float:
-    """How soon the next report follows when nothing changes.
+    """Return the number of seconds until the next report, assuming that nothing changes.
 
-    `pending_seconds` is for how long the youngest of the pending claims has stood as it is.
+    `claim_age_seconds` is the age of the newest claim in `pending_claims`.
     """
-    if snapshot.quorum_vote.state == VOTE_PENDING or (pending and pending_seconds < URGENT_SECONDS):
+    if snapshot.quorum_vote.state == VOTE_PENDING or (
+        pending_claims and claim_age_seconds < NEW_CLAIM_SECONDS
+    ):
         return settings.claim_seconds
-    if _needs_answer(snapshot) or (pending and pending_seconds < PRESSING_SECONDS):
+    if _needs_quorum_vote(snapshot) or (
+        pending_claims and claim_age_seconds < RECENT_CLAIM_SECONDS
+    ):
         return settings.fast_report_seconds
-    # Who cannot see a cut might answer calmly while the other side counts on an answer each second.
-    unseen = snapshot.errors.cluster_poll or snapshot.corosync.query_failed
-    troubled = snapshot.pacemaker.state in ("unknown", "pending") or unseen
-    is_missed = any(_is_missed(snapshot, name) for name in snapshot.pending_cleanups)
-    alert = suspects or _is_challenged(snapshot) or troubled or is_missed
-    return settings.fast_report_seconds if alert else settings.report_seconds
+    # A node that cannot poll the cluster may be in a partition without knowing it. The arbiter then
+    # expects a report every second as proof that the node is alive.
+    has_poll_error = snapshot.errors.cluster_poll or snapshot.corosync.query_failed
+    is_state_uncertain = snapshot.pacemaker.state in ("unknown", "pending") or has_poll_error
+    # A pending cleanup means that the agent failed an action, which may be all that keeps the
+    # resource down. The cause can end at any time, and the arbiter only acts when it gets a report.
+    is_resource_down = any(
+        _is_stopped_everywhere(snapshot, name) for name in snapshot.pending_cleanups
+    )
+    needs_fast_reports = (
+        suspects or _has_contested_or_moving_ip(snapshot) or is_state_uncertain or is_resource_down
+    )
+    return settings.fast_report_seconds if needs_fast_reports else settings.report_seconds
 
 
 def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
-    """Whether an address may come, go or stay by this very report."""
+    """Return True if this report can decide which node gets a floating IP or the quorum vote."""
     is_release = report.cause == "release"
     return (
-        report.opens_challenge or is_release or _is_challenged(snapshot) or _needs_answer(snapshot)
+        report.opens_challenge
+        or is_release
+        or _has_contested_or_moving_ip(snapshot)
+        or _needs_quorum_vote(snapshot)
     )
 
 
-def _is_challenged(snapshot: NodeState) -> bool:
+def _has_contested_or_moving_ip(snapshot: NodeState) -> bool:
     """Return True if an address of this node is contested, or its move needs a report to resume.
 
     A move to a stopped node can wait indefinitely, so it is not urgent until the resource starts.
     """
 
-    def is_waiting(address: AddressStatus) -> bool:
+    def is_waiting_for_start(address: AddressStatus) -> bool:
         is_running = get_resource_state(snapshot, address.resource) in ("starting", "started")
         return address.target_stopped and not is_running
 
     addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
     return any(
-        each.is_contested or (each.phase != SETTLED and not is_waiting(each))
-        for each in addresses
-        if each.holder == snapshot.instance_id
+        address.is_contested or (address.phase != SETTLED and not is_waiting_for_start(address))
+        for address in addresses
+        if address.holder == snapshot.instance_id
     )
 
 
 def get_current_ballot(snapshot: NodeState) -> Ballot | None:
-    """What the quorum device says; nothing once Corosync surely counts a silent one no more."""
-    return (
-        snapshot.quorum_vote.ballot
-        if not snapshot.quorum_vote.ballot
-        or snapshot.now - snapshot.quorum_vote.updated_at < LEASE_MS / 1000
-        else Ballot()
-    )
+    """Return the quorum device's ballot, or None if there is none.
+
+    A ballot that has not been updated for `LEASE_MS` is replaced with an empty ballot, because
+    Corosync has stopped counting the device's vote by then.
+    """
+    vote = snapshot.quorum_vote
+    if vote.ballot and snapshot.now - vote.updated_at >= LEASE_MS / 1000:
+        return Ballot()
+    return vote.ballot
 
 
-def _needs_answer(snapshot: NodeState) -> bool:
-    said = get_current_ballot(snapshot)
-    return said is not None and said.needs_vote and not said.keeps_vote
+def _needs_quorum_vote(snapshot: NodeState) -> bool:
+    ballot = get_current_ballot(snapshot)
+    return ballot is not None and ballot.needs_vote and not ballot.keeps_vote
 
 
 def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
-    """Whether this node's reports have lately been seen to arrive in the state."""
-    echo_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
+    """Return True if the arbiter's status has recently shown a new report from this node."""
+    round_trip_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
     return (
         snapshot.now - snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
-        < echo_seconds
+        < round_trip_seconds
     )
 
 
-def is_report_undelivered(snapshot: NodeState, report: NodeReport, taken_at: float) -> bool:
-    """Whether a report that AWS took did not come to the state: it hangs on the way there.
+def is_report_undelivered(snapshot: NodeState, report: NodeReport, accepted_at: float) -> bool:
+    """Return True if AWS accepted a report, but the report did not reach the arbiter in time.
 
-    One of an instance that the state does not have never comes there.
+    `accepted_at` is a monotonic time. The result is False for an instance that is not registered
+    with the arbiter, because the arbiter never stores the reports of such an instance.
     """
-    known = snapshot.own_node.last_report
-    was_read = snapshot.arbiter.read_at > taken_at + DELIVERY_SECONDS
-    return known is not None and was_read and known < (report.incarnation, report.seq)
+    stored_number = snapshot.own_node.last_report
+    is_delivery_due = snapshot.arbiter.read_at > accepted_at + DELIVERY_SECONDS
+    return (
+        stored_number is not None
+        and is_delivery_due
+        and stored_number < (report.incarnation, report.seq)
+    )
 
 
-def _is_missed(snapshot: NodeState, resource: str) -> bool:
-    """Whether a refused start may be all that keeps a resource, which runs nowhere, from running.
-
-    What refused it may end at any time, and each report is what the control plane acts upon.
-    """
+def _is_stopped_everywhere(snapshot: NodeState, resource: str) -> bool:
+    """Return True if Pacemaker's state is reliable and shows the resource running on no node."""
     return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.resources.running_on.get(
         resource
     )
 
 
 def find_shared_group(snapshot: NodeState, resource: str) -> str:
-    """Pacemaker's group around a resource, if another watched resource is in it too."""
-    tops = snapshot.resources.top_level
-    members = [name for name, top in tops.items() if top == tops.get(resource)]
+    """Return the resource's Pacemaker group if it contains another reported resource, or ""."""
+    top_level = snapshot.resources.top_level
+    members = [name for name, group in top_level.items() if group == top_level.get(resource)]
     if len(members) <= 1:
         return ""
-    # A report cannot carry every name that Pacemaker allows.
-    return tops[resource] if NAME_PATTERN.match(tops[resource]) else min(members)
+    # Pacemaker allows names that are invalid in a report. Use a member name in that case.
+    return top_level[resource] if NAME_PATTERN.match(top_level[resource]) else min(members)
 
 
 def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:
-    """A resource's state with what Pacemaker's scheduler would make of it; nothing while unread.
+    """Return `state` with the resource's placement added, if a valid placement exists.
 
-    An answer is about the view that it came with: where that is no longer to be believed, none is.
+    A placement is derived from Pacemaker's state, so it is omitted while that state is unreliable.
     """
-    chance = snapshot.readiness.placements.get(resource)
-    old = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
-    if chance is None or old or snapshot.pacemaker.state not in SETTLED_STATES:
+    placement = snapshot.readiness.placements.get(resource)
+    is_expired = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
+    if placement is None or is_expired or snapshot.pacemaker.state not in SETTLED_STATES:
         return state
     return dataclasses.replace(
         state,
-        could_run=chance.could_run,
-        next_node=chance.next_node,
-        reason=chance.reason,
-        reason_code=chance.reason_code,
+        could_run=placement.could_run,
+        next_node=placement.next_node,
+        reason=placement.reason,
+        reason_code=placement.reason_code,
     )
 
 
 def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
-    """What of a report is worth telling at once: all but counters, times and messages."""
+    """Return the fields whose change triggers an immediate report.
+
+    Counters, times and message texts are excluded.
+    """
     return (
-        dataclasses.replace(report.pacemaker, dc=None),  # an election alone decides nothing
+        dataclasses.replace(report.pacemaker, dc=None),  # A DC election affects no floating IP.
         tuple(suspect.node_name for suspect in report.suspects),
         tuple(
             (name, dataclasses.replace(entry, for_ms=0, reason=""))
@@ -206,7 +240,7 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
         report.awaiting,
         bool(report.failing),
         report.public_ips,
-        _order_state(report),
+        _get_request_state(report),
         report.peers,
         report.followed,
         report.ballot,
@@ -214,32 +248,32 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
     )
 
 
-def classify_cause(before: NodeReport | None, report: NodeReport) -> str:
-    """Why a report is sent, the weightiest change first."""
-    if before is None:
+def classify_cause(previous: NodeReport | None, report: NodeReport) -> str:
+    """Return the report's `cause`: the most important change since the previous report."""
+    if previous is None:
         return "claim" if report.awaiting else "membership"
-    if set(report.awaiting) - set(before.awaiting):
+    if set(report.awaiting) - set(previous.awaiting):
         return "claim"
     running = ("started", "starting")
     for name, entry in report.resources.items():
-        earlier = before.resources.get(name)
+        earlier = previous.resources.get(name)
         if earlier is not None and earlier.state in running and entry.state == "stopped":
             return "release"
-    peers = {entry.node_name for entry in before.suspects}
+    previous_suspects = {entry.node_name for entry in previous.suspects}
     checks = (
-        ("operator", _order_state(report) != _order_state(before)),
-        ("membership", report.pacemaker != before.pacemaker),
-        ("membership", {entry.node_name for entry in report.suspects} != peers),
-        ("resource", _states(report) != _states(before)),
-        ("health", bool(report.failing) != bool(before.failing)),
-        ("health", report.public_ips != before.public_ips),
+        ("operator", _get_request_state(report) != _get_request_state(previous)),
+        ("membership", report.pacemaker != previous.pacemaker),
+        ("membership", {entry.node_name for entry in report.suspects} != previous_suspects),
+        ("resource", _get_resource_states(report) != _get_resource_states(previous)),
+        ("health", bool(report.failing) != bool(previous.failing)),
+        ("health", report.public_ips != previous.public_ips),
     )
     return next((name for name, changed in checks if changed), "heartbeat")
 
 
-def _order_state(report: NodeReport) -> tuple[str, str] | None:
+def _get_request_state(report: NodeReport) -> tuple[str, str] | None:
     return (report.request.id, report.request.state) if report.request else None
 
 
-def _states(report: NodeReport) -> dict[str, str]:
+def _get_resource_states(report: NodeReport) -> dict[str, str]:
     return {name: entry.state for name, entry in report.resources.items()}

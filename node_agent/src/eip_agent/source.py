@@ -1,8 +1,8 @@
 """The boundary between the agent's core and the cluster manager.
 
-A role source determines whether this node should be active, and writes that to the store as a
-`ClusterView`. The core runs no cluster manager commands. Pacemaker is the only role source, and
-`eip_agent.daemon` selects it.
+A role source determines whether this node should be active, and writes the result to the shared
+`StateStore` as a `ClusterView`. The core itself runs no cluster manager commands. Pacemaker is the
+only role source, and `eip_agent.daemon` selects it.
 """
 
 from __future__ import annotations
@@ -54,4 +54,4 @@ class RoleSource(Protocol):
         """Return the progress of a failover request that targets this node, if there is one."""
 
     def is_uninstalled(self) -> bool:
-        """Return True if the cluster no longer uses the agent. The daemon asks at shutdown."""
+        """Return True if the cluster no longer uses the agent. Called at shutdown."""

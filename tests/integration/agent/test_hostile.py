@@ -22,7 +22,7 @@ from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.aws.imds import CredentialCache, ImdsClient
-from eip_agent.daemon import EX_SOFTWARE, _die
+from eip_agent.daemon import EX_SOFTWARE, _exit_on_thread_error
 from eip_agent.log import PACKAGE_LOGGER, configure_logging, logger
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import LibraryLinks, is_corosync_stopped
@@ -248,7 +248,7 @@ def test_closed_log_neither_raises_nor_prevents_fatal_exit(
     logger.info("nobody reads this")
     failed = threading.ExceptHookArgs((ValueError, ValueError("x"), None, None))
     with suppress(OSError):
-        _die(failed)
+        _exit_on_thread_error(failed)
     assert exit_codes == [EX_SOFTWARE]
 
 

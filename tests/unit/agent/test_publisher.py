@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from eip_agent import heartbeat
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity
-from eip_agent.daemon import _identity
+from eip_agent.daemon import _wait_for_identity
 from eip_agent.heartbeat import Publisher
 from eip_agent.log import CallStatus
 from support.agent.fake_node import wait_until
@@ -108,7 +108,7 @@ def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
 
     monkeypatch.setattr("eip_agent.daemon.time", SimpleNamespace(sleep=lambda _seconds: None))
     metadata: Any = SimpleNamespace(identity=identity)
-    assert _identity(metadata) is found
+    assert _wait_for_identity(metadata) is found
     assert len(lines) == 1
 
 
@@ -145,7 +145,7 @@ def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once
 def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(heartbeat, "_CHANCE_SECONDS", 20.0)  # a busy machine is not slow
+    monkeypatch.setattr(heartbeat, "_URGENT_HEAD_START_SECONDS", 20.0)  # a busy machine is not slow
     by_bus: list[int] = []
     by_url: list[int] = []
     is_slow, is_down = threading.Event(), threading.Event()
@@ -171,18 +171,18 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
 
     claim(1)
     wait_until(lambda: (by_bus, by_url) == ([1], [1]), "nobody knows yet whether the URL answers")
-    wait_until(lambda: second.is_well, "the URL answers")
+    wait_until(lambda: second.is_healthy, "the URL answers")
     claim(2)
     wait_until(lambda: publisher.sent_count == 2, "it is sent")
     publisher.offer(dataclasses.replace(report(), seq=3))
     wait_until(lambda: (by_bus, by_url) == ([1, 3], [1, 2]), "the URL's answer was enough")
-    monkeypatch.setattr(heartbeat, "_CHANCE_SECONDS", 0.01)
+    monkeypatch.setattr(heartbeat, "_URGENT_HEAD_START_SECONDS", 0.01)
     is_slow.set()
     claim(4)
     wait_until(lambda: by_bus == [1, 3, 4], "it takes too long")
     is_down.set()
     answers.set()
-    wait_until(lambda: not second.is_well, "the URL fails")
+    wait_until(lambda: not second.is_healthy, "the URL fails")
     claim(5)
     wait_until(lambda: by_bus == [1, 3, 4, 5], "EventBridge has to do")
 
@@ -199,7 +199,7 @@ def test_a_calm_report_does_not_wait_for_a_url_that_is_busy_with_a_move() -> Non
     publisher.start()
     second.start()
     publisher.offer(dataclasses.replace(report(), seq=1), repeated=True)
-    wait_until(lambda: second.is_well and by_bus == [1], "the URL answers")
+    wait_until(lambda: second.is_healthy and by_bus == [1], "the URL answers")
     publisher.offer(dataclasses.replace(report(), seq=3), repeated=True)
     wait_until(lambda: by_bus == [1, 3], "EventBridge takes it")
     moved.set()
@@ -239,4 +239,4 @@ def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() 
     wait_until(lambda: by_bus == [1, 2, 4, 5, 7], "at once, while the URL is in trouble")
     is_down.clear()
     is_calm(9)
-    wait_until(lambda: second.is_well, "that it answers again is found in calm")
+    wait_until(lambda: second.is_healthy, "that it answers again is found in calm")

@@ -326,7 +326,7 @@ def test_a_report_that_hangs_on_its_way_is_seen_in_the_state(
 ) -> None:
     last = {PEER: (1, 1)} if known is None else {ME: known}
     s = sight(arbiter__status=with_reports(status(), last), arbiter__read_at=read_at)
-    assert is_report_undelivered(s, report(), taken_at=100.0) is unheard
+    assert is_report_undelivered(s, report(), accepted_at=100.0) is unheard
 
 
 def test_an_old_view_does_not_say_that_a_resource_is_stopped() -> None:
