@@ -1,4 +1,4 @@
-"""What the table says and what EventBridge takes, and how they fail."""
+"""The arbiter client's calls to DynamoDB and EventBridge, and their errors."""
 
 from __future__ import annotations
 
@@ -13,42 +13,44 @@ from unit.agent.test_report_fields import report
 
 
 @pytest.mark.parametrize(
-    ("answer", "kind"),
+    ("behavior", "kind"),
     [("drop", "connection"), ("hang", "timeout"), ("throttle", "throttled")],
 )
-def test_failures_are_told_apart(node: FakeNode, answer: str, kind: str) -> None:
-    node.region.behavior = answer
-    table = AwsArbiterClient(
+def test_failed_read_raises_the_matching_error_kind(
+    node: FakeNode, behavior: str, kind: str
+) -> None:
+    node.region.behavior = behavior
+    client = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
     with pytest.raises(AwsError) as caught:
-        table.get_status(consistent=False)
+        client.get_status(consistent=False)
     assert caught.value.kind == kind
     node.region.behavior = "ok"
-    status = table.get_status(consistent=True)
+    status = client.get_status(consistent=True)
     assert status is not None
     assert node.region.reads[-1]
 
 
-def test_an_unknown_cluster_is_no_failure(node: FakeNode) -> None:
+def test_status_is_none_for_an_unknown_cluster(node: FakeNode) -> None:
     node.region.cluster_exists = False
-    table = AwsArbiterClient(
+    client = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
-    assert table.get_status(consistent=False) is None
+    assert client.get_status(consistent=False) is None
 
 
-def test_a_report_arrives_as_the_contract_reads_it(node: FakeNode) -> None:
-    keyring = CredentialCache(ImdsClient(node.url), KEYS)
+def test_report_arrives_unchanged_via_eventbridge(node: FakeNode) -> None:
+    credentials = CredentialCache(ImdsClient(node.url), KEYS)
     source = f"eip-arbiter.node/arn:aws:ec2:eu-central-1:123456789012:instance/{ME}"
-    AwsArbiterClient(settings(node), keyring, AwsClock()).put_report(source, report())
+    AwsArbiterClient(settings(node), credentials, AwsClock()).put_report(source, report())
     assert node.region.reports == [report()]
 
 
-def test_an_entry_that_eventbridge_rejects_is_a_failure(node: FakeNode) -> None:
+def test_put_report_raises_when_eventbridge_rejects_the_entry(node: FakeNode) -> None:
     node.region.behavior = "reject"
-    events = AwsArbiterClient(
+    client = AwsArbiterClient(
         settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
     with pytest.raises(AwsError, match="InternalFailure"):
-        events.put_report("x", report())
+        client.put_report("x", report())

@@ -1,4 +1,4 @@
-"""The agent at boot, which Corosync and Pacemaker are ordered after, and when the machine stops."""
+"""The agent's startup and shutdown under systemd, where Corosync and Pacemaker start after it."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ UNIT = ROOT / "node_agent/systemd/eip-agent.service"
 
 
 class Systemd:
-    """The socket over which a service tells systemd how it is."""
+    """A fake of systemd's notification socket."""
 
     def __init__(self, folder: Path) -> None:
         self.path = str(folder / "notify")
-        self.told: list[str] = []
-        self._channel = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self._channel.bind(self.path)
-        self._channel.setblocking(False)
+        self.messages: list[str] = []
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self._socket.bind(self.path)
+        self._socket.setblocking(False)
 
-    def heard(self, text: str) -> int:
-        """How often something was told so far."""
+    def count(self, text: str) -> int:
+        """Return how many times the message has been received."""
         try:
             while True:
-                self.told += self._channel.recv(4096).decode().split("\n")
+                self.messages += self._socket.recv(4096).decode().split("\n")
         except BlockingIOError:
-            return self.told.count(text)
+            return self.messages.count(text)
 
 
 def start(node: FakeNode, systemd: Systemd) -> subprocess.Popen[bytes]:
@@ -51,48 +51,48 @@ def start(node: FakeNode, systemd: Systemd) -> subprocess.Popen[bytes]:
     return node.process
 
 
-def test_it_is_ready_before_the_metadata_service_answers_and_goes_on_once_it_does(
+def test_agent_is_ready_before_imds_responds_and_reports_afterward(
     node: FakeNode, tmp_path: Path
 ) -> None:
     systemd, metrics = Systemd(tmp_path), tmp_path / "eip-agent.prom"
     node.write_config(metrics_file=metrics)
     node.region.metadata_up = False
     start(node, systemd)
-    wait_until(lambda: systemd.heard("READY=1"), "it is ready")
-    wait_until(lambda: systemd.heard("WATCHDOG=1") >= 2, "the watchdog is fed while it waits")
+    wait_until(lambda: systemd.count("READY=1"), "the agent is ready")
+    wait_until(lambda: systemd.count("WATCHDOG=1") >= 2, "the agent pings the watchdog")
     assert not node.socket.exists()
-    assert not metrics.exists(), "they would say that the agent is alive"
+    assert not metrics.exists(), "metrics would suggest that the agent is alive"
     node.region.metadata_up = True
-    wait_until(lambda: node.region.reports, "it reports")
+    wait_until(lambda: node.region.reports, "the agent reports")
     wait_until(metrics.exists, "there are metrics")
-    fed = systemd.heard("WATCHDOG=1")
-    wait_until(lambda: systemd.heard("WATCHDOG=1") > fed, "and the watchdog is fed then as well")
-    assert systemd.heard("READY=1") == 1
+    pings = systemd.count("WATCHDOG=1")
+    wait_until(lambda: systemd.count("WATCHDOG=1") > pings, "the watchdog pings continue")
+    assert systemd.count("READY=1") == 1
 
 
-def test_it_can_be_stopped_while_it_waits_for_the_metadata_service(
-    node: FakeNode, tmp_path: Path
-) -> None:
+def test_agent_stops_on_sigterm_while_it_waits_for_imds(node: FakeNode, tmp_path: Path) -> None:
     systemd = Systemd(tmp_path)
     node.region.metadata_up = False
     process = start(node, systemd)
-    wait_until(lambda: systemd.heard("READY=1"), "it is ready")
+    wait_until(lambda: systemd.count("READY=1"), "the agent is ready")
     process.send_signal(signal.SIGTERM)
     assert process.wait(10) == 0
 
 
-def test_wrong_settings_end_it_before_it_is_ready(node: FakeNode, tmp_path: Path) -> None:
+def test_agent_exits_before_it_is_ready_if_settings_are_invalid(
+    node: FakeNode, tmp_path: Path
+) -> None:
     systemd = Systemd(tmp_path)
     node.write_config(bus="")
     process = start(node, systemd)
     assert process.wait(10) == os.EX_CONFIG
-    assert not systemd.heard("READY=1")
+    assert not systemd.count("READY=1")
 
 
-def test_the_unit_is_stopped_after_pacemaker_and_only_ordered_never_bound() -> None:
+def test_unit_is_ordered_before_the_cluster_stack_without_dependencies() -> None:
     lines = UNIT.read_text().splitlines()
     (before,) = [line for line in lines if line.startswith("Before=")]
     assert set(before.partition("=")[2].split()) == {"corosync.service", "pacemaker.service"}
-    bound = ("Requires=", "BindsTo=", "PartOf=", "Requisite=", "RequiredBy=")
-    assert not [line for line in lines if line.startswith(bound)]
+    dependencies = ("Requires=", "BindsTo=", "PartOf=", "Requisite=", "RequiredBy=")
+    assert not [line for line in lines if line.startswith(dependencies)]
     assert "Type=notify" in lines

@@ -1,4 +1,4 @@
-"""The function's URL as a second way: a real agent, with AWS and Pacemaker as fakes."""
+"""A real agent uses the function URL as its second transport. AWS and Pacemaker are fakes."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ def node(node: FakeNode) -> FakeNode:
     return node
 
 
-def test_calm_reports_go_by_eventbridge_alone(node: FakeNode) -> None:
+def test_first_reports_of_an_idle_agent_use_only_eventbridge(node: FakeNode) -> None:
     node.start()
-    wait_until(lambda: len(node.region.reports) > 1, "it reports")
+    wait_until(lambda: len(node.region.reports) > 1, "the agent reports")
     assert node.region.function_url_reports == []
 
 
-@pytest.mark.parametrize("dead", [("events",), ("events", "dynamodb"), ("url",)])
-def test_a_start_has_its_grant_while_another_way_is_dead(
-    node: FakeNode, dead: tuple[str, ...]
+@pytest.mark.parametrize("unreachable", [("events",), ("events", "dynamodb"), ("url",)])
+def test_start_is_granted_while_one_transport_is_unreachable(
+    node: FakeNode, unreachable: tuple[str, ...]
 ) -> None:
     node.start()
-    node.region.unreachable_services = dead
-    began = time.monotonic()
+    node.region.unreachable_services = unreachable
+    started_at = time.monotonic()
     assert node.run_action("start").returncode == 0
-    assert time.monotonic() - began < 5
+    assert time.monotonic() - started_at < 5
     assert node.region.holder == ME
 
 
-def test_a_release_arrives_while_eventbridge_is_dead(node: FakeNode) -> None:
+def test_release_arrives_while_eventbridge_is_unreachable(node: FakeNode) -> None:
     start_agent_and_resource(node)
     node.region.unreachable_services = ("events",)
     assert node.run_action("stop").returncode == 0
@@ -45,7 +45,7 @@ def test_a_release_arrives_while_eventbridge_is_dead(node: FakeNode) -> None:
     assert node.region.function_url_reports[-1].resources["eip"].state == "stopped"
 
 
-def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode) -> None:
+def test_heartbeats_use_the_url_while_eventbridge_is_unreachable(node: FakeNode) -> None:
     node.start()
     node.region.unreachable_services = ("events",)
     before = len(node.region.function_url_reports)
@@ -64,7 +64,7 @@ def test_calm_reports_go_by_the_url_while_eventbridge_takes_none(node: FakeNode)
     )
 
 
-def test_without_a_url_there_is_one_way(node: FakeNode) -> None:
+def test_start_uses_only_eventbridge_if_the_url_is_disabled(node: FakeNode) -> None:
     node.write_config(function_url="none")
     node.start()
     assert node.run_action("start").returncode == 0

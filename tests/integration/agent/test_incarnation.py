@@ -1,4 +1,4 @@
-"""Which number this agent's reports have, where clocks or the table are ahead of it."""
+"""How the agent numbers its reports if its clock is wrong or the arbiter has a higher number."""
 
 from __future__ import annotations
 
@@ -22,52 +22,52 @@ if TYPE_CHECKING:
 DAY = 86_400
 
 
-def ahead(incarnation: int, seq: int) -> Any:
+def build_status_with_report(incarnation: int, seq: int) -> Any:
     found = status(ME)
     return dataclasses.replace(
         found, nodes={**found.nodes, ME: NodeStatus("n1", (incarnation, seq))}
     )
 
 
-def test_an_agent_that_the_table_is_ahead_of_goes_on_above_it(tmp_path: Path) -> None:
+def test_incarnation_advances_past_a_higher_stored_report_number(tmp_path: Path) -> None:
     node = Node(tmp_path)
     assert node.report().incarnation == 1
-    first = node.report(arbiter__status=ahead(8, 4), arbiter__read_at=1.0)
+    first = node.report(arbiter__status=build_status_with_report(8, 4), arbiter__read_at=1.0)
     assert (first.incarnation, first.seq) == (9, 0)
     assert node.reporter.conflicting_report == "8.4"
     assert node.reporter.next_report_number == (9, 1)
-    node.report(arbiter__status=ahead(9, 0), arbiter__read_at=2.0)
-    assert node.reporter.next_report_number == (9, 1), "its own report is not ahead of it"
+    node.report(arbiter__status=build_status_with_report(9, 0), arbiter__read_at=2.0)
+    assert node.reporter.next_report_number == (9, 1), "the agent's own report is no conflict"
 
 
-def test_a_start_is_numbered_above_the_table_from_its_first_claim_on(tmp_path: Path) -> None:
+def test_next_report_number_advances_before_the_first_report(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    update_store(node.board, arbiter__status=ahead(8, 4))
+    update_store(node.store, arbiter__status=build_status_with_report(8, 4))
     assert node.reporter.next_report_number == (9, 0)
 
 
-def test_nothing_is_above_the_last_number(tmp_path: Path) -> None:
+def test_incarnation_is_unchanged_if_the_stored_incarnation_is_the_maximum(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    assert node.report(arbiter__status=ahead(MAX_COUNTER, 4)).incarnation == 1
+    assert node.report(arbiter__status=build_status_with_report(MAX_COUNTER, 4)).incarnation == 1
 
 
-def test_the_agent_and_its_doctor_say_that_the_table_was_ahead(node: FakeNode) -> None:
+def test_conflicting_report_appears_in_status_doctor_and_log(node: FakeNode) -> None:
     node.start()
-    mine = node.region.reports[-1].incarnation
-    node.region.stored_report_number = (mine + 50, 7)
-    wait_until(lambda: node.region.reports[-1].incarnation == mine + 51, "it goes on above that")
+    initial = node.region.reports[-1].incarnation
+    node.region.stored_report_number = (initial + 50, 7)
+    wait_until(lambda: node.region.reports[-1].incarnation == initial + 51, "the incarnation rises")
     node.region.stored_report_number = None
-    answer = node.status()
-    passed = f"{mine + 50}.7"
-    assert answer["conflicting_report"] == passed
-    assert passed in format_status(answer, 0)
-    (told,) = [f for f in check_agent(answer) if passed in f.message]
-    assert told.level == "warning"
+    response = node.status()
+    conflict = f"{initial + 50}.7"
+    assert response["conflicting_report"] == conflict
+    assert conflict in format_status(response, 0)
+    (finding,) = [f for f in check_agent(response) if conflict in f.message]
+    assert finding.level == "warning"
     assert "a newer report for this node" in node.log()
 
 
 @pytest.mark.parametrize("days", [-30, 30])
-def test_a_machine_clock_that_is_days_off_does_not_choose_the_incarnation(
+def test_incarnation_uses_the_imds_clock_if_the_local_clock_is_wrong(
     node: FakeNode, days: int
 ) -> None:
     node.region.clock_offset_seconds, node.region.aws_sends_date = days * DAY, False
@@ -75,7 +75,7 @@ def test_a_machine_clock_that_is_days_off_does_not_choose_the_incarnation(
     assert abs(node.region.reports[-1].incarnation - time.time() - days * DAY) < 60
 
 
-def test_without_a_date_of_the_metadata_service_awss_counts(node: FakeNode) -> None:
+def test_incarnation_uses_the_aws_clock_if_imds_sends_no_date(node: FakeNode) -> None:
     node.region.clock_offset_seconds = 30 * DAY
     node.region.metadata_sends_date = False
     node.start()

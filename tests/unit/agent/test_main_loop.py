@@ -66,10 +66,10 @@ def test_change_between_a_report_and_the_wait_is_reported_without_delay() -> Non
     fakes |= {"system": FakeSystem(), "credentials": None, "metadata": MagicMock(server_date="")}
     settings = Settings(cluster_id="web", node_name="n1")
     agent = Agent(settings, IDENTITY, Environment(**fakes))
-    board: Any = agent._store  # noqa: SLF001 - the test plays the thread that polls IMDS
-    board.changed.queued.append(lambda: update_store(board, imds__public_ips=("203.0.113.7",)))
+    store: Any = agent._store  # noqa: SLF001 - the test plays the thread that polls IMDS
+    store.changed.queued.append(lambda: update_store(store, imds__public_ips=("203.0.113.7",)))
 
     agent.report_and_wait()
 
-    assert board.peek().imds.public_ips == ("203.0.113.7",)
-    assert board.changed.slept_seconds == 0.0
+    assert store.peek().imds.public_ips == ("203.0.113.7",)
+    assert store.changed.slept_seconds == 0.0

@@ -1,4 +1,4 @@
-"""A node tells people that the arbiter is away, once, and that it is back."""
+"""The outage hook runs once when the arbiter becomes unreachable, and once when it recovers."""
 
 from __future__ import annotations
 
@@ -19,18 +19,19 @@ class Node:
         self.start()
 
     def start(self) -> None:
-        script = f"cd {self.folder} && [ ! -e broken ] && echo $EIP_EVENT $EIP_COMMAND >> told"
+        script = f"cd {self.folder} && [ ! -e broken ] && echo $EIP_EVENT $EIP_COMMAND >> events"
         settings = Settings(cluster_id="web", unreachable_command=f"sh -c '{script}'")
-        self.board = StateStore("n1", "i-1", RuntimeFiles(str(self.folder)))
-        self.away = OutageHook(self.board, settings)
+        self.store = StateStore("n1", "i-1", RuntimeFiles(str(self.folder)))
+        self.hook = OutageHook(self.store, settings)
 
-    def lasts(self, seconds: float, *, heard: bool) -> list[str]:
-        end, told = self.now + seconds, self.folder / "told"
+    def run_for(self, seconds: float, *, reachable: bool) -> list[str]:
+        """Advance the clock, and return all events that the command has logged so far."""
+        end, events = self.now + seconds, self.folder / "events"
         while self.now < end:
-            if heard:
-                update_store(self.board, arbiter__report_seen_at={"i-1": self.now})
-            self.now += self.away.step()
-        return told.read_text().splitlines() if told.exists() else []
+            if reachable:
+                update_store(self.store, arbiter__report_seen_at={"i-1": self.now})
+            self.now += self.hook.step()
+        return events.read_text().splitlines() if events.exists() else []
 
 
 @pytest.fixture
@@ -38,25 +39,25 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     return Node(tmp_path, monkeypatch)
 
 
-AWAY, BACK = "unreachable eip-agent break-glass", "reachable eip-agent status"
+OUTAGE, RECOVERY = "unreachable eip-agent break-glass", "reachable eip-agent status"
 
 
-def test_it_is_told_within_90_s_once_and_its_end_too(node: Node) -> None:
-    assert node.lasts(100, heard=True) == node.lasts(50, heard=False) == []
-    assert node.lasts(20, heard=False) == node.lasts(3_600, heard=False) == [AWAY]
-    assert node.lasts(100, heard=True) == [AWAY, BACK]
+def test_outage_is_announced_once_within_90_seconds_and_recovery_follows(node: Node) -> None:
+    assert node.run_for(100, reachable=True) == node.run_for(50, reachable=False) == []
+    assert node.run_for(20, reachable=False) == node.run_for(3_600, reachable=False) == [OUTAGE]
+    assert node.run_for(100, reachable=True) == [OUTAGE, RECOVERY]
 
 
-def test_a_command_that_fails_is_run_again(node: Node) -> None:
+def test_failed_command_is_retried(node: Node) -> None:
     (node.folder / "broken").touch()
-    assert node.lasts(100, heard=False) == []
+    assert node.run_for(100, reachable=False) == []
     (node.folder / "broken").unlink()
-    assert node.lasts(20, heard=False) == [AWAY]
+    assert node.run_for(20, reachable=False) == [OUTAGE]
 
 
-def test_an_agent_that_restarts_meanwhile_takes_no_old_report_for_the_end(node: Node) -> None:
-    node.lasts(100, heard=False)
+def test_restarted_agent_does_not_mistake_an_old_report_for_recovery(node: Node) -> None:
+    node.run_for(100, reachable=False)
     node.start()
-    node.lasts(1, heard=True)
-    assert node.lasts(100, heard=False) == [AWAY]
-    assert node.lasts(10, heard=True) == [AWAY, BACK]
+    node.run_for(1, reachable=True)
+    assert node.run_for(100, reachable=False) == [OUTAGE]
+    assert node.run_for(10, reachable=True) == [OUTAGE, RECOVERY]

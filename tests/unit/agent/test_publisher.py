@@ -1,4 +1,4 @@
-"""The newest report wins; an outage is said once and queues nothing up."""
+"""The publisher sends only the newest report, chooses its transport, and logs an outage once."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
     from eip_contract.report import NodeReport
 
 
-def test_a_report_that_is_overtaken_is_never_sent() -> None:
+def test_queued_report_is_dropped_when_a_newer_report_arrives() -> None:
     gate, sent = threading.Event(), []
 
-    def put(given: NodeReport) -> None:
-        sent.append(given.seq)
+    def put(outgoing: NodeReport) -> None:
+        sent.append(outgoing.seq)
         gate.wait(5)
 
     publisher = Publisher(put, CallStatus("publish_report"))
     publisher.start()
     publisher.offer(dataclasses.replace(report(), seq=1))
-    wait_until(lambda: sent == [1], "the first is under way")
+    wait_until(lambda: sent == [1], "the first report is being sent")
     for seq in (2, 3, 4):
         publisher.offer(dataclasses.replace(report(), seq=seq))
     assert not publisher.wait_sent(4, 0.05)
@@ -43,7 +43,7 @@ def test_a_report_that_is_overtaken_is_never_sent() -> None:
     assert sent == [1, 4]
 
 
-def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -> None:
+def test_outage_and_recovery_are_logged_once_when_error_kinds_alternate() -> None:
     lines = capture_log(format_without_details)
     errors = [
         AwsError("dns", "a"),
@@ -54,189 +54,195 @@ def test_an_outage_is_said_once_though_its_kinds_alternate_and_so_is_its_end() -
         None,
     ]
 
-    def put(_given: NodeReport) -> None:
+    def put(_outgoing: NodeReport) -> None:
         error = errors.pop(0)
         if error is not None:
             raise error
 
-    def tried(left: int) -> bool:
-        return len(errors) < left
+    def was_attempted(remaining: int) -> bool:
+        return len(errors) < remaining
 
-    outcome = CallStatus("publish_report")
-    publisher = Publisher(put, outcome)
+    call_status = CallStatus("publish_report")
+    publisher = Publisher(put, call_status)
     publisher.start()
     while errors:
-        left = len(errors)
-        publisher.offer(dataclasses.replace(report(), seq=20 - left))
-        wait_until(partial(tried, left), "it was tried")
+        remaining = len(errors)
+        publisher.offer(dataclasses.replace(report(), seq=20 - remaining))
+        wait_until(partial(was_attempted, remaining), "the send is attempted")
     assert publisher.wait_sent(5, 5)
     wait_until(lambda: publisher.sent_count == 2, "both were sent")
-    fails = "Operation failed  operation=publish_report"
-    assert lines == [fails, "Operation recovered  operation=publish_report"]
-    assert outcome.error == ""
+    failure_line = "Operation failed  operation=publish_report"
+    assert lines == [failure_line, "Operation recovered  operation=publish_report"]
+    assert call_status.error == ""
 
 
-def test_another_kind_of_failure_is_said_after_five_minutes() -> None:
+def test_different_error_kind_is_logged_after_five_minutes() -> None:
     now, lines = [1_000.0], capture_log(get_fields)
-    outcome = CallStatus("publish_report", lambda: now[0])
+    call_status = CallStatus("publish_report", lambda: now[0])
     for _ in range(86_400):
-        outcome.record_failure("connect", "a")
-        outcome.record_failure("timeout", "b")
+        call_status.record_failure("connect", "a")
+        call_status.record_failure("timeout", "b")
         now[0] += 1.0
     assert [line["reason"] for line in lines[:3]] == ["a", "b", "a"]
     assert len(lines) == 86_400 / 300
-    outcome.record_success()
-    outcome.record_failure("timeout", "b")
+    call_status.record_success()
+    call_status.record_failure("timeout", "b")
     assert lines[-2:] == [
         {"level": logging.INFO, "operation": "publish_report", "after_seconds": "86400.0"},
         {"level": logging.WARNING, "operation": "publish_report", "reason": "b"},
     ]
 
 
-def test_an_outage_of_the_metadata_service_at_the_start_is_said_once(
+def test_imds_outage_at_startup_is_logged_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     lines = capture_log()
     kinds = ["timeout", "connect"] * 10
 
-    found = Identity("i-1", "eu-central-1", "eu-central-1a", "123456789012", "aws")
+    expected = Identity("i-1", "eu-central-1", "eu-central-1a", "123456789012", "aws")
 
     def identity() -> Identity:
         if kinds:
             raise AwsError(kinds.pop(), "x")
-        return found
+        return expected
 
     monkeypatch.setattr("eip_agent.daemon.time", SimpleNamespace(sleep=lambda _seconds: None))
     metadata: Any = SimpleNamespace(identity=identity)
-    assert _wait_for_identity(metadata) is found
+    assert _wait_for_identity(metadata) is expected
     assert len(lines) == 1
 
 
-def test_the_second_way_takes_what_is_urgent_or_was_refused_and_each_report_once() -> None:
-    by_bus: list[int] = []
-    by_url: list[int] = []
+def test_function_url_sends_urgent_and_failed_reports_once() -> None:
+    via_bus: list[int] = []
+    via_url: list[int] = []
     is_down = threading.Event()
 
-    def put(given: NodeReport) -> None:
+    def put(outgoing: NodeReport) -> None:
         if is_down.is_set():
             raise AwsError("timeout", "EventBridge")
-        by_bus.append(given.seq)
+        via_bus.append(outgoing.seq)
 
-    def outcome() -> CallStatus:
+    def call_status() -> CallStatus:
         return CallStatus("publish_report")
 
-    second = Publisher(lambda given: by_url.append(given.seq), outcome())
-    publisher = Publisher(put, outcome(), second)
+    url_publisher = Publisher(lambda outgoing: via_url.append(outgoing.seq), call_status())
+    publisher = Publisher(put, call_status(), url_publisher)
     publisher.start()
-    second.start()
+    url_publisher.start()
     publisher.offer(dataclasses.replace(report(), seq=1))
     assert publisher.wait_sent(1, 5)
     publisher.offer(dataclasses.replace(report(), seq=2), urgent=True)
-    wait_until(lambda: (by_bus, by_url) == ([1, 2], [2]), "the urgent one goes both ways at first")
+    wait_until(lambda: (via_bus, via_url) == ([1, 2], [2]), "both transports send report 2")
     is_down.set()
     publisher.offer(dataclasses.replace(report(), seq=3))
-    assert publisher.wait_sent(3, 5), "what went by the other way is sent"
-    assert (by_bus, by_url, publisher.sent_count) == ([1, 2], [2, 3], 3)
+    assert publisher.wait_sent(3, 5), "a report sent via the URL counts as sent"
+    assert (via_bus, via_url, publisher.sent_count) == ([1, 2], [2, 3], 3)
     publisher.offer_to_alternate(dataclasses.replace(report(), seq=2))
     publisher.offer_to_alternate(dataclasses.replace(report(), seq=4))
-    wait_until(lambda: by_url == [2, 3, 4], "an older one is not sent again")
+    wait_until(lambda: via_url == [2, 3, 4], "an older report is not sent again")
 
 
 def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(heartbeat, "_URGENT_HEAD_START_SECONDS", 20.0)  # a busy machine is not slow
-    by_bus: list[int] = []
-    by_url: list[int] = []
+    monkeypatch.setattr(heartbeat, "_URGENT_HEAD_START_SECONDS", 20.0)  # Allow for a busy machine.
+    via_bus: list[int] = []
+    via_url: list[int] = []
     is_slow, is_down = threading.Event(), threading.Event()
-    answers = threading.Event()
+    may_respond = threading.Event()
 
-    def call(given: NodeReport) -> None:
+    def call(outgoing: NodeReport) -> None:
         if is_slow.is_set():
-            answers.wait(30)
+            may_respond.wait(30)
         if is_down.is_set():
-            raise AwsError("timeout", "the function's URL")
-        by_url.append(given.seq)
+            raise AwsError("timeout", "the function URL")
+        via_url.append(outgoing.seq)
 
-    def outcome() -> CallStatus:
+    def call_status() -> CallStatus:
         return CallStatus("publish_report")
 
-    second = Publisher(call, outcome())
-    publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)
+    url_publisher = Publisher(call, call_status())
+    publisher = Publisher(
+        lambda outgoing: via_bus.append(outgoing.seq), call_status(), url_publisher
+    )
     publisher.start()
-    second.start()
+    url_publisher.start()
 
     def claim(seq: int) -> None:
         publisher.offer(dataclasses.replace(report(), seq=seq, awaiting=("eip",)), urgent=True)
 
     claim(1)
-    wait_until(lambda: (by_bus, by_url) == ([1], [1]), "nobody knows yet whether the URL answers")
-    wait_until(lambda: second.is_healthy, "the URL answers")
+    wait_until(lambda: (via_bus, via_url) == ([1], [1]), "both transports send report 1")
+    wait_until(lambda: url_publisher.is_healthy, "the URL responds")
     claim(2)
-    wait_until(lambda: publisher.sent_count == 2, "it is sent")
+    wait_until(lambda: publisher.sent_count == 2, "report sent")
     publisher.offer(dataclasses.replace(report(), seq=3))
-    wait_until(lambda: (by_bus, by_url) == ([1, 3], [1, 2]), "the URL's answer was enough")
+    wait_until(lambda: (via_bus, via_url) == ([1, 3], [1, 2]), "only the URL sends report 2")
     monkeypatch.setattr(heartbeat, "_URGENT_HEAD_START_SECONDS", 0.01)
     is_slow.set()
     claim(4)
-    wait_until(lambda: by_bus == [1, 3, 4], "it takes too long")
+    wait_until(lambda: via_bus == [1, 3, 4], "the URL's head start expires")
     is_down.set()
-    answers.set()
-    wait_until(lambda: not second.is_healthy, "the URL fails")
+    may_respond.set()
+    wait_until(lambda: not url_publisher.is_healthy, "the URL fails")
     claim(5)
-    wait_until(lambda: by_bus == [1, 3, 4, 5], "EventBridge has to do")
+    wait_until(lambda: via_bus == [1, 3, 4, 5], "EventBridge sends report 5")
 
 
-def test_a_calm_report_does_not_wait_for_a_url_that_is_busy_with_a_move() -> None:
-    by_bus, moved = list[int](), threading.Event()
+def test_heartbeat_falls_back_to_eventbridge_when_the_url_is_busy() -> None:
+    via_bus, moved = list[int](), threading.Event()
 
-    def call(given: NodeReport) -> None:
-        if given.seq > 1:
+    def call(outgoing: NodeReport) -> None:
+        if outgoing.seq > 1:
             moved.wait(60)
 
-    second = Publisher(call, CallStatus("Calling"))
-    publisher = Publisher(lambda given: by_bus.append(given.seq), CallStatus("Putting"), second)
+    url_publisher = Publisher(call, CallStatus("Calling"))
+    publisher = Publisher(
+        lambda outgoing: via_bus.append(outgoing.seq), CallStatus("Putting"), url_publisher
+    )
     publisher.start()
-    second.start()
+    url_publisher.start()
     publisher.offer(dataclasses.replace(report(), seq=1), repeated=True)
-    wait_until(lambda: second.is_healthy and by_bus == [1], "the URL answers")
+    wait_until(lambda: url_publisher.is_healthy and via_bus == [1], "the URL responds")
     publisher.offer(dataclasses.replace(report(), seq=3), repeated=True)
-    wait_until(lambda: by_bus == [1, 3], "EventBridge takes it")
+    wait_until(lambda: via_bus == [1, 3], "EventBridge sends report 3")
     moved.set()
 
 
-def test_every_other_calm_report_goes_by_the_url_and_comes_back_if_that_fails() -> None:
-    by_bus: list[int] = []
-    by_url: list[int] = []
+def test_heartbeats_alternate_transports_and_fall_back_when_the_url_fails() -> None:
+    via_bus: list[int] = []
+    via_url: list[int] = []
     is_down = threading.Event()
 
-    def call(given: NodeReport) -> None:
+    def call(outgoing: NodeReport) -> None:
         if is_down.is_set():
-            raise AwsError("timeout", "the function's URL")
-        by_url.append(given.seq)
+            raise AwsError("timeout", "the function URL")
+        via_url.append(outgoing.seq)
 
-    def outcome() -> CallStatus:
+    def call_status() -> CallStatus:
         return CallStatus("publish_report")
 
-    second = Publisher(call, outcome())
-    publisher = Publisher(lambda given: by_bus.append(given.seq), outcome(), second)
+    url_publisher = Publisher(call, call_status())
+    publisher = Publisher(
+        lambda outgoing: via_bus.append(outgoing.seq), call_status(), url_publisher
+    )
     publisher.start()
-    second.start()
+    url_publisher.start()
 
-    def is_calm(seq: int) -> None:
+    def offer_heartbeat(seq: int) -> None:
         publisher.offer(dataclasses.replace(report(), seq=seq), repeated=True)
 
-    is_calm(1)
-    wait_until(lambda: (by_bus, by_url) == ([1], [1]), "nobody knows yet whether the URL answers")
+    offer_heartbeat(1)
+    wait_until(lambda: (via_bus, via_url) == ([1], [1]), "both transports send report 1")
     for seq in (2, 3, 4):
-        is_calm(seq)
-        wait_until(lambda: publisher.sent_count == seq, "it is sent")  # noqa: B023 - it waits here
-    assert (by_bus, by_url) == ([1, 2, 4], [1, 3])
+        offer_heartbeat(seq)
+        wait_until(lambda: publisher.sent_count == seq, "report sent")  # noqa: B023 - called here
+    assert (via_bus, via_url) == ([1, 2, 4], [1, 3])
     is_down.set()
-    is_calm(5)
-    wait_until(lambda: by_bus == [1, 2, 4, 5], "EventBridge takes what the URL did not")
-    is_calm(7)
-    wait_until(lambda: by_bus == [1, 2, 4, 5, 7], "at once, while the URL is in trouble")
+    offer_heartbeat(5)
+    wait_until(lambda: via_bus == [1, 2, 4, 5], "EventBridge sends the failed report")
+    offer_heartbeat(7)
+    wait_until(lambda: via_bus == [1, 2, 4, 5, 7], "EventBridge sends report 7")
     is_down.clear()
-    is_calm(9)
-    wait_until(lambda: second.is_healthy, "that it answers again is found in calm")
+    offer_heartbeat(9)
+    wait_until(lambda: url_publisher.is_healthy, "a heartbeat detects the URL's recovery")

@@ -1,4 +1,4 @@
-"""What a node makes of what it sees: suspects, states, claims, cadence and cause."""
+"""How a node's state determines a report's suspects, states, claims, interval and cause."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from eip_agent.report import (
     PLACEMENT_MAX_AGE_SECONDS,
     choose_report_interval,
     classify_cause,
+    extract_significant_fields,
     is_report_undelivered,
     list_health_failures,
     list_pending_claims,
 )
-from eip_agent.report import extract_significant_fields as news_of
 from eip_agent.state import (
     ClusterHistory,
     ClusterPoll,
@@ -82,26 +82,26 @@ def with_view(**changes: Any) -> ClusterView:
     return with_fields(WHOLE, **changes)
 
 
-def test_a_whole_cluster_suspects_nobody() -> None:
+def test_healthy_cluster_has_no_suspects() -> None:
     assert find_lost_peers(sight()) == frozenset()
 
 
-def test_a_link_that_is_down_suspects_its_node_while_pacemaker_still_waits() -> None:
+def test_peer_with_a_down_link_is_suspected_before_pacemaker_notices() -> None:
     assert find_lost_peers(sight(corosync__links={2: False})) == {"n2"}
 
 
-def test_a_member_lost_without_a_word_is_suspected_whatever_the_links_say() -> None:
+def test_lost_member_is_suspected_regardless_of_link_state() -> None:
     view = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
     assert find_lost_peers(sight(pacemaker=view)) == {"n2"}
     assert find_lost_peers(sight(pacemaker=view, corosync__links=None)) == {"n2"}
 
 
-def test_a_clean_leave_is_not_suspected() -> None:
+def test_peer_that_shut_down_cleanly_is_not_suspected() -> None:
     view = with_view(membership__members=("n1",), membership__shut_down=frozenset({"n2"}))
     assert find_lost_peers(sight(pacemaker=view, corosync__links={2: False})) == frozenset()
 
 
-def test_a_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> None:
+def test_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> None:
     never = sight(history__seen_nodes=frozenset({"n1"}), corosync__links={2: False})
     assert find_lost_peers(never) == frozenset()
     expected = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
@@ -109,7 +109,7 @@ def test_a_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> Non
 
 
 @pytest.mark.parametrize(
-    ("word", "role", "pacemaker", "expected"),
+    ("action", "role", "pacemaker", "expected"),
     [
         (None, "started", "online", "started"),
         (None, "started", "unknown", "unknown"),
@@ -129,44 +129,46 @@ def test_a_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> Non
         ("stopped", None, "offline", "stopped"),
     ],
 )
-def test_the_resource_agents_word_goes_before_pacemakers_view(
-    word: str | None, role: str | None, pacemaker: str, expected: str
+def test_last_action_takes_precedence_over_the_pacemaker_role(
+    action: str | None, role: str | None, pacemaker: str, expected: str
 ) -> None:
-    words = {} if word is None else {"eip": LastAction(word, 98.0)}
+    actions = {} if action is None else {"eip": LastAction(action, 98.0)}
     roles = {} if role is None else {"eip": role}
-    s = sight(last_actions=words, pacemaker=with_view(state=pacemaker), history__last_roles=roles)
-    assert get_resource_state(s, "eip") == expected
+    snapshot = sight(
+        last_actions=actions, pacemaker=with_view(state=pacemaker), history__last_roles=roles
+    )
+    assert get_resource_state(snapshot, "eip") == expected
 
 
-def test_a_failure_from_before_the_last_start_is_over() -> None:
-    """Pacemaker could not be read since: what it said then is not about this start."""
-    words, roles = {"eip": LastAction("started", 99.0)}, {"eip": "failed"}
+def test_failure_from_before_the_last_start_is_ignored() -> None:
+    """A poll from before the start contains no information about that start."""
+    actions, roles = {"eip": LastAction("started", 99.0)}, {"eip": "failed"}
     for read_at, state in ((98.9, "started"), (99.1, "failed")):
-        s = sight(last_actions=words, history__last_roles=roles, poll__read_at=read_at)
-        assert get_resource_state(s, "eip") == state
+        snapshot = sight(last_actions=actions, history__last_roles=roles, poll__read_at=read_at)
+        assert get_resource_state(snapshot, "eip") == state
 
 
-def test_pacemaker_is_believed_only_when_it_goes_on_saying_that_nothing_runs() -> None:
-    words = {"eip": LastAction("started", 50.0)}
-    assert get_resource_state(sight(last_actions=words), "eip") == "started"
+def test_started_resource_is_stopped_only_if_pacemaker_keeps_showing_it_stopped() -> None:
+    actions = {"eip": LastAction("started", 50.0)}
+    assert get_resource_state(sight(last_actions=actions), "eip") == "started"
     for since, state in ((83.0, "stopped"), (90.0, "started")):
-        s = sight(last_actions=words, history__shown_stopped_since={"eip": since})
-        assert get_resource_state(s, "eip") == state
+        snapshot = sight(last_actions=actions, history__shown_stopped_since={"eip": since})
+        assert get_resource_state(snapshot, "eip") == state
 
 
-def test_a_node_that_joins_again_still_runs_what_it_ran() -> None:
+def test_resource_stays_started_while_the_node_rejoins() -> None:
     joining = with_view(state="pending", resources__roles={"eip": "stopped"})
-    own = sight(last_actions={"eip": LastAction("started", 50.0)}, pacemaker=joining)
-    watched = sight(pacemaker=joining, history__last_roles={"eip": "started"})
-    assert get_resource_state(own, "eip") == get_resource_state(watched, "eip") == "started"
+    managed = sight(last_actions={"eip": LastAction("started", 50.0)}, pacemaker=joining)
+    observed = sight(pacemaker=joining, history__last_roles={"eip": "started"})
+    assert get_resource_state(managed, "eip") == get_resource_state(observed, "eip") == "started"
 
 
-def test_a_resource_that_ran_before_pacemaker_went_away_is_unknown() -> None:
-    gone = sight(pacemaker=with_view(state="offline"), history__last_roles={"eip": "started"})
-    assert get_resource_state(gone, "eip") == "unknown"
+def test_started_resource_is_unknown_when_pacemaker_goes_offline() -> None:
+    offline = sight(pacemaker=with_view(state="offline"), history__last_roles={"eip": "started"})
+    assert get_resource_state(offline, "eip") == "unknown"
 
 
-def test_a_claim_is_pending_until_the_status_says_that_it_is_ours() -> None:
+def test_claim_is_pending_until_this_node_is_the_holder() -> None:
     assert list_pending_claims(sight(), {"eip": "starting"}) == ("eip",)
     assert list_pending_claims(sight(), {"eip": "started"}) == ("eip",)
     assert list_pending_claims(sight(arbiter__status=status(PEER)), {"eip": "started"}) == ("eip",)
@@ -175,7 +177,7 @@ def test_a_claim_is_pending_until_the_status_says_that_it_is_ours() -> None:
     assert list_pending_claims(sight(arbiter__status=status(PEER)), {"eip": "stopped"}) == ()
 
 
-def test_what_is_watched_as_it_is_claims_nothing_that_the_holder_runs_in_sight() -> None:
+def test_observed_clone_makes_no_claim_while_a_reachable_holder_runs_it() -> None:
     both = with_view(resources__running_on={"eip": frozenset({"n1", "n2"})})
     clone = sight(arbiter__status=status(PEER), pacemaker=both)
     assert list_pending_claims(clone, {"eip": "started"}) == ()
@@ -188,14 +190,14 @@ def test_what_is_watched_as_it_is_claims_nothing_that_the_holder_runs_in_sight()
         assert list_pending_claims(with_fields(clone, **change), {"eip": "started"}) == ("eip",)
 
 
-def test_a_start_is_a_claim_whatever_pacemaker_can_be_read_to_say() -> None:
-    s = sight(last_actions={"eip": LastAction("starting", 99.0)}, pacemaker=ClusterView())
-    assert get_resource_state(s, "eip") == "starting"
-    assert list_pending_claims(s, {"eip": "starting"}) == ("eip",)
+def test_starting_resource_is_claimed_when_pacemaker_state_is_unknown() -> None:
+    snapshot = sight(last_actions={"eip": LastAction("starting", 99.0)}, pacemaker=ClusterView())
+    assert get_resource_state(snapshot, "eip") == "starting"
+    assert list_pending_claims(snapshot, {"eip": "starting"}) == ("eip",)
 
 
 @pytest.mark.parametrize(
-    ("claimed_for", "suspects", "seconds"),
+    ("claim_age", "suspects", "seconds"),
     [
         (29.9, (), 0.25),
         (30.0, (), 1.0),
@@ -204,11 +206,11 @@ def test_a_start_is_a_claim_whatever_pacemaker_can_be_read_to_say() -> None:
         (300.0, ("n2",), 1.0),
     ],
 )
-def test_a_claim_that_nothing_answers_is_repeated_ever_more_rarely(
-    claimed_for: float, suspects: tuple[str, ...], seconds: float
+def test_report_interval_grows_with_the_age_of_a_claim(
+    claim_age: float, suspects: tuple[str, ...], seconds: float
 ) -> None:
-    got = choose_report_interval(sight(), SETTINGS, frozenset(suspects), ("eip",), claimed_for)
-    assert got == seconds
+    interval = choose_report_interval(sight(), SETTINGS, frozenset(suspects), ("eip",), claim_age)
+    assert interval == seconds
 
 
 @pytest.mark.parametrize(
@@ -220,30 +222,33 @@ def test_a_claim_that_nothing_answers_is_repeated_ever_more_rarely(
         ({"pending_cleanups": frozenset()}, 10.0),
     ],
 )
-def test_a_refused_start_keeps_the_node_alert_while_the_service_runs_nowhere(
+def test_refused_start_causes_fast_reporting_while_the_resource_runs_nowhere(
     changes: dict[str, Any], seconds: float
 ) -> None:
-    s = with_fields(sight(pending_cleanups=frozenset({"eip"})), **changes)
-    assert choose_report_interval(s, SETTINGS, frozenset(), ()) == seconds
+    snapshot = with_fields(sight(pending_cleanups=frozenset({"eip"})), **changes)
+    assert choose_report_interval(snapshot, SETTINGS, frozenset(), ()) == seconds
 
 
-def test_red_health_is_told_only_by_a_view_of_now() -> None:
+def test_health_failures_are_omitted_after_a_failed_poll() -> None:
     red = sight(pacemaker=with_view(health_failures=("Pacemaker node health is red",)))
     assert list_health_failures(red) == ("Pacemaker node health is red",)
-    assert list_health_failures(with_fields(red, errors__cluster_poll="no answer")) == ()
+    assert list_health_failures(with_fields(red, errors__cluster_poll="no response")) == ()
 
 
-def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_unfit() -> None:
-    why = ("Pacemaker node health is red",)
-    asked = sight(
-        pacemaker=with_view(health_failures=why),
+def test_health_failures_are_omitted_while_pacemaker_tolerates_them() -> None:
+    failures = ("Pacemaker node health is red",)
+    tolerated = sight(
+        pacemaker=with_view(health_failures=failures),
         readiness__checked_at=99.0,
-        readiness__ignored_health_failures=why,
+        readiness__ignored_health_failures=failures,
     )
-    assert list_health_failures(asked) == ()
-    assert list_health_failures(with_fields(asked, readiness__ignored_health_failures=())) == why
-    long_ago = asked.now - PLACEMENT_MAX_AGE_SECONDS - 1
-    assert list_health_failures(with_fields(asked, readiness__checked_at=long_ago)) == why
+    assert list_health_failures(tolerated) == ()
+    assert (
+        list_health_failures(with_fields(tolerated, readiness__ignored_health_failures=()))
+        == failures
+    )
+    long_ago = tolerated.now - PLACEMENT_MAX_AGE_SECONDS - 1
+    assert list_health_failures(with_fields(tolerated, readiness__checked_at=long_ago)) == failures
 
 
 @pytest.mark.parametrize(
@@ -262,11 +267,11 @@ def test_red_health_in_spite_of_which_pacemaker_runs_the_service_makes_no_node_u
         ({"arbiter__status": status(PEER, phase="moving")}, (), (), 10.0),
     ],
 )
-def test_the_cadence_follows_the_trouble(
+def test_report_interval_depends_on_the_node_state(
     changes: dict[str, Any], suspects: tuple[str, ...], pending: tuple[str, ...], seconds: float
 ) -> None:
-    got = choose_report_interval(sight(**changes), SETTINGS, frozenset(suspects), pending)
-    assert got == seconds
+    interval = choose_report_interval(sight(**changes), SETTINGS, frozenset(suspects), pending)
+    assert interval == seconds
 
 
 def report(**changes: Any) -> NodeReport:
@@ -301,41 +306,45 @@ def report(**changes: Any) -> NodeReport:
         ({"request": RequestProgress("o1", "seen"), "awaiting": ("eip",)}, "claim"),
     ],
 )
-def test_a_report_says_the_weightiest_reason(changes: dict[str, Any], expected: str) -> None:
+def test_cause_is_the_most_important_change(changes: dict[str, Any], expected: str) -> None:
     assert classify_cause(report(), report(**changes)) == expected
-    assert (news_of(report()) != news_of(report(**changes))) == (expected != "heartbeat")
+    assert (
+        extract_significant_fields(report()) != extract_significant_fields(report(**changes))
+    ) == (expected != "heartbeat")
 
 
-def test_time_that_passes_is_no_news() -> None:
+def test_counters_and_times_are_not_significant_changes() -> None:
     later = report(
         seq=6,
         observed_at_ms=999,
         resources={"eip": ResourceState("started", 9_000)},
         suspects=(Suspect("n2", 7_000),),
     )
-    assert news_of(report(suspects=(Suspect("n2", 0),))) == news_of(later)
+    assert extract_significant_fields(
+        report(suspects=(Suspect("n2", 0),))
+    ) == extract_significant_fields(later)
 
 
 @pytest.mark.parametrize(
-    ("known", "read_at", "unheard"),
+    ("known", "read_at", "is_undelivered"),
     [((1, 4), 104.0, True), ((1, 4), 102.0, False), ((1, 5), 104.0, False), (None, 104.0, False)],
-    ids=["taken, and not in the state", "read too early", "arrived", "not of this control plane"],
+    ids=["accepted but missing", "read too early", "arrived", "unregistered instance"],
 )
-def test_a_report_that_hangs_on_its_way_is_seen_in_the_state(
-    known: tuple[int, int] | None, read_at: float, *, unheard: bool
+def test_report_is_undelivered_if_a_later_status_lacks_it(
+    known: tuple[int, int] | None, read_at: float, *, is_undelivered: bool
 ) -> None:
     last = {PEER: (1, 1)} if known is None else {ME: known}
-    s = sight(arbiter__status=with_reports(status(), last), arbiter__read_at=read_at)
-    assert is_report_undelivered(s, report(), accepted_at=100.0) is unheard
+    snapshot = sight(arbiter__status=with_reports(status(), last), arbiter__read_at=read_at)
+    assert is_report_undelivered(snapshot, report(), accepted_at=100.0) is is_undelivered
 
 
-def test_an_old_view_does_not_say_that_a_resource_is_stopped() -> None:
-    """Pacemaker may have started it since, and `stopped` would give its address away."""
+def test_stopped_resource_is_unknown_after_a_failed_poll() -> None:
+    """Pacemaker may have started the resource since, and `stopped` would release its IP."""
     assert get_resource_state(sight(), "eip") == "stopped"
     assert get_resource_state(sight(errors__cluster_poll="crm_mon hangs"), "eip") == "unknown"
 
 
-def test_an_address_whose_service_has_failed_behind_a_cut_is_given_up_once() -> None:
+def test_resource_is_failed_when_its_group_fails_during_a_partition() -> None:
     view = with_view(
         resources__top_level={"eip": "web"},
         resources__failed_groups=frozenset({"web"}),
@@ -347,11 +356,11 @@ def test_an_address_whose_service_has_failed_behind_a_cut_is_given_up_once() -> 
         history__fully_started_at={"eip": 20.0},
     )
     assert get_resource_state(down, "eip") == "failed"
-    less: list[dict[str, Any]] = [
-        {"history__fully_started_at": {"eip": 5.0}},  # it has not served since it came
+    counterexamples: list[dict[str, Any]] = [
+        {"history__fully_started_at": {"eip": 5.0}},  # The group has not run since this start.
         {"pacemaker": dataclasses.replace(view, is_in_transition=True)},
         {"pacemaker": with_fields(view, membership__lost=frozenset())},
-        {"errors__cluster_poll": "no answer"},
+        {"errors__cluster_poll": "no response"},
     ]
-    for changes in less:
+    for changes in counterexamples:
         assert get_resource_state(with_fields(down, **changes), "eip") == "started"

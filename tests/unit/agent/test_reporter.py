@@ -1,4 +1,4 @@
-"""What a report has room for, and what the last one promises."""
+"""The reporter's size limits, report intervals and state ages."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-class Sent:
-    """Takes the place of the publisher."""
+class FakePublisher:
+    """Records reports instead of sending them."""
 
     def __init__(self) -> None:
         self.reports: list[NodeReport] = []
@@ -39,26 +39,26 @@ class Sent:
 
 
 class Node:
-    """A board and the shipped reporter in front of it."""
+    """A state store and a real reporter with a fake publisher."""
 
     def __init__(self, folder: Path) -> None:
-        self.sent = Sent()
+        self.publisher = FakePublisher()
         self.settings = Settings(cluster_id="classic", node_name="n1", report_seconds=7.0)
-        self.board = StateStore("n1", ME, RuntimeFiles(str(folder)))
+        self.store = StateStore("n1", ME, RuntimeFiles(str(folder)))
         self.reporter = Reporter(
-            self.board,
+            self.store,
             self.settings,
             identity=Identity(ME, "eu-central-1", "eu-central-1a", "123456789012", "aws"),
             incarnation=1,
-            publisher=self.sent,  # type: ignore[arg-type]
+            publisher=self.publisher,  # type: ignore[arg-type]
             get_request_progress=lambda: None,
         )
 
-    def report(self, **facts: Any) -> NodeReport:
-        """The report of what is known now, as the control plane reads it."""
-        update_store(self.board, **facts)
+    def report(self, **changes: Any) -> NodeReport:
+        """Update the store, run the reporter, and return the last report as the arbiter sees it."""
+        update_store(self.store, **changes)
         self.reporter.tick()
-        return parse_report(self.sent.reports[-1].to_detail())
+        return parse_report(self.publisher.reports[-1].to_detail())
 
 
 @pytest.fixture
@@ -66,18 +66,18 @@ def node(tmp_path: Path) -> Node:
     return Node(tmp_path)
 
 
-def test_of_many_addresses_the_clusters_own_are_told_first(node: Node) -> None:
-    many = tuple(f"198.51.100.{number}" for number in range(10, 40))
-    told = node.report(
-        imds__public_ips=(*many, "203.0.113.7"), arbiter__status=status(ME)
+def test_truncated_ip_list_starts_with_the_floating_ips(node: Node) -> None:
+    other_ips = tuple(f"198.51.100.{number}" for number in range(10, 40))
+    reported = node.report(
+        imds__public_ips=(*other_ips, "203.0.113.7"), arbiter__status=status(ME)
     ).public_ips
-    assert told is not None
-    assert len(told) == MAX_PUBLIC_IPS
-    assert told[0] == "203.0.113.7"
-    assert set(told[1:]) <= set(many)
+    assert reported is not None
+    assert len(reported) == MAX_PUBLIC_IPS
+    assert reported[0] == "203.0.113.7"
+    assert set(reported[1:]) <= set(other_ips)
 
 
-def test_of_many_members_this_node_is_told_first(node: Node) -> None:
+def test_truncated_member_list_starts_with_this_node(node: Node) -> None:
     names = (*(f"a{number}" for number in range(MAX_NODES)), "n1")
     view = with_view(
         membership__members=names, membership__node_ids={name: i for i, name in enumerate(names, 1)}
@@ -87,24 +87,24 @@ def test_of_many_members_this_node_is_told_first(node: Node) -> None:
     assert members[0] == "n1"
 
 
-def test_the_last_report_promises_nothing_sooner_than_a_calm_one(node: Node) -> None:
+def test_shutdown_report_announces_the_steady_state_interval(node: Node) -> None:
     claims = node.report(last_actions={"eip": LastAction("starting", 1.0)})
     assert claims.next_report_within_ms < 1_000
     node.reporter.shut_down()
-    last = node.sent.reports[-1]
+    last = node.publisher.reports[-1]
     assert (last.cause, last.next_report_within_ms) == ("shutdown", 7_000)
 
 
-def test_a_claim_is_urgent_again_when_it_meets_another_holder_or_a_loss(
+def test_claim_interval_resets_when_the_holder_changes_or_a_peer_is_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = [1_000.0]
     monkeypatch.setattr("time.monotonic", lambda: now[0])
     node = Node(tmp_path)
-    words = {"eip": LastAction("started", 1_000.0)}
-    claims: dict[str, Any] = {"last_actions": words, "pacemaker": with_view()}
-    promises = []
-    for after, facts in (
+    actions = {"eip": LastAction("started", 1_000.0)}
+    claims: dict[str, Any] = {"last_actions": actions, "pacemaker": with_view()}
+    intervals_ms = []
+    for elapsed, changes in (
         (0.0, {}),
         (30.0, {}),
         (300.0, {}),
@@ -112,23 +112,23 @@ def test_a_claim_is_urgent_again_when_it_meets_another_holder_or_a_loss(
         (40.0, {}),
         (1.0, {"corosync__links": {2: False}, "history__seen_nodes": frozenset({"n2"})}),
     ):
-        now[0] += after
-        claims |= facts
-        promises.append(node.report(**claims).next_report_within_ms)
-    assert promises == [250, 1_000, 7_000, 250, 1_000, 250]
+        now[0] += elapsed
+        claims |= changes
+        intervals_ms.append(node.report(**claims).next_report_within_ms)
+    assert intervals_ms == [250, 1_000, 7_000, 250, 1_000, 250]
 
 
-def test_a_start_is_without_a_view_only_since_pacemaker_cannot_be_read(
+def test_age_of_a_start_resets_when_pacemaker_state_becomes_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The control plane counts from there for how long this node has not claimed."""
+    """The arbiter uses this age to decide how long it still trusts the claim."""
     now = [1_000.0]
     monkeypatch.setattr("time.monotonic", lambda: now[0])
     node = Node(tmp_path)
-    lasts = []
-    for after, state in ((0.0, "online"), (30.0, "online"), (0.5, "unknown"), (2.0, "unknown")):
-        now[0] += after
+    ages_ms = []
+    for elapsed, state in ((0.0, "online"), (30.0, "online"), (0.5, "unknown"), (2.0, "unknown")):
+        now[0] += elapsed
         view = with_view(state=state)
         report = node.report(last_actions={"eip": LastAction("starting", 1_000.0)}, pacemaker=view)
-        lasts.append(report.resources["eip"].for_ms)
-    assert lasts == [0, 30_000, 0, 2_000]
+        ages_ms.append(report.resources["eip"].for_ms)
+    assert ages_ms == [0, 30_000, 0, 2_000]

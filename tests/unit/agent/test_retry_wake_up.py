@@ -12,7 +12,7 @@ from support.agent.fake_node import ME
 
 @pytest.mark.parametrize("route", ["eventbridge_calls", "function_url_calls"])
 def test_waiting_thread_wakes_when_a_report_cannot_be_sent(tmp_path: Path, route: str) -> None:
-    board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
-    with board.changed:
-        threading.Thread(target=getattr(board, route).record_failure, args=("timeout", "x")).start()
-        assert board.changed.wait(15)
+    store = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
+    with store.changed:
+        threading.Thread(target=getattr(store, route).record_failure, args=("timeout", "x")).start()
+        assert store.changed.wait(15)
