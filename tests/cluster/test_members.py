@@ -101,4 +101,4 @@ def test_a_start_that_nobody_hears_makes_way_for_the_third_node(place: Place) ->
     cluster.cut_aws(second)
     cluster.power_off(active)
     cluster.wait_started("eip", third, seconds=START_TIMEOUT_SECONDS - 5)
-    assert "did not answer in time" in cluster.run(third, ["crm_mon", "-1"]).stdout
+    assert "did not respond in time" in cluster.run(third, ["crm_mon", "-1"]).stdout

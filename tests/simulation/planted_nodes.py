@@ -59,7 +59,7 @@ def terms_of_before_an_outage_count() -> list[Patch]:
 @mutant
 def any_grant_serves_without_its_address() -> list[Patch]:
     """A start goes by a grant that was read long ago, while another node may have a newer one."""
-    return [(ownership, "JUST_READ_SECONDS", 3600.0)]
+    return [(ownership, "FRESH_STATUS_SECONDS", 3600.0)]
 
 
 @mutant

@@ -1,12 +1,12 @@
-"""The control socket, used by the resource agent, the alert agent and the tools.
+"""The agent's Unix socket, used by the resource agent, the alert agent and the tools.
 
-Error responses of the agent's socket.
+A client sends one line of JSON and receives one line of JSON, and then the connection is closed. A
+request names its operation in `op`, and every response has an `outcome`. `ControlServer` accepts
+connections and authorizes clients by the credentials that the kernel reports. `RequestHandler` runs
+the operations.
 
-The local socket: one JSON line in, one JSON line out, then the connection ends.
-
-Who may ask is decided by the kernel's word on the peer. What is asked is answered by the agent.
-
-What is asked over the socket: by the resource agent, the alert agent and the command line.
+The requests and responses of the resource agent are a stable format, because an upgrade restarts
+the agent while resources are running.
 """
 
 from __future__ import annotations
@@ -44,6 +44,26 @@ logger = Logger(__name__)
 # tools may query an agent that still runs the old code, and must not misread its response.
 STATUS_SCHEMA_VERSION = 1
 
+# These limits keep a faulty client from exhausting the agent's memory or threads.
+_MAX_REQUEST_BYTES = 4096
+_MAX_CONNECTIONS = 32
+# How long a client may take to send its whole request, and again to receive the response.
+_CLIENT_TIMEOUT_SECONDS = 2.0
+# How long a new connection waits for a slot if `_MAX_CONNECTIONS` are already open.
+_SLOT_TIMEOUT_SECONDS = 0.2
+# The delay between attempts to create the socket.
+_LISTEN_RETRY_SECONDS = 1.0
+# How long a start waits for its IP if the request has no timeout, and the most it may request.
+_DEFAULT_START_SECONDS = 18.0
+_MAX_START_SECONDS = 600.0
+# A socket option of Linux 4.13 and later, for which Python has no constant.
+_SO_PEERGROUPS = 59
+# Python's getsockopt() returns at most 1,024 bytes, and a group ID takes four.
+_MAX_GROUPS = 256
+
+ConnectionCheck = Callable[[], bool]
+Handler = Callable[[Mapping[str, Any], ConnectionCheck], Mapping[str, Any]]
+
 
 class RequestError(str, Enum):
     """The `error_code` of a response whose `outcome` is `error`."""
@@ -60,33 +80,22 @@ def build_error_response(code: RequestError, message: str) -> dict[str, str]:
     return {"outcome": "error", "error_code": code.value, "reason": message}
 
 
-_MAX_LINE = 4096
-_ASK_SECONDS = 2.0  # for the whole question, and as long for the answer to be taken
-_MAX_CONNECTIONS = 32
-_SLOT_SECONDS = 0.2
-_LISTEN_AGAIN_SECONDS = 1.0
-_SO_PEERGROUPS = 59  # Linux 4.13 and later; Python has no name for it
-_MAX_GROUPS = 256  # as many as Python reads at once
-
-ConnectionCheck = Callable[[], bool]
-Handler = Callable[[Mapping[str, Any], ConnectionCheck], Mapping[str, Any]]
-
-
 class ControlServer(threading.Thread):
-    """Listens on a unix socket and answers each connection in a thread of its own."""
+    """Listens on a Unix socket and serves each connection in a separate thread."""
 
     def __init__(self, path: str, handle: Handler) -> None:
         super().__init__(name="server", daemon=True)
-        self._reply_to = handle
+        self._handler = handle
         self._slots = threading.BoundedSemaphore(_MAX_CONNECTIONS)
-        self._asking: dict[socket.socket, None] = {}
-        self._uids, self._gids = _allowed()
+        # An ordered set of the connections whose request has not arrived yet, oldest first.
+        self._awaiting_request: dict[socket.socket, None] = {}
+        self._uids, self._gids = _get_allowed_ids()
         self.listening = CallStatus("listen_on_socket", path=path)
         self._path = path
         self._listener = self._listen()
 
     def _listen(self) -> socket.socket | None:
-        """The socket that others connect to, or None where there can be none now."""
+        """Create the listening socket, or record the error and return None."""
         listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
             os.makedirs(os.path.dirname(self._path), exist_ok=True)
@@ -104,65 +113,71 @@ class ControlServer(threading.Thread):
         return listener
 
     def run(self) -> None:
-        """The thread; while there can be no socket, the node reports all the same."""
+        """Accept connections forever.
+
+        If the socket cannot be created, keep trying. The agent's other threads continue to run.
+        """
         while self._listener is None:
-            time.sleep(_LISTEN_AGAIN_SECONDS)
+            time.sleep(_LISTEN_RETRY_SECONDS)
             self._listener = self._listen()
         while True:
             connection, _ = self._listener.accept()
-            if self._slots.acquire(blocking=False) or self._make_room():
-                self._asking[connection] = None
+            if self._slots.acquire(blocking=False) or self._evict_idle_client():
+                self._awaiting_request[connection] = None
                 threading.Thread(target=self._serve, args=(connection,), daemon=True).start()
             else:
                 connection.close()
 
-    def _make_room(self) -> bool:
-        """Gets a slot from whoever has been asking for longest: a question is sent at once."""
-        for slow in list(self._asking)[:1]:
+    def _evict_idle_client(self) -> bool:
+        """Disconnect the oldest client that has not sent its request, and try to take its slot.
+
+        Working clients send their request immediately. Return True if a slot was acquired.
+        """
+        for oldest in list(self._awaiting_request)[:1]:
             with contextlib.suppress(OSError):
-                slow.shutdown(socket.SHUT_RDWR)
-        return self._slots.acquire(timeout=_SLOT_SECONDS)
+                oldest.shutdown(socket.SHUT_RDWR)
+        return self._slots.acquire(timeout=_SLOT_TIMEOUT_SECONDS)
 
     def _serve(self, connection: socket.socket) -> None:
         try:
             with connection:
-                connection.settimeout(_ASK_SECONDS)
-                reply = self._answer(connection)
-                connection.sendall(json.dumps(reply, separators=(",", ":")).encode() + b"\n")
+                connection.settimeout(_CLIENT_TIMEOUT_SECONDS)
+                response = self._process_request(connection)
+                connection.sendall(json.dumps(response, separators=(",", ":")).encode() + b"\n")
         except OSError:
-            pass  # the asker went away; what it asked for is done or given up
+            pass  # The client has disconnected or timed out, so it cannot receive a response.
         finally:
-            self._asking.pop(connection, None)
+            self._awaiting_request.pop(connection, None)
             self._slots.release()
 
-    def _answer(self, connection: socket.socket) -> Mapping[str, Any]:
-        if not self._may_ask(connection):
-            message = "only root and the cluster's users may ask"
+    def _process_request(self, connection: socket.socket) -> Mapping[str, Any]:
+        if not self._is_authorized(connection):
+            message = "permission denied: run as root, hacluster or a member of haclient"
             return build_error_response(RequestError.PERMISSION_DENIED, message)
-        line = read_until(b"\n", connection, _ASK_SECONDS, _MAX_LINE)
-        connection.settimeout(_ASK_SECONDS)
-        self._asking.pop(connection, None)
+        line = read_until(b"\n", connection, _CLIENT_TIMEOUT_SECONDS, _MAX_REQUEST_BYTES)
+        connection.settimeout(_CLIENT_TIMEOUT_SECONDS)
+        self._awaiting_request.pop(connection, None)
         try:
             request = parse_json_object(line)
         except ValueError:
             message = "the request is not one line of JSON"
             return build_error_response(RequestError.MALFORMED_REQUEST, message)
         try:
-            return self._reply_to(request, lambda: not _hung_up(connection))
-        except Exception as error:  # noqa: BLE001 - whoever asks gets an answer, whatever fails here
+            return self._handler(request, lambda: not _is_disconnected(connection))
+        except Exception as error:  # noqa: BLE001 - the client must get a response after any error
             reason = f"{type(error).__name__}: {error}"[:200]
             logger.error(  # noqa: TRY400 - one line per request, without a traceback
                 "Internal error while handling a request", action=request.get("op"), reason=reason
             )
             return build_error_response(RequestError.INTERNAL_ERROR, reason)
 
-    def _may_ask(self, connection: socket.socket) -> bool:
+    def _is_authorized(self, connection: socket.socket) -> bool:
         _, uid, gid = get_peer_credentials(connection)
-        return uid in self._uids or not self._gids.isdisjoint({gid, *_groups(connection)})
+        return uid in self._uids or not self._gids.isdisjoint({gid, *_get_peer_groups(connection)})
 
 
-def _groups(connection: socket.socket) -> tuple[int, ...]:
-    """The peer's supplementary groups by the kernel's word; none where it does not tell."""
+def _get_peer_groups(connection: socket.socket) -> tuple[int, ...]:
+    """Return the client's supplementary group IDs, or () if the kernel does not provide them."""
     try:
         raw = connection.getsockopt(socket.SOL_SOCKET, _SO_PEERGROUPS, _MAX_GROUPS * 4)
     except OSError:
@@ -170,7 +185,7 @@ def _groups(connection: socket.socket) -> tuple[int, ...]:
     return struct.unpack(f"{len(raw) // 4}I", raw)
 
 
-def _hung_up(connection: socket.socket) -> bool:
+def _is_disconnected(connection: socket.socket) -> bool:
     readable, _, _ = select.select([connection], [], [], 0)
     try:
         return bool(readable) and not connection.recv(1, socket.MSG_PEEK)
@@ -178,21 +193,19 @@ def _hung_up(connection: socket.socket) -> bool:
         return True
 
 
-def _allowed() -> tuple[frozenset[int], frozenset[int]]:
+def _get_allowed_ids() -> tuple[frozenset[int], frozenset[int]]:
+    """Return the user IDs and the group IDs that may use the socket."""
     uids, gids = {0, os.getuid()}, set()
     try:
         uids.add(pwd.getpwnam("hacluster").pw_uid)
         gids.add(grp.getgrnam("haclient").gr_gid)
     except KeyError:
-        pass  # no Pacemaker is installed: only root and our own user ask
+        pass  # Without Pacemaker, only root and the agent's own user are allowed.
     return frozenset(uids), frozenset(gids)
 
 
-_DEFAULT_START_SECONDS, _LONGEST_START_SECONDS = 18.0, 600.0
-
-
 class RequestHandler:
-    """Answers requests; each runs in a thread of its own."""
+    """Runs the operations of the control socket. Requests may be handled concurrently."""
 
     def __init__(
         self,
@@ -208,30 +221,40 @@ class RequestHandler:
         self._reporter, self._publisher = reporter, publisher
         self._resources, self._source = resources, source
 
-    def handle(self, request: Mapping[str, Any], alive: ConnectionCheck) -> Mapping[str, Any]:
-        """Answers one request; `alive` tells whether the asker still waits."""
+    def handle(
+        self, request: Mapping[str, Any], is_connected: ConnectionCheck
+    ) -> Mapping[str, Any]:
+        """Run one request and return its response.
+
+        `alert` triggers a poll of the cluster, `status` describes the agent, and `moved` confirms
+        that an operator has moved the routes of overlay IPs. The other operations come from the
+        resource agent and require a `resource`. `is_connected` returns False once the client has
+        disconnected.
+        """
         operation, resource = request.get("op"), request.get("resource")
         if operation == "alert":
             self._store.cluster_wake.set()
             return {"outcome": "ok"}
         if operation == "status":
-            return self._describe()
+            return self._build_status()
         if operation == "moved":
             return {"outcome": "ok", "resources": self._resources.confirm_routes_moved()}
         if operation not in ("start", "stop", "monitor", "recall"):
-            return build_error_response(RequestError.UNKNOWN_OPERATION, "no such operation")
+            return build_error_response(RequestError.UNKNOWN_OPERATION, "unknown operation")
         if not isinstance(resource, str) or resource not in self._settings.resources:
-            known = ", ".join(self._settings.resources)
-            text = f"the agent watches {known}, not {resource!a}: see `resources` in its settings"
-            return build_error_response(RequestError.UNKNOWN_RESOURCE, text)
-        return self._run_action(resource, request, alive)
+            configured = ", ".join(self._settings.resources)
+            message = (
+                f"{resource!a} is not listed under `resources` in eip-agent.conf ({configured})"
+            )
+            return build_error_response(RequestError.UNKNOWN_RESOURCE, message)
+        return self._run_action(resource, request, is_connected)
 
     def _run_action(
         self, resource: str, request: Mapping[str, Any], is_connected: ConnectionCheck
     ) -> Mapping[str, Any]:
         """Pass an action of the resource agent to the state machine, and build the response."""
         if request["op"] == "start":
-            timeout_seconds = _seconds(request.get("timeout_ms"))
+            timeout_seconds = _parse_start_timeout(request.get("timeout_ms"))
             return self._format_decision(
                 self._resources.start(resource, timeout_seconds, is_connected)
             )
@@ -246,37 +269,43 @@ class RequestHandler:
         )
         return {"outcome": "stopped"} if decision is None else self._format_decision(decision)
 
-    def _format_decision(self, verdict: Decision) -> dict[str, Any]:
-        """A verdict, and what the resource agent needs to judge for itself while this is away."""
+    def _format_decision(self, decision: Decision) -> dict[str, Any]:
+        """Build the response to a start or a monitor.
+
+        The response includes the data that the resource agent needs to monitor the IP by itself
+        while the agent is unavailable.
+        """
         lag_seconds = self._settings.metadata_lag_seconds
         return {
-            "outcome": verdict.outcome,
-            "reason": verdict.reason,
-            "term": verdict.term,
-            "public_ip": verdict.public_ip,
-            "table_id": verdict.table_id,
-            "unread": verdict.unconfirmed,
+            "outcome": decision.outcome,
+            "reason": decision.reason,
+            "term": decision.term,
+            "public_ip": decision.public_ip,
+            "table_id": decision.table_id,
+            "unread": decision.unconfirmed,  # The stable protocol's name for `unconfirmed`.
             "metadata_lag_seconds": lag_seconds,
         }
 
-    def _taken(self, now: float) -> Mapping[str, Any] | None:
-        """What AWS took last: that is what this node has said."""
+    def _format_last_sent(self, now: float) -> Mapping[str, Any] | None:
+        """Describe the last report that AWS accepted, or return None if there is none."""
         if self._publisher.last_sent is None:
             return None
-        report, at = self._publisher.last_sent
+        report, sent_at = self._publisher.last_sent
         return {
             "incarnation": report.incarnation,
             "seq": report.seq,
             "cause": report.cause,
-            "age_seconds": round(max(0.0, now - at), 1),
+            "age_seconds": round(max(0.0, now - sent_at), 1),
         }
 
-    def _describe(self) -> Mapping[str, Any]:
-        """Everything that an operator may want to see."""
+    def _build_status(self) -> Mapping[str, Any]:
+        """Build the response that `eip-agent status --json` prints."""
         snapshot = self._store.snapshot()
-        last, store = self._reporter.last_report, self._store
+        last_report, store = self._reporter.last_report, self._store
         status = snapshot.arbiter.status
-        second = (store.function_url_calls.error or "ok") if self._publisher.alternate else "none"
+        function_url_status = (
+            (store.function_url_calls.error or "ok") if self._publisher.alternate else "none"
+        )
         calls = {
             "eventbridge": store.eventbridge_calls,
             "function_url": store.function_url_calls,
@@ -291,15 +320,15 @@ class RequestHandler:
             "outcome": "ok",
             "schema_version": STATUS_SCHEMA_VERSION,
             "version": __version__,
-            "report": None if last is None else last.to_detail(),
+            "report": None if last_report is None else last_report.to_detail(),
             "reports_sent": self._publisher.sent_count,
             "conflicting_report": self._reporter.conflicting_report,
-            "last_sent": self._taken(snapshot.now),
+            "last_sent": self._format_last_sent(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
             "publishing": snapshot.errors.publish or "ok",
             "transports": {
                 "eventbridge": store.eventbridge_calls.error or "ok",
-                "function_url": second,
+                "function_url": function_url_status,
             },
             "cluster_polls": snapshot.errors.cluster_poll or "ok",
             "state_reads": snapshot.errors.status_read or "ok",
@@ -313,51 +342,57 @@ class RequestHandler:
                 "state_reads": store.status_reads.failing_seconds,
                 "metadata": store.imds_reads.failing_seconds,
                 "credentials": store.credential_refreshes.failing_seconds,
-                "unregistered": _lasts(snapshot, snapshot.arbiter.unregistered_since),
+                "unregistered": _get_age_seconds(snapshot, snapshot.arbiter.unregistered_since),
             },
-            "status_age_seconds": _lasts(snapshot, snapshot.arbiter.read_at),
+            "status_age_seconds": _get_age_seconds(snapshot, snapshot.arbiter.read_at),
             "addresses": {
                 name: _format_address(address)
                 for name, address in (status.addresses if status else {}).items()
             },
-            "node_names": {i: n.name for i, n in status.nodes.items() if n.name} if status else {},
+            "node_names": {
+                instance_id: node.name
+                for instance_id, node in (status.nodes if status else {}).items()
+                if node.name
+            },
             "interface_problems": {
-                name: lacks
+                name: problem
                 for name in self._settings.resources
-                if status and (lacks := status.interface_problem(snapshot.instance_id, name))
+                if status and (problem := status.interface_problem(snapshot.instance_id, name))
             },
             "endangered_ip": status.node(snapshot.instance_id).endangered_ip if status else "",
             "links": snapshot.corosync.links,
             "last_actions": {
-                name: _format_last_action(word) for name, word in snapshot.last_actions.items()
+                name: _format_last_action(action) for name, action in snapshot.last_actions.items()
             },
             "refused_starts": self._source.list_pending_cleanups(),
             "failing_checks": self._source.list_failing_checks(),
         }
 
 
-def _lasts(snapshot: NodeState, since: float | None) -> float | None:
+def _get_age_seconds(snapshot: NodeState, since: float | None) -> float | None:
+    """Return the seconds since a monotonic time, or None if that time is not set."""
     return None if since is None or since == NEVER else round(snapshot.now - since, 1)
 
 
-def _seconds(timeout_ms: Any) -> float:
+def _parse_start_timeout(timeout_ms: Any) -> float:
+    """Convert a request's `timeout_ms` to seconds, using the default if it is invalid."""
     if isinstance(timeout_ms, (int, float)) and timeout_ms > 0:
-        return min(timeout_ms / 1000, _LONGEST_START_SECONDS)
+        return min(timeout_ms / 1000, _MAX_START_SECONDS)
     return _DEFAULT_START_SECONDS
 
 
-def _format_last_action(word: LastAction) -> dict[str, Any]:
+def _format_last_action(action: LastAction) -> dict[str, Any]:
     """Return the resource agent's last action for `status --json`."""
     return {
-        "address": word.public_ip,
-        "state": word.state,
-        "recorded_at": word.recorded_at,
-        "claim": word.claim,
-        "term": word.term,
-        "table_id": word.table_id,
-        "granted_at": word.granted_at,
-        "unconfirmed": word.unconfirmed,
-        "loss_reason": word.loss_reason,
+        "address": action.public_ip,
+        "state": action.state,
+        "recorded_at": action.recorded_at,
+        "claim": action.claim,
+        "term": action.term,
+        "table_id": action.table_id,
+        "granted_at": action.granted_at,
+        "unconfirmed": action.unconfirmed,
+        "loss_reason": action.loss_reason,
     }
 
 

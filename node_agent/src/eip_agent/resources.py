@@ -10,8 +10,12 @@ A resource's state is its `LastAction` in the store. Only this module changes th
     none     -> started    A monitor action reports a resource that the agent has no record of.
     any      -> stopped    A stop action runs, or ran while the agent was unavailable.
 
-`eip_agent.ownership` makes the decisions. They rest on the arbiter's status and on the public IP
-addresses that `ImdsPoller` reads from the instance metadata service (IMDS).
+The arbiter is the service on AWS that grants each floating IP to one node, the holder. A start
+action sends a claim (a request for the IP) in this node's reports, and waits until the arbiter's
+status shows the reply. A monitor action checks that no other node has been granted the IP since.
+
+`eip_agent.ownership` makes both decisions, based on that status and on the public IP addresses
+that `ImdsPoller` reads from the instance metadata service (IMDS).
 """
 
 from __future__ import annotations
@@ -44,11 +48,16 @@ from eip_agent.state import (
 
 logger = Logger(__name__)
 
+# How long IMDS is polled at the fast interval after a grant, because IMDS lags behind EC2.
 _FRESH_GRANT_SECONDS = 30.0
-_RELEASE_SECONDS = 0.3
-_LOOK_AGAIN_SECONDS = 1.0
-_OVERTAKEN = Decision("refused", "another operation took this start's place")
-"""A stop came in meanwhile, or another start: its word is the last one."""
+# How long a stop waits for its report to be sent. An AWS outage must not delay the stop.
+_STOP_REPORT_TIMEOUT_SECONDS = 0.3
+# How long a monitor waits for a new status before it decides without one.
+_STATUS_REFRESH_TIMEOUT_SECONDS = 1.0
+# How often a pending start checks its timeouts and the resource agent's connection.
+_START_POLL_SECONDS = 0.25
+# The result of a pending start if a stop or another start arrives. The later action wins.
+_SUPERSEDED = Decision("refused", "a later action superseded this start")
 
 
 class ResourceStateMachine:
@@ -67,7 +76,8 @@ class ResourceStateMachine:
         self._store, self._settings = store, settings
         self._system = store.system
         self._reporter, self._on_failure = reporter, on_failure
-        self._made_way: dict[str, float] = {}
+        # By resource: the value of `acknowledged_at` in `_await_grant` when a start last yielded.
+        self._acknowledged_at_last_yield: dict[str, float] = {}
 
     def start(
         self, resource: str, timeout_seconds: float, is_connected: Callable[[], bool]
@@ -77,30 +87,35 @@ class ResourceStateMachine:
         The wait ends early if `is_connected` reports that the resource agent has disconnected.
         """
         with self._store.changed:
-            began = self._system.monotonic()
+            started_at = self._system.monotonic()
             self._store.runtime_files.clear_flag("released", resource)
-            word = LastAction("starting", began, claim=self._reporter.next_report_number)
-            self._store.set_last_action(resource, word)
+            action = LastAction("starting", started_at, claim=self._reporter.next_report_number)
+            self._store.set_last_action(resource, action)
             self._reporter.tick()
         self._store.status_wake.set()
         self._store.cluster_wake.set()
         self._store.metadata_wake.set()
-        verdict = self._await_grant(resource, word, began + timeout_seconds, is_connected)
+        decision = self._await_grant(resource, action, started_at + timeout_seconds, is_connected)
         with self._store.changed:
             now = self._system.monotonic()
-            if self._store.snapshot().last_actions.get(resource) is not word:
-                verdict = _OVERTAKEN
-            granted = verdict.outcome == "granted"
+            if self._store.snapshot().last_actions.get(resource) is not action:
+                decision = _SUPERSEDED
+            granted = decision.outcome == "granted"
             if granted:
-                grant = verdict.term, verdict.public_ip, verdict.table_id
-                word = LastAction(
-                    "started", now, word.claim, *grant, unconfirmed=verdict.unconfirmed
+                action = LastAction(
+                    "started",
+                    now,
+                    claim=action.claim,
+                    term=decision.term,
+                    public_ip=decision.public_ip,
+                    table_id=decision.table_id,
+                    unconfirmed=decision.unconfirmed,
                 )
-                self._store.set_last_action(resource, word)
+                self._store.set_last_action(resource, action)
             else:
-                # Pacemaker remembers it as failed in either case, by our answer or by its time-out.
+                # Pacemaker records a failure even for a superseded start, which has timed out.
                 self._on_failure(resource)
-                if verdict is not _OVERTAKEN:
+                if decision is not _SUPERSEDED:
                     self._store.set_last_action(resource, LastAction("stopped", now))
             self._reporter.tick()
         self._store.metadata_wake.set()
@@ -108,74 +123,84 @@ class ResourceStateMachine:
             NOTICE if granted else logging.WARNING,
             "Resource start allowed" if granted else "Resource start refused",
             resource=resource,
-            term=verdict.term,
-            reason=verdict.reason,
-            after_seconds=f"{now - began:.2f}",
+            term=decision.term,
+            reason=decision.reason,
+            after_seconds=f"{now - started_at:.2f}",
         )
-        return verdict if granted else dataclasses.replace(verdict, outcome="refused")
+        return decision if granted else dataclasses.replace(decision, outcome="refused")
 
     def _await_grant(
-        self, resource: str, word: LastAction, deadline: float, is_connected: Callable[[], bool]
+        self, resource: str, action: LastAction, deadline: float, is_connected: Callable[[], bool]
     ) -> Decision:
-        """Waits for a final verdict; a refusal must outlive one more look at the state."""
-        refused_at = NEVER
+        """Wait until the start is decided or the monotonic time `deadline` has passed.
+
+        A refusal is final only if the next read of the status confirms it.
+        """
+        refused_at = NEVER  # When the status that first showed the current refusal was read.
         while True:
             with self._store.changed:
                 snapshot = self._store.snapshot()
-                if snapshot.last_actions.get(resource) is not word:
-                    return _OVERTAKEN
-                verdict = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
-                # Only once: a start that comes back unheard is that of a person who breaks glass.
-                heard_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
-                if verdict.outcome == "unheard" and self._made_way.get(resource) != heard_at:
-                    self._made_way[resource] = heard_at
-                    return verdict
-                if verdict.outcome == "granted" or snapshot.now >= deadline:
-                    return verdict
-                if verdict.outcome != "refused":
+                if snapshot.last_actions.get(resource) is not action:
+                    return _SUPERSEDED
+                decision = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
+                # Yield to a peer only once per outage, that is, until the arbiter acknowledges
+                # another report. A second start may be an operator's break-glass failover.
+                acknowledged_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
+                if (
+                    decision.outcome == "yielded"
+                    and self._acknowledged_at_last_yield.get(resource) != acknowledged_at
+                ):
+                    self._acknowledged_at_last_yield[resource] = acknowledged_at
+                    return decision
+                if decision.outcome == "granted" or snapshot.now >= deadline:
+                    return decision
+                if decision.outcome != "refused":
                     refused_at = NEVER
                 elif refused_at == NEVER:
                     refused_at = snapshot.arbiter.read_at
                 elif snapshot.arbiter.read_at > refused_at:
-                    return verdict
-                self._store.changed.wait(min(0.25, deadline - snapshot.now))
+                    return decision
+                self._store.changed.wait(min(_START_POLL_SECONDS, deadline - snapshot.now))
             if not is_connected():
-                return Decision("refused", f"the resource agent went away; {verdict.reason}")
+                return Decision("refused", f"the resource agent disconnected; {decision.reason}")
 
     def confirm_routes_moved(self) -> list[str]:
-        """A person says that routes lead here, of which no node can tell.
+        """Record an operator's confirmation that the routes of overlay IPs point to this node.
 
-        It is for the starts that wait now, and counts only while the state cannot be read.
+        IMDS does not list overlay IPs, so the confirmation is stored as if the IP had appeared
+        there. It applies only to pending starts, and only while the arbiter is unreachable. Return
+        the names of the affected resources.
         """
         with self._store.changed:
             snapshot = self._store.snapshot()
-            shown = {
+            imds_ips = {
                 name: address.metadata_ip
                 for name in snapshot.last_actions
                 if (address := snapshot.get_address(name))
             }
-            told = [
+            confirmed = [
                 name
-                for name, ip in shown.items()
+                for name, ip in imds_ips.items()
                 if not ip and snapshot.last_actions[name].state == "starting"
             ]
-            came = ImdsObservation(
+            arrival = ImdsObservation(
                 is_present=True,
                 first_read_at=snapshot.now,
                 last_read_at=snapshot.now,
                 has_changed=True,
             )
             self._store.update_record(
-                "imds", observations={**snapshot.imds.observations, **dict.fromkeys(told, came)}
+                "imds",
+                observations={**snapshot.imds.observations, **dict.fromkeys(confirmed, arrival)},
             )
-        logger.info("Operator confirmed that the routes were moved", resources=",".join(told))
-        return told
+        logger.info("Operator confirmed that the routes were moved", resources=",".join(confirmed))
+        return confirmed
 
     def stop(self, resource: str) -> None:
         """Record that the resource has stopped, and wait briefly for the report to be sent."""
         self._store.runtime_files.clear_flag("released", resource)
         self._store.set_last_action(resource, LastAction("stopped", self._system.monotonic()))
-        self._reporter.flush(_RELEASE_SECONDS)
+        self._reporter.flush(_STOP_REPORT_TIMEOUT_SECONDS)
 
     def monitor(self, resource: str, *, has_state_file: bool, is_expected: bool) -> Decision | None:
         """Decide whether a running resource still has its IP; return None if it is stopped.
@@ -186,16 +211,23 @@ class ResourceStateMachine:
         with self._store.changed:
             apply_released_flag(self._store, resource, self._system.monotonic())
             snapshot = self._store.snapshot()
-            word = snapshot.last_actions.get(resource)
-            if word is None:
-                runs = has_state_file or is_expected
+            action = snapshot.last_actions.get(resource)
+            if action is None:
+                is_running = has_state_file or is_expected
             else:
-                # A mark after a loss: the resource agent has not acted on it, and is told again.
-                runs = word.state == "started" or (has_state_file and bool(word.loss_reason))
-            if not runs:
+                # If the state file still exists after a loss, the resource agent has not acted on
+                # the loss, so this monitor must report it again.
+                is_running = action.state == "started" or (
+                    has_state_file and bool(action.loss_reason)
+                )
+            if not is_running:
                 return None
-            lost = "" if word is None or _is_back(snapshot, resource, word) else word.loss_reason
-            if not lost and (word is None or word.state == "stopped"):
+            has_pending_loss = (
+                action is not None
+                and bool(action.loss_reason)
+                and not _has_regained_ip(snapshot, resource, action)
+            )
+            if not has_pending_loss and (action is None or action.state == "stopped"):
                 logger.info(
                     "Resource agent reports that the resource is running", resource=resource
                 )
@@ -203,46 +235,49 @@ class ResourceStateMachine:
                     resource, LastAction("started", self._system.monotonic())
                 )
             snapshot = self._store.snapshot()
-        verdict = self._judge(snapshot, resource)
-        if verdict.outcome == "lost" and not lost:
-            # The last read may be older than a grant to this node: nothing is lost by it alone.
-            verdict = self._judge_anew(resource)
-        if verdict.outcome == "lost":
-            # The resource agent now says "not running", so Pacemaker takes it for stopped here.
-            # With migration-threshold=1 that failure would keep the node from ever taking over.
+        decision = self._evaluate_monitor(snapshot, resource)
+        if decision.outcome == "lost" and not has_pending_loss:
+            # The IP may have been granted to this node again since the status was read.
+            decision = self._confirm_loss(resource)
+        if decision.outcome == "lost":
+            # The resource agent will return "not running", which Pacemaker records as a failure.
+            # With migration-threshold=1, this node cannot take over until that is cleaned up.
             logger.warning(
-                "This node lost the floating IP", resource=resource, reason=verdict.reason
+                "This node lost the floating IP", resource=resource, reason=decision.reason
             )
             self._on_failure(resource)
             self._store.set_last_action(
                 resource,
-                LastAction("stopped", self._system.monotonic(), loss_reason=verdict.reason),
+                LastAction("stopped", self._system.monotonic(), loss_reason=decision.reason),
             )
-        return verdict
+        return decision
 
-    def _judge(self, snapshot: NodeState, resource: str) -> Decision:
-        # A monitor that Pacemaker has ended may have found the loss while this one waited.
-        lost, lag = snapshot.last_actions[resource].loss_reason, self._settings.metadata_lag_seconds
-        return Decision("lost", lost) if lost else decide_monitor(snapshot, resource, lag)
+    def _evaluate_monitor(self, snapshot: NodeState, resource: str) -> Decision:
+        # A concurrent monitor that Pacemaker has canceled may already have recorded the loss.
+        if loss_reason := snapshot.last_actions[resource].loss_reason:
+            return Decision("lost", loss_reason)
+        return decide_monitor(snapshot, resource, self._settings.metadata_lag_seconds)
 
-    def _judge_anew(self, resource: str) -> Decision:
-        """The verdict once the table was read again; what it said before does not count here.
+    def _confirm_loss(self, resource: str) -> Decision:
+        """Wait for a new read of the status, and then evaluate the monitor action again.
 
-        If that takes longer than a second, the metadata service alone can tell.
+        If the read takes too long, ignore the previous status and decide from IMDS alone.
         """
-        began = self._system.monotonic()
+        started_at = self._system.monotonic()
         self._store.status_wake.set()
         with self._store.changed:
-            while self._store.snapshot().arbiter.read_at < began:
-                left = began + _LOOK_AGAIN_SECONDS - self._system.monotonic()
-                if left <= 0:
+            while self._store.snapshot().arbiter.read_at < started_at:
+                remaining_seconds = (
+                    started_at + _STATUS_REFRESH_TIMEOUT_SECONDS - self._system.monotonic()
+                )
+                if remaining_seconds <= 0:
                     snapshot = self._store.snapshot()
                     snapshot = snapshot.replace(
                         arbiter=dataclasses.replace(snapshot.arbiter, status=None)
                     )
-                    return self._judge(snapshot, resource)
-                self._store.changed.wait(left)
-            return self._judge(self._store.snapshot(), resource)
+                    return self._evaluate_monitor(snapshot, resource)
+                self._store.changed.wait(remaining_seconds)
+            return self._evaluate_monitor(self._store.snapshot(), resource)
 
 
 def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
@@ -256,13 +291,13 @@ def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
         store.set_last_action(resource, LastAction("stopped", now))
 
 
-def _is_back(snapshot: NodeState, resource: str, word: LastAction) -> bool:
-    """Whether the address was given to this node after the resource agent's last word."""
+def _has_regained_ip(snapshot: NodeState, resource: str, action: LastAction) -> bool:
+    """Return True if a status read after `action` shows this node as the holder."""
     address = snapshot.get_address(resource)
     return (
         address is not None
         and address.holder == snapshot.instance_id
-        and snapshot.arbiter.read_at > word.recorded_at
+        and snapshot.arbiter.read_at > action.recorded_at
     )
 
 
@@ -280,8 +315,8 @@ class ImdsPoller:
         self._metadata, self._arbiter = metadata, arbiter
 
     def poll(self) -> float:
-        """Read the public addresses of this instance from IMDS."""
-        ips, asked = None, self._system.monotonic()
+        """Read this instance's public IPs, and return the seconds until the next poll."""
+        ips, read_at = None, self._system.monotonic()
         try:
             ips = self._metadata.public_ips()
         except AwsError as error:
@@ -289,38 +324,55 @@ class ImdsPoller:
         else:
             self._store.imds_reads.record_success()
         if ips is not None and ips != self._store.peek().imds.public_ips:
-            # EC2 took or gave an address: a connection that was made by the old one is dead.
+            # The public IP has changed, which breaks the connections that used the previous one.
             self._arbiter.close_ipv4_connections()
         with self._store.changed:
             snapshot = self._store.snapshot()
-            seen = {
-                name: each
+            observations = {
+                name: observation
                 for name in snapshot.last_actions
-                if (each := update_imds_observation(snapshot, name, ips, asked))
+                if (observation := update_imds_observation(snapshot, name, ips, read_at))
             }
-            self._store.update(imds=ImdsView(public_ips=ips, observations=seen))
-        absent = any(not each.is_present for each in seen.values())
-        fresh = any(
-            snapshot.now - word.associated_at < _FRESH_GRANT_SECONDS
-            for word in snapshot.last_actions.values()
+            self._store.update(imds=ImdsView(public_ips=ips, observations=observations))
+        is_ip_absent = any(not observation.is_present for observation in observations.values())
+        has_recent_grant = any(
+            snapshot.now - action.associated_at < _FRESH_GRANT_SECONDS
+            for action in snapshot.last_actions.values()
         )
-        odd = ips is None or absent or _is_missed(snapshot, ips) or _is_disputed(snapshot)
-        near = fresh or is_any_resource_starting(snapshot) or odd
-        return self._settings.fast_report_seconds if near else self._settings.report_seconds
+        is_uncertain = (
+            ips is None
+            or is_ip_absent
+            or _is_granted_ip_missing(snapshot, ips)
+            or _is_started_without_grant(snapshot)
+        )
+        should_poll_fast = has_recent_grant or is_any_resource_starting(snapshot) or is_uncertain
+        return (
+            self._settings.fast_report_seconds
+            if should_poll_fast
+            else self._settings.report_seconds
+        )
 
 
-def _is_disputed(snapshot: NodeState) -> bool:
-    """Whether the state has another node hold what was started here: EC2 then knows which is so."""
-    held = {
+def _is_started_without_grant(snapshot: NodeState) -> bool:
+    """Return True if a resource is started here although this node is not its holder.
+
+    IMDS then reveals whether EC2 has actually moved the IP.
+    """
+    addresses = {
         name: snapshot.get_address(name)
-        for name, word in snapshot.last_actions.items()
-        if word.state == "started"
+        for name, action in snapshot.last_actions.items()
+        if action.state == "started"
     }
-    return any(a is not None and a.holder != snapshot.instance_id for a in held.values())
+    return any(
+        address is not None and address.holder != snapshot.instance_id
+        for address in addresses.values()
+    )
 
 
-def _is_missed(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
-    """Whether an address that is granted to this instance does not show here, or not yet."""
+def _is_granted_ip_missing(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
+    """Return True if an IP that is granted to this instance is missing from `ips`."""
     addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
-    mine = (address.metadata_ip for address in addresses if address.holder == snapshot.instance_id)
-    return any(ip and ip not in ips for ip in mine)
+    granted_ips = (
+        address.metadata_ip for address in addresses if address.holder == snapshot.instance_id
+    )
+    return any(ip and ip not in ips for ip in granted_ips)

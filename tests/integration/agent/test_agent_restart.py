@@ -1,4 +1,4 @@
-"""The agent is restarted, or away: nothing is disturbed, and nothing forgotten."""
+"""Resources keep running and no action is lost while the agent restarts or is down."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from support.agent.ocf_actions import start_agent_and_resource, start_in_backgro
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-def test_a_restart_of_the_agent_disturbs_nothing(node: FakeNode, number: int) -> None:
+@pytest.mark.parametrize("signal_number", [signal.SIGTERM, signal.SIGKILL])
+def test_agent_restart_keeps_the_resource_started(node: FakeNode, signal_number: int) -> None:
     start_agent_and_resource(node)
     incarnation = node.region.reports[-1].incarnation
-    node.stop(number)
-    if number == signal.SIGTERM:
+    node.stop(signal_number)
+    if signal_number == signal.SIGTERM:
         last = node.region.reports[-1]
         assert (last.cause, last.next_report_within_ms) == ("shutdown", 3_000)
     assert node.region.reports[-1].resources["eip"].state == "started"
     assert node.run_action("monitor").returncode == 0
     node.start()
-    wait_until(lambda: node.region.reports[-1].incarnation > incarnation, "it reports")
-    fresh = [report for report in node.region.reports if report.incarnation > incarnation]
-    assert {report.resources["eip"].state for report in fresh} == {"started"}
-    assert not any(report.awaiting for report in fresh)
+    wait_until(lambda: node.region.reports[-1].incarnation > incarnation, "the agent reports")
+    new_reports = [report for report in node.region.reports if report.incarnation > incarnation]
+    assert {report.resources["eip"].state for report in new_reports} == {"started"}
+    assert not any(report.awaiting for report in new_reports)
     assert node.run_action("monitor").returncode == 0
 
 
@@ -43,7 +43,7 @@ def test_a_second_agent_does_not_start(node: FakeNode) -> None:
     assert node.status()
 
 
-def test_a_stop_while_the_agent_is_away_is_reported_when_it_is_back(node: FakeNode) -> None:
+def test_stop_while_the_agent_is_down_is_reported_after_its_restart(node: FakeNode) -> None:
     start_agent_and_resource(node)
     node.stop(signal.SIGKILL)
     assert node.run_action("stop").returncode == 0
@@ -55,7 +55,7 @@ def test_a_stop_while_the_agent_is_away_is_reported_when_it_is_back(node: FakeNo
     assert node.run_action("monitor").returncode == 7
 
 
-def test_a_stop_that_the_agents_settings_do_not_know_of_is_reported_once_they_do(
+def test_stop_of_an_unconfigured_resource_is_reported_once_it_is_configured(
     node: FakeNode,
 ) -> None:
     start_agent_and_resource(node)
@@ -68,61 +68,61 @@ def test_a_stop_that_the_agents_settings_do_not_know_of_is_reported_once_they_do
     node.write_config()
     node.start()
     states = [r.resources["eip"].state for r in node.region.reports if "eip" in r.resources]
-    assert states[-1] == "stopped", "and not what was remembered from before"
+    assert states[-1] == "stopped", "the stop overrides the saved state"
 
 
 def test_a_start_survives_a_restart_of_the_agent(node: FakeNode) -> None:
     node.region.grants_claims = False
     node.region.grant(PEER)
     node.start()
-    winner = start_in_background(node)
+    start = start_in_background(node)
     time.sleep(0.5)
     node.stop(signal.SIGKILL)
     time.sleep(0.5)
     node.start()
-    wait_until(lambda: node.region.reports[-1].awaiting, "it claims again")
+    wait_until(lambda: node.region.reports[-1].awaiting, "the node claims again")
     node.region.grant(ME)
-    assert winner.wait(10) == 0
+    assert start.wait(10) == 0
 
 
-def age_the_mark(node: FakeNode, seconds: float) -> None:
-    """As if the address had come so much earlier."""
-    mark = node.folder / "rsctmp/eip-arbiter-eip.state"
-    public_ip, granted_at, *grant = mark.read_text().split(" ")
-    mark.write_text(" ".join([public_ip, f"{float(granted_at) - seconds:.3f}", *grant]))
+def backdate_grant(node: FakeNode, seconds: float) -> None:
+    """Move the grant time in the resource agent's state file into the past."""
+    state_file = node.folder / "rsctmp/eip-arbiter-eip.state"
+    public_ip, granted_at, *grant = state_file.read_text().split(" ")
+    state_file.write_text(" ".join([public_ip, f"{float(granted_at) - seconds:.3f}", *grant]))
 
 
-def test_an_address_that_was_put_back_is_new_to_the_metadata_service(node: FakeNode) -> None:
+def test_new_grant_restarts_the_imds_lag_period(node: FakeNode) -> None:
     start_agent_and_resource(node)
-    mark = node.folder / "rsctmp/eip-arbiter-eip.state"
-    age_the_mark(node, 3600.0)
-    started_at = mark.stat().st_mtime
+    state_file = node.folder / "rsctmp/eip-arbiter-eip.state"
+    backdate_grant(node, 3600.0)
+    started_at = state_file.stat().st_mtime
     node.region.grant(ME)
     wait_until(lambda: f"term={node.region.term}" in node.log(), "the next term is read")
     assert node.run_action("monitor").returncode == 0
-    assert mark.stat().st_mtime == started_at, "it was not started anew"
+    assert state_file.stat().st_mtime == started_at, "the start time is unchanged"
     node.stop(signal.SIGKILL)
     node.region.public_ips = []
     assert node.run_action("monitor").returncode == 0
-    age_the_mark(node, 60.0)
+    backdate_grant(node, 60.0)
     assert node.run_action("monitor").returncode == 7
 
 
-def test_how_late_the_metadata_service_may_be_is_the_agents_setting(node: FakeNode) -> None:
+def test_monitor_without_the_agent_uses_the_configured_imds_lag(node: FakeNode) -> None:
     node.write_config(metadata_lag_seconds=120)
     start_agent_and_resource(node)
     node.stop(signal.SIGKILL)
     node.region.public_ips = []
-    age_the_mark(node, 100.0)
+    backdate_grant(node, 100.0)
     assert node.run_action("monitor").returncode == 0
-    age_the_mark(node, 21.0)
+    backdate_grant(node, 21.0)
     assert node.run_action("monitor").returncode == 7
 
 
-def test_without_an_agent_the_metadata_service_is_the_only_evidence(node: FakeNode) -> None:
+def test_monitor_without_the_agent_relies_on_imds(node: FakeNode) -> None:
     start_agent_and_resource(node)
     node.stop(signal.SIGKILL)
-    age_the_mark(node, 60.0)
+    backdate_grant(node, 60.0)
     assert node.run_action("monitor").returncode == 0
     node.region.metadata_up = False
     node.region.public_ips = []
@@ -132,15 +132,15 @@ def test_without_an_agent_the_metadata_service_is_the_only_evidence(node: FakeNo
     assert (lost.returncode, PUBLIC_IP in lost.stderr) == (7, True)
 
 
-def test_without_an_agent_a_start_fails_in_time_and_says_why(node: FakeNode) -> None:
-    began = time.monotonic()
+def test_start_without_the_agent_fails_in_time_with_a_remediation(node: FakeNode) -> None:
+    started_at = time.monotonic()
     failed = node.run_action("start", OCF_RESKEY_CRM_meta_timeout="4000")
-    assert 1.5 < time.monotonic() - began < 4
+    assert 1.5 < time.monotonic() - started_at < 4
     assert failed.returncode == 1
     assert "Run: systemctl status eip-agent.service" in failed.stderr
 
 
-def test_a_start_that_failed_without_an_agent_is_forgotten_once_it_is_back(node: FakeNode) -> None:
+def test_start_failure_without_the_agent_is_cleaned_up_after_its_restart(node: FakeNode) -> None:
     assert node.run_action("start", OCF_RESKEY_CRM_meta_timeout="3000").returncode == 1
     node.write_cluster(start_failed=True)
     assert node.run_action("stop").returncode == 0
@@ -149,12 +149,12 @@ def test_a_start_that_failed_without_an_agent_is_forgotten_once_it_is_back(node:
     assert node.calls() == ["--cleanup --resource eip --node n1"]
 
 
-def test_a_loss_that_was_told_without_an_agent_is_forgotten_once_it_is_back(
+def test_loss_without_the_agent_is_cleaned_up_after_its_restart(
     node: FakeNode,
 ) -> None:
     start_agent_and_resource(node)
     node.stop(signal.SIGKILL)
-    age_the_mark(node, 60.0)
+    backdate_grant(node, 60.0)
     node.region.public_ips = []
     assert node.run_action("monitor").returncode == 7
     node.region.grant(PEER)

@@ -1,4 +1,4 @@
-"""Claims, refusals, releases and monitors: real processes, with AWS and Pacemaker as fakes."""
+"""Claims, refusals, releases and monitors, with real processes and a fake AWS and Pacemaker."""
 
 from __future__ import annotations
 
@@ -11,49 +11,64 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from integration.agent.test_socket import ask
+from integration.agent.test_socket import send_request
 from support.agent.fake_node import ME, PEER, PUBLIC_IP, RESOURCE_AGENT, FakeNode, wait_until
 from support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 
-def losing(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.Popen[str]:
-    """A start that claims, behind a cut, what the other node holds and keeps."""
+def start_in_partition(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.Popen[str]:
+    """Begin a start while this node is partitioned from the peer, which keeps the IP."""
     node.region.grants_claims = False
     node.region.grant(PEER)
     node.write_cluster(peer_online=False, links_up=False)
     node.start()
-    loser = start_in_background(node, timeout_ms)
-    wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "it claims")
-    return loser
+    start = start_in_background(node, timeout_ms)
+    wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "the node claims the IP")
+    return start
 
 
-def test_a_start_claims_waits_for_the_grant_and_a_stop_releases(node: FakeNode) -> None:
+def test_start_claims_the_ip_and_stop_releases_it(node: FakeNode) -> None:
     node.start()
     assert node.run_action("monitor").returncode == 7
-    began = time.monotonic()
-    assert node.run_action("start").returncode == 0
-    assert time.monotonic() - began < 8
-    claim = next(report for report in node.region.reports if report.awaiting)
-    assert (claim.cause, claim.resources["eip"].state) == ("claim", "starting")
+    # On a busy machine, the next heartbeat can overtake the claim report, or replace it before it
+    # is sent. Both are valid, so repeat the start until a claim report itself has arrived.
+    for _ in range(5):
+        started_at = time.monotonic()
+        assert node.run_action("start").returncode == 0
+        assert time.monotonic() - started_at < 8
+        claim = next((report for report in node.region.reports if report.cause == "claim"), None)
+        if claim is not None:
+            break
+        assert node.run_action("stop").returncode == 0
+    assert claim is not None
+    assert (claim.awaiting, claim.resources["eip"].state) == (("eip",), "starting")
     assert claim.next_report_within_ms == 200
     node.write_cluster(resource_state="Started")
     assert node.run_action("monitor").returncode == 0
     assert node.run_action("start").returncode == 0
     wait_until(lambda: not node.region.reports[-1].awaiting, "the claim is over")
-    wait_until(lambda: node.region.reports[-1].public_ips == (PUBLIC_IP,), "the address shows")
+    wait_until(lambda: node.region.reports[-1].public_ips == (PUBLIC_IP,), "the IP is reported")
+    reports_before_stop = len(node.region.reports)
     assert node.run_action("stop").returncode == 0
-    wait_until(lambda: any(each.cause == "release" for each in node.region.reports), "it lets go")
+    wait_until(
+        lambda: any(
+            report.cause == "release" for report in node.region.reports[reports_before_stop:]
+        ),
+        "the release arrives",
+    )
     assert node.region.reports[-1].resources["eip"].state == "stopped"
     assert node.run_action("monitor").returncode == 7
     assert node.run_action("stop").returncode == 0
 
 
-def test_a_refused_start_says_who_holds_it_and_is_cleaned_up_when_whole(node: FakeNode) -> None:
-    loser = losing(node, timeout_ms=4_000)
+def test_refused_start_names_the_holder_and_is_cleaned_up_after_the_partition(
+    node: FakeNode,
+) -> None:
+    start = start_in_partition(node, timeout_ms=4_000)
     assert [suspect.node_name for suspect in node.region.reports[-1].suspects] == ["n2"]
-    _, said = loser.communicate(timeout=10)
-    assert loser.returncode == 1
-    assert "ocf-exit-reason:IP not granted: 203.0.113.7 is on n2" in said
+    _, message = start.communicate(timeout=10)
+    assert start.returncode == 1
+    assert "ocf-exit-reason:IP not granted: 203.0.113.7 is on n2" in message
     node.write_cluster(start_failed=True)
     time.sleep(1)
     assert not node.calls()
@@ -61,84 +76,86 @@ def test_a_refused_start_says_who_holds_it_and_is_cleaned_up_when_whole(node: Fa
     wait_until(node.calls, "the failure is cleaned up")
     assert node.calls() == ["--cleanup --resource eip --node n1"]
     assert node.region.reports[-1].suspects == ()
-    assert node.region.reports[-1].next_report_within_ms == 500, "alert: it runs nowhere"
+    assert node.region.reports[-1].next_report_within_ms == 500, "no node runs the resource"
     node.write_cluster(peer_runs=True)
-    wait_until(lambda: node.region.reports[-1].next_report_within_ms == 3_000, "it runs there")
+    wait_until(
+        lambda: node.region.reports[-1].next_report_within_ms == 3_000, "reporting slows down"
+    )
     assert node.region.reports[-1].resources["eip"].state == "stopped"
 
 
-def test_a_start_that_a_stop_overtook_is_cleaned_up_too(node: FakeNode) -> None:
-    # Pacemaker stops what timed out, as after a node that stood still, and bans the node for it.
-    loser = losing(node)
+def test_start_superseded_by_a_stop_is_cleaned_up(node: FakeNode) -> None:
+    # If a start times out, for example on a frozen node, Pacemaker runs a stop and bans the node.
+    start = start_in_partition(node)
     assert node.run_action("stop").returncode == 0
-    _, said = loser.communicate(timeout=10)
-    assert loser.returncode == 1
-    assert "another operation took this start's place" in said
+    _, message = start.communicate(timeout=10)
+    assert start.returncode == 1
+    assert "a later action superseded this start" in message
     node.write_cluster(start_failed=True, peer_online=True, links_up=True)
     wait_until(node.calls, "the failure is cleaned up")
     assert node.calls() == ["--cleanup --resource eip --node n1"]
     assert node.region.reports[-1].resources["eip"].state == "stopped"
 
 
-def test_a_start_claims_no_more_once_pacemaker_has_died(node: FakeNode) -> None:
-    """It would get the address for a node on which Pacemaker then runs nothing."""
+def test_claim_is_withdrawn_when_pacemaker_dies(node: FakeNode) -> None:
+    """Otherwise the IP would move to a node on which Pacemaker cannot start the service."""
     node.region.grants_claims = False
     node.region.grant(PEER)
     node.start()
     executor = "import subprocess, sys; subprocess.run(sys.argv[1:])"
     command = [sys.executable, "-c", executor, str(RESOURCE_AGENT), "start"]
     with subprocess.Popen(command, env=node.ocf_environment()) as pacemaker:
-        wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "it claims")
+        wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "the node claims the IP")
         pacemaker.kill()
-    wait_until(lambda: not node.region.reports[-1].awaiting, "it claims no more", 5)
-    time.sleep(1)  # nor does it ask once more
+    wait_until(lambda: not node.region.reports[-1].awaiting, "the claim ends", 5)
+    time.sleep(1)  # Leave time for a retry, which must not happen.
     assert node.region.reports[-1].resources["eip"].state == "stopped"
 
 
-def test_a_start_is_granted_as_soon_as_the_holder_lets_go(node: FakeNode) -> None:
+def test_pending_start_succeeds_when_the_ip_is_granted(node: FakeNode) -> None:
     node.region.grants_claims = False
     node.region.grant(PEER)
     node.start()
-    winner = start_in_background(node)
+    start = start_in_background(node)
     time.sleep(1)
-    assert winner.poll() is None
+    assert start.poll() is None
     node.region.grant(ME)
-    assert winner.wait(10) == 0
+    assert start.wait(10) == 0
 
 
-def test_a_grant_from_before_the_start_is_not_believed(node: FakeNode) -> None:
+def test_start_ignores_a_grant_from_before_its_claim(node: FakeNode) -> None:
     node.region.grants_claims = False
     node.region.grant(ME)
     node.region.behavior = "reject"
     node.start()
-    loser = start_in_background(node, timeout_ms=4_000)
-    _, said = loser.communicate(timeout=10)
-    assert loser.returncode == 1
-    assert "did not answer in time" in said
+    start = start_in_background(node, timeout_ms=4_000)
+    _, message = start.communicate(timeout=10)
+    assert start.returncode == 1
+    assert "did not respond in time" in message
 
 
-def test_an_address_with_a_later_term_elsewhere_is_lost(node: FakeNode) -> None:
+def test_monitor_fails_when_a_peer_has_a_newer_grant(node: FakeNode) -> None:
     start_agent_and_resource(node)
     assert node.run_action("monitor").returncode == 0
     node.region.grants_claims = False
     node.region.grant(PEER)
     wait_until(lambda: node.run_action("monitor").returncode == 7, "the monitor sees the loss")
     wait_until(
-        lambda: node.region.reports[-1].resources["eip"].state == "stopped", "it claims no more"
+        lambda: node.region.reports[-1].resources["eip"].state == "stopped", "the claim ends"
     )
     assert node.run_action("monitor").returncode == 7
 
 
-@pytest.mark.parametrize("restarted", [False, True], ids=["the agent lives on", "it restarts"])
-def test_a_loss_that_no_resource_agent_lived_to_act_on_is_told_again(
+@pytest.mark.parametrize("restarted", [False, True], ids=["same agent", "restarted agent"])
+def test_loss_is_reported_again_if_the_resource_agent_did_not_act(
     node: FakeNode, restarted: bool
 ) -> None:
-    """Pacemaker kills a monitor that it cancels, and then the copy would count as a good one."""
+    """Pacemaker kills a monitor that it cancels, so that monitor's result is never delivered."""
     start_agent_and_resource(node)
     node.region.grants_claims = False
     node.region.grant(PEER)
-    question = b'{"resource":"eip","op":"monitor"}\n'
-    wait_until(lambda: ask(node, question)["outcome"] == "lost", "the loss is told")
+    request = b'{"resource":"eip","op":"monitor"}\n'
+    wait_until(lambda: send_request(node, request)["outcome"] == "lost", "the loss is reported")
     if restarted:
         node.stop()
         node.start()
@@ -149,41 +166,43 @@ def test_a_loss_that_no_resource_agent_lived_to_act_on_is_told_again(
     assert node.run_action("monitor").returncode == 0
 
 
-def test_monitors_at_the_same_time_all_report_a_loss(node: FakeNode) -> None:
-    """Pacemaker may have ended the one that finds it, and listens to its own probe."""
+def test_concurrent_monitors_all_report_a_loss(node: FakeNode) -> None:
+    """Pacemaker may cancel the monitor that detects the loss and use a probe's result instead."""
     start_agent_and_resource(node)
     node.region.grants_claims = False
     node.region.grant(PEER)
     wait_until(lambda: "active_node=n2" in node.log(), "the loss is read")
-    question = b'{"resource":"eip","op":"monitor"}\n'
+    request = b'{"resource":"eip","op":"monitor"}\n'
     outcomes: set[str] = set()
 
-    def one_finds_it() -> bool:
+    def any_monitor_reports_loss() -> bool:
         outcomes.clear()
         with ThreadPoolExecutor(3) as pool:
-            outcomes.update(pool.map(lambda _: ask(node, question)["outcome"], range(3)))
+            outcomes.update(pool.map(lambda _: send_request(node, request)["outcome"], range(3)))
         return "lost" in outcomes
 
-    wait_until(one_finds_it, "the loss is told")
+    wait_until(any_monitor_reports_loss, "the loss is reported")
     assert outcomes == {"lost"}
 
 
-def test_a_loss_that_nobody_acted_on_is_over_when_the_address_is_back(node: FakeNode) -> None:
+def test_pending_loss_is_dropped_when_the_ip_returns(node: FakeNode) -> None:
     start_agent_and_resource(node)
     node.region.grants_claims = False
     node.region.grant(PEER)
-    question = b'{"resource":"eip","op":"monitor"}\n'
-    wait_until(lambda: ask(node, question)["outcome"] == "lost", "the loss is told")
+    request = b'{"resource":"eip","op":"monitor"}\n'
+    wait_until(lambda: send_request(node, request)["outcome"] == "lost", "the loss is reported")
     node.region.grant(ME)
     wait_until(lambda: node.status()["addresses"]["eip"]["active_node"] == ME, "the return is read")
     assert node.run_action("monitor").returncode == 0
-    wait_until(lambda: node.region.reports[-1].resources["eip"].state == "started", "it is told")
+    wait_until(
+        lambda: node.region.reports[-1].resources["eip"].state == "started", "the state is reported"
+    )
 
 
-def test_a_loss_that_was_read_before_is_none_while_the_table_does_not_answer(
+def test_loss_is_not_reported_until_a_new_status_confirms_it(
     node: FakeNode,
 ) -> None:
-    # Between that read and now the address may have come back here.
+    # The IP may have returned to this node since the last successful read.
     start_agent_and_resource(node)
     node.region.grants_claims = False
     node.region.grant(PEER)
@@ -194,43 +213,43 @@ def test_a_loss_that_was_read_before_is_none_while_the_table_does_not_answer(
     wait_until(lambda: node.run_action("monitor").returncode == 7, "the loss is read again")
 
 
-@pytest.mark.parametrize("answer", ["drop", "throttle"])
-def test_an_unreachable_control_plane_is_never_a_lost_address(node: FakeNode, answer: str) -> None:
+@pytest.mark.parametrize("behavior", ["drop", "throttle"])
+def test_monitor_succeeds_while_the_arbiter_is_unreachable(node: FakeNode, behavior: str) -> None:
     start_agent_and_resource(node)
-    node.region.behavior = answer
+    node.region.behavior = behavior
     wait_until(
         lambda: "Operation failed  operation=read_arbiter_state" in node.log(),
         "the outage is noticed",
     )
     assert node.run_action("monitor").returncode == 0
-    began = time.monotonic()
+    started_at = time.monotonic()
     assert node.run_action("stop").returncode == 0
-    assert time.monotonic() - began < 1.5
+    assert time.monotonic() - started_at < 1.5
     node.region.behavior = "ok"
     wait_until(
         lambda: node.region.reports[-1].resources["eip"].state == "stopped", "the release arrives"
     )
 
 
-def test_an_operators_order_is_followed_and_its_progress_told(node: FakeNode) -> None:
+def test_failover_request_is_run_and_its_progress_is_reported(node: FakeNode) -> None:
     node.region.grants_claims = False
     node.replace_command("crm_simulate", "exit 1")
     node.start()
-    far = int(time.time() * 1000) + 60_000
-    # Forced, since no scheduler answers.
-    node.region.failover_request = {"id": "o1", "to": ME, "u": far, "f": True}
+    expires_at_ms = int(time.time() * 1000) + 60_000
+    # The request is forced because crm_simulate fails.
+    node.region.failover_request = {"id": "o1", "to": ME, "u": expires_at_ms, "f": True}
     node.region.grant(ME)
     wait_until(lambda: any("--move" in call for call in node.calls()), "Pacemaker is asked")
     wait_until(lambda: node.region.reports[-1].request is not None, "progress is reported")
     node.region.failover_request = None
-    wait_until(lambda: node.region.reports[-1].request is None, "the order is over")
+    wait_until(lambda: node.region.reports[-1].request is None, "the request ends")
     assert node.calls()[-1] == "--clear --resource eip --node n1"
 
 
-def test_an_alert_makes_the_agent_look_at_once(node: FakeNode) -> None:
+def test_alert_triggers_an_immediate_poll(node: FakeNode) -> None:
     node.write_config(report_seconds=60, status_seconds=60)
     node.start()
-    wait_until(lambda: node.region.reports, "it reports")
+    wait_until(lambda: node.region.reports, "the agent reports")
     alert = Path(__file__).parents[3] / "node_agent/alert/eip-agent-alert"
     node.write_cluster(peer_online=False)
     environment = {"PATH": os.environ["PATH"], "CRM_alert_recipient": str(node.socket)}
@@ -243,7 +262,7 @@ def test_an_alert_makes_the_agent_look_at_once(node: FakeNode) -> None:
 def test_a_link_that_goes_down_is_reported_before_pacemaker_notices(node: FakeNode) -> None:
     node.write_config(report_seconds=60)
     node.start()
-    wait_until(lambda: node.region.reports, "it reports")
+    wait_until(lambda: node.region.reports, "the agent reports")
     node.write_cluster(links_up=False)
     wait_until(lambda: node.region.reports[-1].suspects, "the suspicion is reported")
     first = next(report for report in node.region.reports if report.suspects)
@@ -251,23 +270,21 @@ def test_a_link_that_goes_down_is_reported_before_pacemaker_notices(node: FakeNo
     assert first.next_report_within_ms == 500
 
 
-def test_a_loss_is_told_though_nothing_can_be_written(node: FakeNode) -> None:
+def test_loss_is_reported_even_if_the_state_directory_is_unwritable(node: FakeNode) -> None:
     start_agent_and_resource(node)
     shutil.rmtree(node.folder / "state")
     (node.folder / "state").touch()
     node.region.grants_claims = False
     node.region.grant(PEER)
-    wait_until(
-        lambda: node.run_action("monitor").returncode == 7, "the monitor says that it is lost"
-    )
-    said = "Operation failed  operation=write_state_cache"
-    wait_until(lambda: said in node.log(), "what cannot be kept is said")
+    wait_until(lambda: node.run_action("monitor").returncode == 7, "the monitor reports the loss")
+    message = "Operation failed  operation=write_state_cache"
+    wait_until(lambda: message in node.log(), "the write error is logged")
     assert node.status()["refused_starts"] == ["eip"]
 
 
-def test_a_waiting_start_gives_up_when_the_arbiter_says_no(node: FakeNode) -> None:
-    loser = losing(node)
+def test_pending_start_fails_early_when_the_arbiter_refuses(node: FakeNode) -> None:
+    start = start_in_partition(node)
     node.region.reply_reason = "split"
-    assert loser.wait(30) == 1
+    assert start.wait(30) == 1
     assert "split-brain: " in node.log()
-    assert float(node.log().split("after_seconds=")[-1].split()[0]) < 15, "not by its time-out"
+    assert float(node.log().split("after_seconds=")[-1].split()[0]) < 15, "before the timeout"

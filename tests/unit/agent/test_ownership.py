@@ -1,4 +1,4 @@
-"""Only positive evidence grants, loses or forgets: the tables of truth."""
+"""The rules for starts, monitors and failure cleanup, which all require positive evidence."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from eip_contract.reply import Reply
 from support.agent.records import with_fields
 from unit.agent.test_report_fields import ME, PEER, sight, status, with_reports, with_view
 
-LAG = 10.0
+LAG_SECONDS = 10.0
 
 
-def starting(**changes: Any) -> NodeState:
+def build_starting_state(**changes: Any) -> NodeState:
     base = sight(
         last_actions={"eip": LastAction("starting", 90.0, claim=(1, 9))},
         arbiter__status=status(ME),
@@ -30,104 +30,112 @@ def starting(**changes: Any) -> NodeState:
     return with_fields(base, **changes)
 
 
-def test_a_start_is_granted_by_a_later_status_that_has_seen_the_claim() -> None:
-    verdict = decide_start(starting(), "eip", LAG)
-    assert (verdict.outcome, verdict.term, verdict.public_ip) == ("granted", 3, "203.0.113.7")
+def test_start_is_granted_by_a_status_that_includes_the_claim() -> None:
+    decision = decide_start(build_starting_state(), "eip", LAG_SECONDS)
+    assert (decision.outcome, decision.term, decision.public_ip) == ("granted", 3, "203.0.113.7")
 
 
 @pytest.mark.parametrize(
-    ("changes", "says"),
+    ("changes", "message"),
     [
-        ({"arbiter__status": None, "arbiter__read_at": NEVER}, "does not know this cluster"),
-        ({"arbiter__read_at": 89.0}, "did not answer"),
-        ({"last_actions": {"eip": LastAction("starting", 90.0, claim=(2, 0))}}, "did not answer"),
+        ({"arbiter__status": None, "arbiter__read_at": NEVER}, "has not registered this cluster"),
+        ({"arbiter__read_at": 89.0}, "did not respond"),
+        ({"last_actions": {"eip": LastAction("starting", 90.0, claim=(2, 0))}}, "did not respond"),
         ({"errors__publish": "dns: x"}, "granted"),
         ({"arbiter__status": status(ME, phase="moving")}, "EC2 has not moved"),
         ({"arbiter__status": status(None)}, "is on no node"),
         ({"arbiter__status": status(PEER)}, "203.0.113.7 is on n2"),
     ],
 )
-def test_a_start_waits_on_anything_less(changes: dict[str, Any], says: str) -> None:
-    verdict = decide_start(starting(**changes), "eip", LAG)
-    assert verdict.outcome == ("granted" if says == "granted" else "waiting")
-    assert says in verdict.reason
+def test_start_waits_unless_the_status_confirms_the_grant(
+    changes: dict[str, Any], message: str
+) -> None:
+    decision = decide_start(build_starting_state(**changes), "eip", LAG_SECONDS)
+    assert decision.outcome == ("granted" if message == "granted" else "waiting")
+    assert message in decision.reason
 
 
-def test_a_start_that_cannot_be_granted_says_what_is_in_the_way() -> None:
+def test_start_on_an_unregistered_instance_names_the_cluster_tag() -> None:
     unknown = with_reports(status(PEER), {PEER: (1, 5)})
-    verdict = decide_start(starting(arbiter__status=unknown), "eip", LAG)
-    assert verdict.outcome == "waiting"
-    assert "look at the instance's tag eip-arbiter:cluster" in verdict.reason
+    decision = decide_start(build_starting_state(arbiter__status=unknown), "eip", LAG_SECONDS)
+    assert decision.outcome == "waiting"
+    assert "check its eip-arbiter:cluster tag" in decision.reason
 
 
-def test_while_the_state_cannot_be_read_a_start_believes_that_its_address_has_come() -> None:
-    unread = starting(
+def test_start_without_status_is_granted_when_the_ip_arrives() -> None:
+    unreadable = build_starting_state(
         arbiter__status=status(PEER),
         arbiter__read_at=94.0,
         errors__status_read="connect: x",
         now=99.0,
     )
-    came = with_fields(unread, imds__observations={"eip": ImdsObservation(True, 95.0, 95.0, True)})
-    verdict = decide_start(came, "eip", LAG)
-    assert (verdict.outcome, verdict.term) == ("granted", 3), "a later term of n2 prevails"
-    less: list[dict[str, Any]] = [
+    arrived = with_fields(
+        unreadable, imds__observations={"eip": ImdsObservation(True, 95.0, 95.0, True)}
+    )
+    decision = decide_start(arrived, "eip", LAG_SECONDS)
+    assert (decision.outcome, decision.term) == ("granted", 3), "a later term of n2 prevails"
+    insufficient_evidence: list[dict[str, Any]] = [
         {"imds__observations": {}},
         {"imds__observations": {"eip": ImdsObservation(False, 92.0, 95.0, True)}},
-        {"arbiter__read_at": 96.0},  # the state was read since, and says otherwise
-        {"now": 95.5},  # the state may be read yet
+        {"arbiter__read_at": 96.0},  # a newer status contradicts IMDS
+        {"now": 95.5},  # a status read may still succeed
         {"arbiter__status": None},
     ]
-    for changes in less:
-        assert decide_start(with_fields(came, **changes), "eip", LAG).outcome == "waiting"
+    for changes in insufficient_evidence:
+        assert (
+            decide_start(with_fields(arrived, **changes), "eip", LAG_SECONDS).outcome == "waiting"
+        )
 
 
-def test_while_the_state_cannot_be_read_a_start_believes_in_an_address_that_stayed() -> None:
-    """Its holder was booted, or restarts its service, and nobody answers for the control plane."""
-    stayed = starting(
+def test_start_without_status_is_granted_if_the_ip_stayed() -> None:
+    """The holder reboots or restarts its service while the arbiter is unreachable."""
+    stayed = build_starting_state(
         arbiter__read_at=NEVER,
         errors__status_read="connect: x",
-        now=92.0 + LAG,
+        now=92.0 + LAG_SECONDS,
         imds__observations={"eip": ImdsObservation(True, 92.0, 92.0)},
         imds__public_ips=("203.0.113.7",),
     )
-    verdict = decide_start(stayed, "eip", LAG)
-    assert (verdict.outcome, verdict.term) == ("granted", 3)
-    assert "has been on this instance" in verdict.reason
-    less: list[dict[str, Any]] = [
-        {"now": 91.9 + LAG},  # the metadata service may lag
-        {"imds__public_ips": None},  # or does not answer any more
+    decision = decide_start(stayed, "eip", LAG_SECONDS)
+    assert (decision.outcome, decision.term) == ("granted", 3)
+    assert "has been on this instance" in decision.reason
+    insufficient_evidence: list[dict[str, Any]] = [
+        {"now": 91.9 + LAG_SECONDS},  # the metadata service may lag
+        {"imds__public_ips": None},  # IMDS no longer responds
         {"imds__public_ips": ("198.51.100.1",)},
         {
             "arbiter__read_at": 93.0,
             "arbiter__status": status(PEER),
-        },  # the state was read since, and says otherwise
+        },  # a newer status contradicts IMDS
         {"imds__observations": {}},
-        # It lost its tag, or was forgotten: nobody takes in what it says, and nobody should.
+        # The instance was untagged or removed, so the arbiter ignores it on purpose.
         {"arbiter__status": with_reports(status(None), {PEER: (1, 5)})},
     ]
-    for changes in less:
-        assert decide_start(with_fields(stayed, **changes), "eip", LAG).outcome == "waiting"
+    for changes in insufficient_evidence:
+        assert decide_start(with_fields(stayed, **changes), "eip", LAG_SECONDS).outcome == "waiting"
 
 
-def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource() -> None:
-    back = with_view(resources__running_on={"eip": frozenset({"n2"})})
-    whole = starting(
-        arbiter__status=status(PEER), pacemaker=back, arbiter__report_seen_at={PEER: 99.0}
+def test_start_is_refused_if_a_reachable_holder_runs_the_resource() -> None:
+    peer_running = with_view(resources__running_on={"eip": frozenset({"n2"})})
+    rejoined = build_starting_state(
+        arbiter__status=status(PEER), pacemaker=peer_running, arbiter__report_seen_at={PEER: 99.0}
     )
-    verdict = decide_start(whole, "eip", LAG)
-    assert verdict.outcome == "refused"
-    assert "it runs there" in verdict.reason
+    decision = decide_start(rejoined, "eip", LAG_SECONDS)
+    assert decision.outcome == "refused"
+    assert "already running on that node" in decision.reason
     for changes in (
         {"corosync__links": {2: False}},
-        {"pacemaker": with_fields(back, resources__running_on={"eip": frozenset()})},
-        {"pacemaker": with_fields(back, membership__members=("n1",))},
+        {"pacemaker": with_fields(peer_running, resources__running_on={"eip": frozenset()})},
+        {"pacemaker": with_fields(peer_running, membership__members=("n1",))},
         {"poll__read_at": 89.0},
     ):
-        assert decide_start(with_fields(whole, **changes), "eip", LAG).outcome == "waiting"
+        assert (
+            decide_start(with_fields(rejoined, **changes), "eip", LAG_SECONDS).outcome == "waiting"
+        )
 
 
 @pytest.mark.parametrize(
-    ("answer", "outcome", "says"),
+    ("reply", "outcome", "message"),
     [
         (Reply("split", 1, 9), "refused", "split-brain"),
         (Reply("tag", 1, 9), "refused", "nofailover"),
@@ -138,14 +146,16 @@ def test_a_start_gives_up_at_once_when_the_holder_is_back_and_runs_the_resource(
         (Reply("of a later version", 1, 9), "waiting", "requires a newer version"),
     ],
 )
-def test_a_start_obeys_the_answer_to_its_own_claim(answer: Reply, outcome: str, says: str) -> None:
-    s = starting(arbiter__status=status(PEER, replies={ME: answer}), now=95.5)
-    verdict = decide_start(s, "eip", LAG)
-    assert verdict.outcome == outcome
-    assert says in verdict.reason
+def test_start_follows_only_the_reply_to_its_own_claim(
+    reply: Reply, outcome: str, message: str
+) -> None:
+    snapshot = build_starting_state(arbiter__status=status(PEER, replies={ME: reply}), now=95.5)
+    decision = decide_start(snapshot, "eip", LAG_SECONDS)
+    assert decision.outcome == outcome
+    assert message in decision.reason
 
 
-def started(**changes: Any) -> NodeState:
+def build_started_state(**changes: Any) -> NodeState:
     base = sight(
         last_actions={"eip": LastAction("started", 80.0, term=3, public_ip="203.0.113.7")},
         arbiter__status=status(ME),
@@ -201,49 +211,56 @@ UNREADABLE: dict[str, Any] = {"errors__status_read": "timeout: x", "arbiter__rea
         ),
     ],
 )
-def test_an_address_is_lost_only_by_positive_evidence(
+def test_monitor_reports_a_loss_only_on_positive_evidence(
     changes: dict[str, Any], outcome: str
 ) -> None:
-    assert decide_monitor(started(**changes), "eip", LAG).outcome == outcome
+    assert decide_monitor(build_started_state(**changes), "eip", LAG_SECONDS).outcome == outcome
 
 
-def in_table(table_id: str, term: int, *, heard: bool = True, phase: str = "settled") -> Any:
-    """The status of a table in which the peer holds the address."""
-    found = dataclasses.replace(status(PEER, term=term, phase=phase), table_id=table_id)
-    return found if heard else with_reports(found, {PEER: (1, 5)})
+def build_table_status(
+    table_id: str, term: int, *, registered: bool = True, phase: str = "settled"
+) -> Any:
+    """Return the status of a table in which the peer holds the address."""
+    arbiter_status = dataclasses.replace(status(PEER, term=term, phase=phase), table_id=table_id)
+    return arbiter_status if registered else with_reports(arbiter_status, {PEER: (1, 5)})
 
 
 @pytest.mark.parametrize(
-    ("found", "lost"),
+    ("arbiter_status", "lost"),
     [
-        (in_table("t", 4), True),
-        (in_table("t", 3), False),
-        (in_table("t", 4, heard=False), True),
-        (in_table("new", 1), True),
-        (in_table("new", 1, heard=False), False),
-        (in_table("new", 1, phase="moving"), False),
-        (in_table("new", 9, phase="moving"), False),
+        (build_table_status("t", 4), True),
+        (build_table_status("t", 3), False),
+        (build_table_status("t", 4, registered=False), True),
+        (build_table_status("new", 1), True),
+        (build_table_status("new", 1, registered=False), False),
+        (build_table_status("new", 1, phase="moving"), False),
+        (build_table_status("new", 9, phase="moving"), False),
     ],
 )
-def test_a_term_means_something_only_in_its_own_table(found: Any, lost: bool) -> None:
-    word = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", table_id="t")
-    s = started(arbiter__status=found, last_actions={"eip": word})
-    assert (decide_monitor(s, "eip", LAG).outcome == "lost") is lost
-    assert has_lost_grant(s, "eip") is lost
+def test_terms_are_compared_only_within_one_table(arbiter_status: Any, lost: bool) -> None:
+    action = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", table_id="t")
+    snapshot = build_started_state(arbiter__status=arbiter_status, last_actions={"eip": action})
+    assert (decide_monitor(snapshot, "eip", LAG_SECONDS).outcome == "lost") is lost
+    assert has_lost_grant(snapshot, "eip") is lost
 
 
-def test_a_grant_is_remembered_with_its_table() -> None:
-    found = dataclasses.replace(status(ME), table_id="t")
-    assert decide_start(starting(arbiter__status=found), "eip", LAG).table_id == "t"
+def test_granted_start_records_the_table_id() -> None:
+    arbiter_status = dataclasses.replace(status(ME), table_id="t")
+    assert (
+        decide_start(
+            build_starting_state(arbiter__status=arbiter_status), "eip", LAG_SECONDS
+        ).table_id
+        == "t"
+    )
 
 
 PAUSED = dataclasses.replace(status(PEER), paused_until_ms=2_000)
 APART = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
 
 
-def test_a_blocked_copy_beside_the_holder_is_cleared_whatever_the_refusal() -> None:
+def test_multiple_active_resource_is_cleaned_up_despite_a_refusal() -> None:
     refused = status(PEER, replies={ME: Reply("ec2", 1, 9)})
-    banned = starting(
+    banned = build_starting_state(
         last_actions={"eip": LastAction("stopped", 90.0, claim=(1, 9))}, arbiter__status=refused
     )
     for role in ("failed", "stopped"):
@@ -254,11 +271,11 @@ def test_a_blocked_copy_beside_the_holder_is_cleared_whatever_the_refusal() -> N
         assert is_cleared == (role == "failed")
 
 
-def test_a_refused_start_is_forgotten_only_when_the_arbiter_says_so() -> None:
-    banned = starting(last_actions={"eip": LastAction("stopped", 90.0, claim=(1, 9))})
+def test_refused_start_is_retried_only_when_the_arbiter_unblocks_it() -> None:
+    banned = build_starting_state(last_actions={"eip": LastAction("stopped", 90.0, claim=(1, 9))})
     free = with_fields(banned, arbiter__status=status(PEER, replies={ME: Reply("free", 1, 9)}))
     assert can_retry_start(free, "eip")
-    less: list[dict[str, Any]] = [
+    insufficient_evidence: list[dict[str, Any]] = [
         {"arbiter__status": status(PEER)},
         {"arbiter__status": status(PEER, replies={ME: Reply("split", 1, 9)})},
         {"arbiter__status": status(PEER, replies={ME: Reply("free", 1, 8)})},
@@ -267,61 +284,80 @@ def test_a_refused_start_is_forgotten_only_when_the_arbiter_says_so() -> None:
         {"pacemaker": with_view(state="maintenance")},
         {"pacemaker": with_view(state="pending")},
     ]
-    for change in less:
+    for change in insufficient_evidence:
         assert not can_retry_start(with_fields(free, **change), "eip"), change
 
 
-def test_a_failure_that_pacemaker_no_longer_shows_needs_no_clean_up() -> None:
+def test_failure_is_cleared_once_pacemaker_no_longer_shows_it() -> None:
     assert is_failure_cleared(sight(), "eip", since=80.0)
     assert not is_failure_cleared(sight(), "eip", since=90.0)
     shown = with_view(resources__failed_here=frozenset({"eip"}))
     assert not is_failure_cleared(sight(pacemaker=shown), "eip", since=80.0)
 
 
-def test_a_start_serves_without_its_address_only_by_an_answer_of_just_now() -> None:
+def test_start_without_the_ip_requires_a_fresh_reply() -> None:
     early = status(ME, phase="moving", replies={ME: Reply("early", 1, 9)})
-    verdict = decide_start(starting(arbiter__status=early, now=96.0), "eip", LAG)
-    assert (verdict.outcome, verdict.public_ip) == ("granted", "")
-    assert decide_start(starting(arbiter__status=early, now=97.0), "eip", LAG).outcome == "waiting"
+    decision = decide_start(
+        build_starting_state(arbiter__status=early, now=96.0), "eip", LAG_SECONDS
+    )
+    assert (decision.outcome, decision.public_ip) == ("granted", "")
+    assert (
+        decide_start(
+            build_starting_state(arbiter__status=early, now=97.0), "eip", LAG_SECONDS
+        ).outcome
+        == "waiting"
+    )
 
 
-def test_a_copy_by_the_metadata_services_word_outlasts_a_grant_of_before() -> None:
-    """The last state that was read before an outage need not know of the last grant before it."""
-    word = LastAction("started", 80.0, term=0, public_ip="203.0.113.7", unconfirmed=True)
-    s = started(arbiter__status=status(PEER, term=1), last_actions={"eip": word})
+def test_unconfirmed_start_survives_a_higher_term_until_the_ip_leaves() -> None:
+    """The last status read before an outage may not include the last grant before the outage."""
+    action = LastAction("started", 80.0, term=0, public_ip="203.0.113.7", unconfirmed=True)
+    snapshot = build_started_state(
+        arbiter__status=status(PEER, term=1), last_actions={"eip": action}
+    )
     for absent, lost in (
         ({}, False),
         ({"eip": ImdsObservation(False, 99.5, 99.5)}, False),
         ({"eip": ImdsObservation(False, 97.0, 99.5)}, True),
         ({"eip": ImdsObservation(False, 90.0, 94.0)}, False),
     ):
-        seen = with_fields(s, imds__observations=absent)
-        assert (decide_monitor(seen, "eip", LAG).outcome == "lost") is lost
+        seen = with_fields(snapshot, imds__observations=absent)
+        assert (decide_monitor(seen, "eip", LAG_SECONDS).outcome == "lost") is lost
         assert has_lost_grant(seen, "eip") is lost
 
 
-def test_a_state_that_nobody_writes_is_one_of_before() -> None:
-    """Lambda is gone, and DynamoDB can be read: no claim comes into the state."""
-    waits = starting(
+def test_start_falls_back_on_imds_if_the_status_is_not_updated() -> None:
+    """Lambda is down but DynamoDB is readable, so the claim never appears in the status."""
+    waiting = build_starting_state(
         last_actions={"eip": LastAction("starting", 80.0, claim=(2, 0))},
         imds__public_ips=("203.0.113.7",),
         imds__observations={"eip": ImdsObservation(True, 81.0, 81.0)},
         arbiter__read_at=99.9,
     )
-    assert decide_start(waits, "eip", LAG).outcome == "granted", "it was this node's all along"
-    young = with_fields(waits, now=89.9, arbiter__read_at=89.8)
-    assert decide_start(young, "eip", LAG).outcome == "waiting", "it may be taken in yet"
-    lost = with_fields(waits, arbiter__status=status(PEER))
-    assert decide_start(dataclasses.replace(lost, now=90.5), "eip", LAG).outcome == "waiting"
-    brought = with_fields(lost, imds__observations={"eip": ImdsObservation(True, 95.0, 95.0, True)})
-    assert decide_start(brought, "eip", LAG).outcome == "granted", "a person brought it"
+    assert decide_start(waiting, "eip", LAG_SECONDS).outcome == "granted", "this node is the holder"
+    before_timeout = with_fields(waiting, now=89.9, arbiter__read_at=89.8)
+    assert decide_start(before_timeout, "eip", LAG_SECONDS).outcome == "waiting", (
+        "a reply may still arrive"
+    )
+    lost = with_fields(waiting, arbiter__status=status(PEER))
+    assert (
+        decide_start(dataclasses.replace(lost, now=90.5), "eip", LAG_SECONDS).outcome == "waiting"
+    )
+    moved_manually = with_fields(
+        lost, imds__observations={"eip": ImdsObservation(True, 95.0, 95.0, True)}
+    )
+    assert decide_start(moved_manually, "eip", LAG_SECONDS).outcome == "granted", (
+        "an operator moved the IP"
+    )
 
 
-def test_a_copy_by_the_metadata_services_word_ends_where_a_later_grant_is_carried_out() -> None:
-    """EC2 moves nothing for hours, so the address does not tell; the other node serves by then."""
-    word = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", unconfirmed=True)
-    s = started(arbiter__status=status(PEER, term=4, phase="moving"), last_actions={"eip": word})
-    assert decide_monitor(s, "eip", LAG).outcome == "unknown"
-    speaks = with_fields(s, arbiter__report_seen_at={PEER: 98.0})
-    assert decide_monitor(speaks, "eip", LAG).outcome == "lost"
-    assert has_lost_grant(speaks, "eip")
+def test_unconfirmed_start_loses_to_a_move_to_a_reporting_node() -> None:
+    """During an EC2 outage, IMDS still shows the IP although the other node runs the service."""
+    action = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", unconfirmed=True)
+    snapshot = build_started_state(
+        arbiter__status=status(PEER, term=4, phase="moving"), last_actions={"eip": action}
+    )
+    assert decide_monitor(snapshot, "eip", LAG_SECONDS).outcome == "unknown"
+    peer_reporting = with_fields(snapshot, arbiter__report_seen_at={PEER: 98.0})
+    assert decide_monitor(peer_reporting, "eip", LAG_SECONDS).outcome == "lost"
+    assert has_lost_grant(peer_reporting, "eip")

@@ -1,4 +1,4 @@
-"""A stop that comes in at the very moment of a grant: the stop has the last word."""
+"""A stop that arrives at the same moment as a grant takes precedence over the start."""
 
 from __future__ import annotations
 
@@ -15,32 +15,34 @@ from support.agent.records import update_store
 from unit.agent.test_report_fields import ME, status
 
 
-class StoppedMeanwhile(ResourceStateMachine):
-    """Between the verdict about a start and what follows from it, a stop comes in."""
+class StopAfterDecision(ResourceStateMachine):
+    """Runs a stop after a start has been decided but before the result is recorded."""
 
     def _await_grant(
-        self, resource: str, word: LastAction, deadline: float, is_connected: Callable[[], bool]
+        self, resource: str, action: LastAction, deadline: float, is_connected: Callable[[], bool]
     ) -> Decision:
-        verdict = super()._await_grant(resource, word, deadline, is_connected)
+        decision = super()._await_grant(resource, action, deadline, is_connected)
         self.stop(resource)
-        return verdict
+        return decision
 
 
-@pytest.mark.parametrize("overtaken", [False, True])
-def test_a_grant_that_a_stop_overtook_starts_nothing(tmp_path: Path, overtaken: bool) -> None:
-    board = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
-    update_store(board, arbiter__status=status(ME), arbiter__read_at=time.monotonic() + 1.0)
-    clean_up = build_failure_cleanup(tmp_path, lambda _: "")
-    operations = build_request_handler(
-        board, clean_up, StoppedMeanwhile if overtaken else ResourceStateMachine
+@pytest.mark.parametrize("superseded", [False, True])
+def test_granted_start_is_refused_only_if_a_stop_supersedes_it(
+    tmp_path: Path, superseded: bool
+) -> None:
+    store = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
+    update_store(store, arbiter__status=status(ME), arbiter__read_at=time.monotonic() + 1.0)
+    cleanup = build_failure_cleanup(tmp_path, lambda _: "")
+    handler = build_request_handler(
+        store, cleanup, StopAfterDecision if superseded else ResourceStateMachine
     )
     start = {"op": "start", "resource": "eip", "timeout_ms": 2_000}
-    answer = operations.handle(start, lambda: True)
-    word = board.snapshot().last_actions["eip"]
-    if overtaken:
-        assert (answer["outcome"], word.state, word.term) == ("refused", "stopped", None)
-        assert answer["reason"] == "another operation took this start's place"
-        assert clean_up.resources == ["eip"], "Pacemaker remembers the start as failed"
+    response = handler.handle(start, lambda: True)
+    action = store.snapshot().last_actions["eip"]
+    if superseded:
+        assert (response["outcome"], action.state, action.term) == ("refused", "stopped", None)
+        assert response["reason"] == "a later action superseded this start"
+        assert cleanup.resources == ["eip"], "Pacemaker records the start as failed"
     else:
-        assert (answer["outcome"], word.state) == ("granted", "started")
-        assert clean_up.resources == []
+        assert (response["outcome"], action.state) == ("granted", "started")
+        assert cleanup.resources == []
