@@ -221,7 +221,7 @@ def test_checks_warn_when_the_cluster_is_too_large_to_simulate(doctor: DoctorRun
     output = format_problems(doctor.run(cib))
     reason = "the cluster is too large to ask Pacemaker's scheduler: 401 resources are related"
     assert (
-        f"cannot determine whether n2 could take over eip: {reason}, and the limit is 150 -> Test the"
+        f"cannot determine whether n2 could take over eip: {reason}, and the limit is 150 -> Test"
         in output
     )
     assert f"warning: Resource eip: the check is incomplete: {reason}" in output
