@@ -165,6 +165,11 @@ class Settings:
     metrics_port: str = _setting("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
     log_level: str = _setting("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
 
+    @property
+    def health_targets(self) -> tuple[str, ...]:
+        """The target, such as a unit or a URL, of every configured health check."""
+        return self.health_units + self.health_tcp + self.health_http
+
     def get_endpoint_url(self, service: str) -> str:
         """Return the configured URL for an AWS service, or "" to use its standard endpoints."""
         url_by_service = {
@@ -303,7 +308,6 @@ def _check_limits(settings: Settings) -> Iterator[str]:
             yield f"resources: {name!r} is listed more than once"
     if len(os.fsencode(settings.socket)) > _MAX_SOCKET_PATH_BYTES:
         yield f"socket: {settings.socket!r} is longer than {_MAX_SOCKET_PATH_BYTES} bytes"
-    check_count = len(settings.health_units + settings.health_tcp + settings.health_http)
+    check_count = len(settings.health_targets)
     if check_count > _MAX_HEALTH_CHECKS:
-        names = "health_units, health_tcp, health_http"
-        yield f"{names}: {check_count} checks exceed the limit of {_MAX_HEALTH_CHECKS}"
+        yield f"health_*: {check_count} checks exceed the limit of {_MAX_HEALTH_CHECKS}"

@@ -6,7 +6,7 @@ that value to the cluster manager, which can then move resources off a red node.
 To add a kind of check:
 
 1. Write a function like `check_tcp`, and add a loop for it to `build_checks`.
-2. Add a field to `config.Settings`, and include it wherever `health_tcp` is used.
+2. Add a field to `config.Settings`, and include it in `Settings.health_targets`.
 3. Document the setting in eip-agent.conf and its man page.
 """
 

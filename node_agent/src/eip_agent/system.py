@@ -127,8 +127,8 @@ class CommandResult:
 def check_command(
     program: str,
     *arguments: str,
-    good: Collection[int] = (0,),
-    seconds: float = QUERY_TIMEOUT_SECONDS,
+    success_statuses: Collection[int] = (0,),
+    timeout_seconds: float = QUERY_TIMEOUT_SECONDS,
     environment: Mapping[str, str] | None = None,
 ) -> CommandResult:
     """Run a command, and return its result if it succeeded.
@@ -136,15 +136,15 @@ def check_command(
     Args:
         program: The name of the program.
         *arguments: The program's arguments.
-        good: The exit statuses that count as success.
-        seconds: The time after which the command is killed.
+        success_statuses: The exit statuses that count as success.
+        timeout_seconds: The time after which the command is killed.
         environment: Variables to add to the agent's own environment.
 
     Raises:
         CommandError: The command failed, timed out, or printed more than 8 MiB.
     """
-    result = run_command([program, *arguments], seconds, environment)
-    if result.status not in good:
+    result = run_command([program, *arguments], timeout_seconds, environment)
+    if result.status not in success_statuses:
         # With --output-as=xml, Pacemaker's commands put their errors in the standard output.
         xml_errors = " ".join(_XML_ERROR.findall(result.output))
         raise CommandError(result.describe_error(xml_errors))

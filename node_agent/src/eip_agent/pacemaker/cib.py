@@ -99,10 +99,14 @@ class Cib:
         """The parsed output of `crm_mon` for this copy."""
         return parse_xml(self.crm_mon, "crm_mon")
 
-    def run(self, program: str, *arguments: str, good: Collection[int] = (0,)) -> CommandResult:
-        """Run a Pacemaker tool on this copy. `good` lists the exit statuses that mean success."""
+    def run(
+        self, program: str, *arguments: str, success_statuses: Collection[int] = (0,)
+    ) -> CommandResult:
+        """Run a Pacemaker tool on this copy. See `check_command` for the arguments and errors."""
         variables = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
-        return check_command(program, *arguments, good=good, environment=variables)
+        return check_command(
+            program, *arguments, success_statuses=success_statuses, environment=variables
+        )
 
     def get_option(self, name: str) -> str:
         """Return the value of a cluster option, or "" if it is not set."""
@@ -154,7 +158,7 @@ class Cib:
         return _read_simulation_output(f"{self.path}.graph")
 
     def _query(self, program: str, *arguments: str) -> str:
-        result = self.run(program, *arguments, good=(0, *_EXIT_VALUE_NOT_SET))
+        result = self.run(program, *arguments, success_statuses=(0, *_EXIT_VALUE_NOT_SET))
         return result.output.strip() if result.status == 0 else ""
 
 

@@ -146,7 +146,9 @@ class _PlacementForecast:
         self._simulation = Simulation(cib, self._status, set().union(*self._required.values()))
         self._fencing = FencingForecast(self._simulation)
         # Without quorum, the tool exits with a nonzero status, but its output is still valid.
-        self._quorum_output = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
+        self._quorum_output = check_command(
+            "corosync-quorumtool", "-s", success_statuses=(0, 1, 2)
+        ).output
 
     def predict(self, name: str) -> Placement:
         """Return the prediction for one resource."""
@@ -161,7 +163,7 @@ class _PlacementForecast:
         """Return a resource, its group, and the colocated resources that currently run with it."""
         query = "--resource", name, "--stack", "--output-as=xml"
         result = self._cib.run(
-            "crm_resource", *query, good=(0, _EXIT_NO_SUCH_RESOURCE, _EXIT_USAGE)
+            "crm_resource", *query, success_statuses=(0, _EXIT_NO_SUCH_RESOURCE, _EXIT_USAGE)
         )
         # Pacemaker 2.0 rejects this query, so colocations are ignored on that version.
         text = "" if result.status == _EXIT_USAGE else result.output
@@ -396,7 +398,7 @@ class FencingForecast:
             query = "--list", target, f"--timeout={_FENCER_TIMEOUT_SECONDS}", "--output-as=xml"
             try:
                 result = check_command(
-                    "stonith_admin", *query, seconds=_STONITH_ADMIN_TIMEOUT_SECONDS
+                    "stonith_admin", *query, timeout_seconds=_STONITH_ADMIN_TIMEOUT_SECONDS
                 )
                 items = parse_xml(result.output, "stonith_admin").iter("item")
                 devices = frozenset((item.text or "").strip() for item in items)

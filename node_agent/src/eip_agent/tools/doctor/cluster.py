@@ -299,7 +299,9 @@ def _check_fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
 
 def _run_crm_verify(cib: Cib) -> list[str]:
     """Return the messages of `crm_verify`, or an empty list if the configuration is valid."""
-    result = cib.run("crm_verify", "--verbose", "--xml-file", cib.path, good=(0, _CRM_EX_CONFIG))
+    result = cib.run(
+        "crm_verify", "--verbose", "--xml-file", cib.path, success_statuses=(0, _CRM_EX_CONFIG)
+    )
     if not result.status:
         return []
     output_on_one_line = " ".join(result.combined_output.split())
@@ -332,7 +334,7 @@ def _check_nodes_can_be_fenced(cib: Cib, view: ClusterView) -> Iterator[Finding]
 def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
     """Check that Pacemaker would react if one of the agent's health checks failed."""
     settings = cib.settings
-    if not (settings.health_units or settings.health_tcp or settings.health_http):
+    if not settings.health_targets:
         return
     unhealthy_cib = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
     red_node = unhealthy_cib.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']")

@@ -210,7 +210,7 @@ class Setup:
         commands = []
         if is_agent_running or _is_agent_enabled():
             commands.append(["systemctl", "disable", "--now", "eip-agent"])
-        if settings.health_units or settings.health_tcp or settings.health_http:
+        if settings.health_targets:
             commands.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
         for name in settings.resources:
             state_file = f"/run/resource-agents/eip-arbiter-{name}.state"
@@ -519,7 +519,7 @@ def _check_both_nodes_vote() -> None:
 
 def _read_quorum_status() -> str:
     """Return the output of `corosync-quorumtool -s`; raise `CommandError` if a node is missing."""
-    output = check_command("corosync-quorumtool", "-s", good=(0, 1, 2)).output
+    output = check_command("corosync-quorumtool", "-s", success_statuses=(0, 1, 2)).output
     if len(parse_member_ids(output)) < TWO_NODES:
         raise CommandError(
             "Corosync has fewer than two members.\n"
