@@ -81,7 +81,7 @@ def shown(machine: Booted, name: str, unit: str = "eip-agent") -> str:
 def test_the_boot_does_not_wait_for_a_metadata_service_that_says_nothing(machine: Booted) -> None:
     assert shown(machine, "ActiveState", "multi-user.target") == "active"
     assert shown(machine, "ActiveState") == "active"
-    assert "metadata service" in shown(machine, "StatusText")
+    assert "reading the instance identity" in shown(machine, "StatusText")
     assert shown(machine, "ActiveState", "eip-metadata-guard") == "active"
     assert "skuid" in machine.run("nft", "list", "ruleset").stdout
 
