@@ -16,6 +16,7 @@ import logging
 import os
 import sys
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Callable
 
 from eip_agent import __version__, daemon
@@ -28,6 +29,10 @@ if TYPE_CHECKING:
 
 # A handler runs one subcommand and returns its exit status.
 Handler = Callable[[argparse.Namespace], int]
+
+# With a fixed width, argparse does not import `shutil` to read the terminal's size. That module
+# loads three compression libraries, which would add about 0.5 MB to the daemon's memory.
+_HELP_FORMATTER = partial(argparse.RawDescriptionHelpFormatter, width=80)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -53,9 +58,10 @@ def build_parser() -> argparse.ArgumentParser:
     """Return the parser for `eip-agent` and all its subcommands."""
     parser = argparse.ArgumentParser(
         prog="eip-agent",
-        description="Run and manage the EIP Arbiter node agent. EIP Arbiter keeps a floating IP "
+        description="Run and manage the EIP Arbiter node agent. EIP Arbiter keeps a floating IP\n"
         "on the active node of a Pacemaker cluster on AWS.",
         epilog="Run 'eip-agent COMMAND --help' for a command's options. See also eip-agent(8).",
+        formatter_class=_HELP_FORMATTER,
     )
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
     commands = parser.add_subparsers(
@@ -283,7 +289,7 @@ def _add_command(
         help=summary,
         description=description,
         epilog="examples:\n" + "\n".join(f"  {example}" for example in examples),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+        formatter_class=_HELP_FORMATTER,
     )
     parser.add_argument(
         "--config",

@@ -14,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import fcntl
+import gc
 import logging
 import os
 import signal
@@ -111,7 +112,9 @@ def run(settings: Settings) -> int:
     )
     agent = watchdog.run_startup_step(lambda: Agent(settings, identity, environment))
     agent.start(watchdog.run_startup_step)
-    _try_glibc_call("malloc_trim", 0)  # Release the memory that only startup needed.
+    # Release the memory that only startup needed.
+    gc.collect()
+    _try_glibc_call("malloc_trim", 0)
     logger.info(
         "The agent is ready",
         node=agent.node_name,

@@ -15,7 +15,6 @@ import logging
 import os
 import re
 import sys
-import syslog
 import time
 import traceback
 from typing import Callable
@@ -28,13 +27,14 @@ PACKAGE_LOGGER = logging.getLogger("eip_agent")
 # Without any handler, `logging` would print warnings to the standard error of the tools.
 PACKAGE_LOGGER.addHandler(logging.NullHandler())
 
+# The syslog priority for each level, from sd-daemon(3).
 _PRIORITIES = {
-    logging.DEBUG: syslog.LOG_DEBUG,
-    logging.INFO: syslog.LOG_INFO,
-    NOTICE: syslog.LOG_NOTICE,
-    logging.WARNING: syslog.LOG_WARNING,
-    logging.ERROR: syslog.LOG_ERR,
-    logging.CRITICAL: syslog.LOG_CRIT,
+    logging.DEBUG: 7,
+    logging.INFO: 6,
+    NOTICE: 5,
+    logging.WARNING: 4,
+    logging.ERROR: 3,
+    logging.CRITICAL: 2,
 }
 _NEEDS_QUOTES = re.compile(r'[^!-~]|["\\]')
 # journald splits lines at 48 KiB (`LineMax` in journald.conf(5)). An escaped character takes up to

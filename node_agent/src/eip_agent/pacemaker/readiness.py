@@ -15,10 +15,10 @@ The forecast also expires after a while. Until then, each step marks it as still
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
 import re
-import shutil
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -81,10 +81,23 @@ class CibCopy:
 def copy_cib(settings: Settings) -> CibCopy:
     """Copy the live CIB into a private directory, replacing the previous copy."""
     folder = os.path.join(os.path.dirname(settings.socket), "scheduler")
-    shutil.rmtree(folder, ignore_errors=True)
+    _remove_directory(folder)
     os.makedirs(folder, mode=0o700)
     cib = Cib.copy_live(settings, folder)
     return CibCopy(cib.root, partial(predict_placements, cib))
+
+
+def _remove_directory(path: str) -> None:
+    """Remove a directory that contains only files. Ignore errors, and never follow a symlink.
+
+    `shutil.rmtree` is not used, because importing `shutil` adds about 0.5 MB to the daemon.
+    """
+    if os.path.islink(path):
+        return
+    with contextlib.suppress(OSError):
+        for name in os.listdir(path):
+            os.unlink(os.path.join(path, name))
+        os.rmdir(path)
 
 
 class ReadinessCheck:
