@@ -59,6 +59,9 @@ else
         --home-dir / --shell /usr/sbin/nologin --comment "EIP Arbiter node agent" eip-agent
 fi
 stale_files=$(find /usr/lib/eip-agent -type f | grep -vxFf /usr/lib/eip-agent/files || :)
+# Unlike dpkg, RPM deletes the previous version's files only after this scriptlet. Until then, an old
+# Python package would hide a new module of the same name, and the restarted agent would crash.
+echo "$stale_files" | grep '/__init__\.py$' | xargs -d '\n' rm -f
 case $stale_files in
 */uninstall*) echo "$stale_files" | xargs -d '\n' rm -f ;;
 *) stale_files= ;;
