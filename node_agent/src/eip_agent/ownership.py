@@ -32,7 +32,7 @@ SETTLED_STATES = ("online", "standby", "maintenance")
 # How long an IMDS read that did not show the IP remains valid as evidence.
 ABSENCE_SECONDS = 5.0
 # How long a start still waits for the status after the IP has appeared in IMDS. The agent tries
-# to read the status four times in this period.
+# to read the status several times in this period.
 ARRIVAL_GRACE_SECONDS = 1.0
 # The maximum age of a status that allows a start without waiting for EC2 or for the IMDS lag.
 FRESH_STATUS_SECONDS = 2.0

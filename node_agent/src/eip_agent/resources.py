@@ -48,7 +48,7 @@ from eip_agent.state import (
 
 logger = Logger(__name__)
 
-# How long IMDS is polled at the fast interval after a grant, because IMDS lags behind EC2.
+# How long IMDS is polled at the fast interval after a start, stop or grant. IMDS lags behind EC2.
 _FRESH_GRANT_SECONDS = 30.0
 # How long a stop waits for its report to be sent. An AWS outage must not delay the stop.
 _STOP_REPORT_TIMEOUT_SECONDS = 0.3

@@ -81,7 +81,7 @@ class ResourceStatus:
         running_on: For each watched resource, the nodes on which it runs and has not failed.
         top_level: For each watched resource, the outermost group, clone or bundle that contains
             it. A resource that has no parent maps to itself.
-        failed_here: The resources, watched or not, that have a failed operation on this node.
+        failed_here: The resources, watched or not, whose start, monitor or promotion failed here.
         partially_started: The watched resources that run only in part on this node, while no other
             part is starting. Their role is `starting`. The value is the role to assume if the rest
             never starts: `started` or `stopped`.

@@ -61,9 +61,8 @@ _ORDER_LIFETIME_SECONDS = 600.0
 _IPV6_PROBE_ADDRESS = ("2600::", 443)
 """An arbitrary public IPv6 address for route lookups. No packet is sent to it."""
 _ADDRESSES_PER_FAMILY = 2
-_MAX_RESPONSE_BYTES = (
-    1024 * 1024
-)  # A cluster's state is one DynamoDB item, which is at most 400 KB.
+_MAX_RESPONSE_BYTES = 1024 * 1024
+"""A cluster's state is one DynamoDB item, which is at most 400 KB."""
 _MAX_PROXY_RESPONSE_BYTES = 8192
 
 
@@ -499,5 +498,5 @@ def _get_local_ip(sock: socket.socket) -> str:
 
 
 def _describe_error(error: BaseException) -> str:
-    """Return an exception's message without the errno prefix, or its type if it has no message."""
-    return str(getattr(error, "strerror", None) or error or type(error).__name__)
+    """Return an exception's message without the errno prefix."""
+    return str(getattr(error, "strerror", None) or error)
