@@ -125,7 +125,7 @@ def test_a_new_default_arrives_and_choices_stay_also_after_sams_own_questions(
 
 def test_a_second_stack_has_its_own_answers(aws: Emulator) -> None:
     status, said, _ = make(aws, "deploy", "--config-env", "test")
-    assert (status, said.partition(" Type")[0]) == (1, "No stack name is set.")
+    assert (status, said.partition(" Run:")[0]) == (1, "No stack name is set.")
     status, said, _ = make(aws, "deploy", "--config-env", "test", "--guided", typed="\n\n\n")
     assert (status, said.partition(" in ")[0]) == (0, "eip-arbiter-test")
     assert values_of(dict(aws.stack("eip-arbiter-test")))["LogRetentionDays"] == "30"
