@@ -105,7 +105,7 @@ def test_a_killed_corosync_leaves_the_resource_behind_and_the_peer_starts_it(
 
 
 def test_the_kernel_tells_whether_corosync_is_there(cluster: RealCluster) -> None:
-    script = "from eip_agent.pacemaker.corosync import nobody_listens; print(nobody_listens())"
+    script = "from eip_agent.pacemaker.corosync import is_corosync_stopped as check; print(check())"
 
     def nobody() -> str:
         source = {"PYTHONPATH": str(Path(__file__).parents[2] / "node_agent/src")}

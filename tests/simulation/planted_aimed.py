@@ -102,7 +102,7 @@ def _spoke_when_it_arrived(original: Any) -> Any:
 @mutant
 def offline_goes_on_to_stand() -> list[Patch]:
     """That Pacemaker is offline stands for looks that bring nothing, though Corosync is back."""
-    original = ClusterMonitor._stands  # noqa: SLF001
+    original = ClusterMonitor._is_within_grace  # noqa: SLF001
 
     def stands(self: ClusterMonitor, before: Any, now: float) -> bool:
         offline = before.pacemaker.state == "offline" and not before.corosync.is_stopped
@@ -116,7 +116,7 @@ def offline_goes_on_to_stand() -> list[Patch]:
         take_in(self, **facts)
 
     take_in = StateStore.update
-    return [(ClusterMonitor, "_stands", stands), (StateStore, "update", know)]
+    return [(ClusterMonitor, "_is_within_grace", stands), (StateStore, "update", know)]
 
 
 @mutant

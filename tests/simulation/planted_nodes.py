@@ -113,7 +113,7 @@ def old_failure_outlives_a_start() -> list[Patch]:
 @mutant
 def unprobed_counts_as_stopped() -> list[Patch]:
     """After a crash of Pacemaker alone, what it has yet to look at is taken for stopped."""
-    return [(monitor, "_is_doubted", lambda before, name, role: False)]
+    return [(monitor, "_may_still_be_running", lambda before, name, role: False)]
 
 
 @mutant

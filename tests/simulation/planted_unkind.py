@@ -54,7 +54,7 @@ def no_claim_without_a_reading() -> list[Patch]:
 @mutant
 def order_followed_unread() -> list[Patch]:
     """A node without a way to AWS has Pacemaker follow an order that may have ended long ago."""
-    return [(actions, "_KNOWN_SECONDS", 1e9)]
+    return [(actions, "_MAX_DATA_AGE_SECONDS", 1e9)]
 
 
 @mutant
@@ -91,7 +91,10 @@ def author_is_forgotten() -> list[Patch]:
 @mutant
 def back_off_outlives_its_reason() -> list[Patch]:
     """A refused start is tried again blindly each minute, whatever becomes of the reason."""
-    return [(actions, "_PAUSE_SECONDS", 60.0), (actions, "can_retry_start", lambda *_: True)]
+    return [
+        (actions, "_MIN_CLEANUP_BACKOFF_SECONDS", 60.0),
+        (actions, "can_retry_start", lambda *_: True),
+    ]
 
 
 @mutant

@@ -143,8 +143,8 @@ class World:
             view,
             arbiter=ArbiterView(status=m.status),
         )
-        casts = m.lease.casts(s, m.ring, m.order, whole=m.whole)
-        if m.lease.word != VOTE_PENDING:
+        casts = m.lease.update(s, m.ring, m.order, has_majority=m.whole)
+        if m.lease.state != VOTE_PENDING:
             m.counted_until = self.now + DEVICE_TIMEOUT_MS / 1000 if casts else NEVER
         if m.lease.ballot == m.sent[0] and self.now - m.sent[1] < 1:
             return
@@ -315,7 +315,7 @@ def _never_keeps(node: Node) -> Ballot:
         (Node, "ballot", property(_never_keeps), test_a_lone_survivor_keeps_the_vote_without_aws),
         (
             qdevice,
-            "BACK_SECONDS",
+            "_RECONNECT_GRACE_SECONDS",
             0,
             test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too,
         ),

@@ -1,1 +1,1 @@
-"""Everything that knows Pacemaker or Corosync."""
+"""The agent's integration with Pacemaker and Corosync. `source` is the daemon's entry point."""

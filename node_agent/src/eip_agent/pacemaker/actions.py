@@ -1,18 +1,17 @@
-"""What the agent changes in Pacemaker: cleanups, reprobes, moves, its attribute.
+"""The changes that the agent makes in Pacemaker.
 
-Has Pacemaker forget a failure that we caused: a refused start must not ban the node for good.
+- `FailureCleanup` cleans up starts that failed because this node did not get the floating IP.
+- `Reprobe` makes Pacemaker notice that a local resource has lost its floating IP.
+- `FailoverRequests` moves a resource to this node at an operator's request.
+- `NodeAttribute` shares this node's EC2 instance ID and status with the other nodes.
+- `HealthAttribute` publishes the result of this node's health checks.
 
-Has Pacemaker look again at a copy here that lost its address.
+The daemon calls each `step` method periodically with a snapshot of the node's state. A
+`ToolRunner` runs one Pacemaker command and returns an error message, which is empty on success.
+Names that end in `_at` or `_since` are monotonic times in seconds.
 
-Has Pacemaker start a service here while an operator's order prefers this node.
-
-Nothing is stopped before Pacemaker's scheduler says that the service could run here. The move's
-constraints are a lease: they are renewed while the order stands, and lapse by themselves if this
-node or its agent dies. So nobody has to remember them, and nobody else has to take them back.
-
-Tells the other nodes which instance this is, whether the arbiter hears it, and if it lost.
-
-A transient node attribute travels as far as Corosync's membership does, and is in no image.
+The arbiter is the service on AWS that receives each node's reports and grants each floating IP to
+one node, the holder. The agent reads those decisions from the arbiter's status.
 """
 
 from __future__ import annotations
@@ -42,382 +41,491 @@ from eip_agent.ownership import (
 from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, OUTVOTED_VALUE, UNREACHABLE_SUFFIX
 from eip_agent.report import is_arbiter_receiving
 from eip_agent.state import NEVER, NodeState, Placement, RuntimeFiles
-from eip_agent.system import (
-    QUERY_TIMEOUT_SECONDS,
-    REAL_SYSTEM,
-    System,
-    ToolRunner,
-)
+from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System, ToolRunner
 
 logger = Logger(__name__)
 
-_STABLE_SECONDS = 2.0
-"""After a join, Pacemaker needs so long to learn what runs on the holder. After an outage of AWS,
-the holder needs so long to be heard again."""
+HEALTH_ATTRIBUTE = "#health-eip-agent"
 
-_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 5.0, 300.0
-_RETURN_SECONDS = 60.0
-"""So long after its news was lost in a join, a failure may be shown again."""
+# How long the conditions for a cleanup must hold. After a node joins, Pacemaker needs this time to
+# learn what runs on the holder. After an AWS outage, the holder needs it to resume reporting.
+_CLEANUP_DELAY_SECONDS = 2.0
+# The bounds of the exponential backoff between cleanups of the same resource.
+_MIN_CLEANUP_BACKOFF_SECONDS = 5.0
+_MAX_CLEANUP_BACKOFF_SECONDS = 300.0
+# A failure that disappears and returns within this time is considered the same failure.
+_FAILURE_REAPPEAR_SECONDS = 60.0
+
+# How long a recurring monitor gets to detect a lost floating IP before the agent requests a probe.
+_MONITOR_GRACE_SECONDS = 20.0
+# The minimum time between probe requests for the same resource.
+_REPROBE_INTERVAL_SECONDS = 10.0
+
+# The location constraints of a move expire unless the agent keeps renewing them.
+_CONSTRAINT_LIFETIME_SECONDS = 10
+_CONSTRAINT_RENEWAL_SECONDS = 3.0
+# A failover request fails after this much time without any activity in Pacemaker.
+_IDLE_TIMEOUT_SECONDS = 15.0
+# Waiting for the scheduler counts as activity up to this limit. On a busy machine a query takes
+# many seconds, and a query that predates the request must be repeated after a pause.
+_SCHEDULER_WAIT_SECONDS = 45.0
+# How long Pacemaker may ignore a preference for this node before the old node is banned too.
+_PREFERENCE_TIMEOUT_SECONDS = 5.0
+# The age at which the arbiter's status or a scheduler result is stale. A request can end while this
+# node cannot reach AWS, and a move based on the stale status would stop a healthy service.
+_MAX_DATA_AGE_SECONDS = 5.0
+# A report holds the progress of only one request, chosen in this order. Failures come first,
+# because reporting a failure ends that request and frees the field for the next request.
+_PROGRESS_PRIORITY = ("failed", "moving", "seen", "done")
+# The report format's limit for a progress message, in characters.
+_MAX_DETAIL_LENGTH = 120
+_DEFAULT_REJECTION_REASON = "Pacemaker would not run the resource on the target node"
+
+# How long to wait before rewriting an instance attribute that Pacemaker still does not show.
+_ATTRIBUTE_RETRY_SECONDS = 30.0
+# The time allowed for a node to finish rejoining the cluster after a partition.
+_REJOIN_SECONDS = 10.0
+# If an ACL denies writing the attribute during a join, Pacemaker 2.1.5 leaves a CIB section without
+# an ID. That section hides all attributes of the node from the scheduler, even a shutdown request.
+_CIB_REPAIR_ARGUMENTS = ["--delete-all", "--force", "--xpath", "//transient_attributes[not(@id)]"]
+
+# The health attribute is rewritten at this interval, because a restart of Pacemaker erases it.
+_HEALTH_REFRESH_SECONDS = 60.0
+# All versions of `attrd_updater --query` print this text for an unset attribute. The exit status is
+# ambiguous: it is 78 or 105 for an unset attribute, but also 105 for a failed connection.
+_ATTRIBUTE_UNSET_MESSAGE = "attribute does not exist"
 
 
 @dataclass
 class _PendingCleanup:
-    """A failure that we caused; times are monotonic."""
+    """A resource failure that the agent caused and that is not yet confirmed as cleared.
 
-    noted_at: float
+    Attributes:
+        updated_at: When the failure was recorded or last cleaned up.
+        ready_since: When the conditions for a cleanup began to hold. None if they do not hold.
+        was_cleaned: Whether a cleanup command has succeeded for this failure.
+    """
+
+    updated_at: float
     ready_since: float | None = None
-    cleaned: bool = False
+    was_cleaned: bool = False
 
 
 class FailureCleanup:
-    """Remembers refused starts, and has Pacemaker forget each one when the arbiter says so."""
+    """Runs `crm_resource --cleanup` for a refused start as soon as a retry is safe.
+
+    Without a cleanup, Pacemaker would ban the resource from this node permanently. Each pending
+    cleanup is also stored as a flag file named "failed", so that it survives an agent restart.
+    """
 
     def __init__(
-        self, words: RuntimeFiles, watched: tuple[str, ...], run: ToolRunner, now: float
+        self,
+        runtime_files: RuntimeFiles,
+        watched_resources: tuple[str, ...],
+        crm_resource: ToolRunner,
+        now: float,
     ) -> None:
-        self._words, self._watched, self._run = words, watched, run
-        self._debts = {
-            name: _PendingCleanup(now) for name in watched if words.has_flag("failed", name)
+        self._runtime_files = runtime_files
+        self._watched_resources = watched_resources
+        self._crm_resource = crm_resource
+        self._pending = {
+            name: _PendingCleanup(now)
+            for name in watched_resources
+            if runtime_files.has_flag("failed", name)
         }
-        self._tried_at: dict[str, float] = {}
-        self._pauses: dict[str, float] = {}
-        self._gone_at: dict[str, float] = {}
+        self._attempted_at: dict[str, float] = {}
+        self._backoff_seconds: dict[str, float] = {}
+        self._cleared_at: dict[str, float] = {}
 
     @property
     def resources(self) -> list[str]:
-        """Resources with a failed start that is still to be forgotten."""
-        return sorted(self._debts)
+        """The sorted names of the resources that have a pending cleanup."""
+        return sorted(self._pending)
 
     def record_failure(self, resource: str, now: float) -> None:
-        """Remembers that the resource failed here since it was not granted."""
-        self._debts[resource] = _PendingCleanup(now)
-        self._words.set_flag("failed", resource)
+        """Record that the resource failed because this node was not granted the floating IP."""
+        self._pending[resource] = _PendingCleanup(now)
+        self._runtime_files.set_flag("failed", resource)
 
     def step(self, snapshot: NodeState) -> None:
-        """Cleans up what may be cleaned up now."""
-        for resource in self._watched:
-            if resource in self._debts:
-                self._words.set_flag("failed", resource)  # there may have been no room for it
-            elif self._words.has_flag("failed", resource) or self._came_back(snapshot, resource):
+        """Record new failures, drop the cleared failures, and run the cleanups that are due."""
+        files = self._runtime_files
+        for resource in self._watched_resources:
+            if resource in self._pending:
+                files.set_flag("failed", resource)  # Retry, in case the file system was full.
+            elif files.has_flag("failed", resource) or self._has_reappeared(snapshot, resource):
                 self.record_failure(resource, snapshot.now)
-        for resource, debt in list(self._debts.items()):
-            if is_failure_cleared(snapshot, resource, debt.noted_at):
-                # Another thread may have noted a new one, of which this look knows nothing.
-                if self._debts.get(resource) is debt:
-                    del self._debts[resource]
-                    self._gone_at[resource] = snapshot.now
-                    self._pauses.pop(resource, None)
-                    self._words.clear_flag("failed", resource)
-            elif self._is_due(snapshot, resource, debt):
-                self._clean_up(snapshot, resource, debt)
+        for resource, cleanup in list(self._pending.items()):
+            if is_failure_cleared(snapshot, resource, cleanup.updated_at):
+                # Another thread may have recorded a new failure since the snapshot was taken.
+                if self._pending.get(resource) is cleanup:
+                    del self._pending[resource]
+                    self._cleared_at[resource] = snapshot.now
+                    self._backoff_seconds.pop(resource, None)
+                    files.clear_flag("failed", resource)
+            else:
+                self._clean_up_if_due(snapshot, resource, cleanup)
 
-    def _is_due(self, snapshot: NodeState, resource: str, debt: _PendingCleanup) -> bool:
-        address = snapshot.get_address(resource)
-        if resource not in self._pauses or not (
-            address and is_running_on_holder(snapshot, resource, address)
-        ):
-            self._pauses[resource] = _PAUSE_SECONDS
-        # A failed copy that Pacemaker does not stop is blocked, since another one runs.
-        over = get_resource_state(snapshot, resource) in ("stopped", "failed")
-        if not can_retry_start(snapshot, resource) or not (
-            over or has_stale_failure(snapshot, resource)
-        ):
-            debt.ready_since = None
-            return False
-        if debt.ready_since is None:
-            debt.ready_since = snapshot.now
-        is_stable = snapshot.now - debt.ready_since >= _STABLE_SECONDS
-        is_left = not debt.cleaned or resource in snapshot.resources.failed_here
-        paused = snapshot.now - self._tried_at.get(resource, NEVER) < self._pauses[resource]
-        return is_stable and is_left and not paused
+    def _has_reappeared(self, snapshot: NodeState, resource: str) -> bool:
+        """Return True if Pacemaker again shows a failure that seemed to be cleared.
 
-    def _came_back(self, snapshot: NodeState, resource: str) -> bool:
-        """Whether Pacemaker shows a failure of ours again, which it had seemed to have forgotten.
-
-        While nodes join, what one of them remembers is missing for some seconds.
+        While nodes join, a node's operation history can be missing for several seconds.
         """
         is_shown = is_view_current(snapshot) and resource in snapshot.resources.failed_here
-        just_gone = snapshot.now - self._gone_at.get(resource, NEVER) < _RETURN_SECONDS
-        return (is_shown and just_gone) or has_stale_failure(snapshot, resource)
+        seconds_since_cleared = snapshot.now - self._cleared_at.get(resource, NEVER)
+        was_just_cleared = seconds_since_cleared < _FAILURE_REAPPEAR_SECONDS
+        return (is_shown and was_just_cleared) or has_stale_failure(snapshot, resource)
 
-    def _clean_up(self, snapshot: NodeState, resource: str, debt: _PendingCleanup) -> None:
-        self._tried_at[resource] = snapshot.now
-        if trouble := self._run(
-            ["--cleanup", "--resource", resource, "--node", snapshot.node_name]
-        ):
-            logger.warning("Cannot clean up failed start", resource=resource, reason=trouble)
+    def _clean_up_if_due(
+        self, snapshot: NodeState, resource: str, cleanup: _PendingCleanup
+    ) -> None:
+        address = snapshot.get_address(resource)
+        is_served = address and is_running_on_holder(snapshot, resource, address)
+        # A long backoff is acceptable only while the holder provides the service.
+        if resource not in self._backoff_seconds or not is_served:
+            self._backoff_seconds[resource] = _MIN_CLEANUP_BACKOFF_SECONDS
+        # A resource stays "failed" if Pacemaker blocks it because it also runs on another node.
+        is_inactive = get_resource_state(snapshot, resource) in ("stopped", "failed")
+        is_ready = can_retry_start(snapshot, resource) and (
+            is_inactive or has_stale_failure(snapshot, resource)
+        )
+        if not is_ready:
+            cleanup.ready_since = None
+            return
+        if cleanup.ready_since is None:
+            cleanup.ready_since = snapshot.now
+        is_stable = snapshot.now - cleanup.ready_since >= _CLEANUP_DELAY_SECONDS
+        is_needed = not cleanup.was_cleaned or resource in snapshot.resources.failed_here
+        seconds_since_attempt = snapshot.now - self._attempted_at.get(resource, NEVER)
+        if is_stable and is_needed and seconds_since_attempt >= self._backoff_seconds[resource]:
+            self._clean_up(snapshot, resource, cleanup)
+
+    def _clean_up(self, snapshot: NodeState, resource: str, cleanup: _PendingCleanup) -> None:
+        self._attempted_at[resource] = snapshot.now
+        arguments = ["--cleanup", "--resource", resource, "--node", snapshot.node_name]
+        if error := self._crm_resource(arguments):
+            logger.warning("Cannot clean up failed start", resource=resource, reason=error)
         else:
-            debt.noted_at, debt.cleaned = snapshot.now, True
-            # Pacemaker may start it beside the holder's copy each time, as it does with a clone.
-            self._pauses[resource] = min(2 * self._pauses[resource], _LONGEST_PAUSE_SECONDS)
+            cleanup.updated_at, cleanup.was_cleaned = snapshot.now, True
+            # Back off, because each cleanup can lead to another refused start. For example,
+            # Pacemaker starts a clone on this node even though it already runs on the holder.
+            self._backoff_seconds[resource] = min(
+                2 * self._backoff_seconds[resource], _MAX_CLEANUP_BACKOFF_SECONDS
+            )
             logger.info("Cleaned up failed start", resource=resource)
 
 
-_MONITORED_SECONDS, _LOOK_AGAIN_SECONDS = 20.0, 10.0
-
-
 class Reprobe:
-    """Has Pacemaker look at a copy here that lost its address, where no monitor would tell it.
+    """Requests a probe of a local resource that has lost its floating IP to another node.
 
-    In a heal Pacemaker finds two good copies, and may keep this one, or neither look nor choose
-    (`multiple-active=block`); it monitors nothing that it found after a restart of its own. Looked
-    at, the copy says that it is stopped. Behind a cut its monitor has time to say so first:
-    `crm_resource --fail` would be quicker, but Pacemaker takes it from root and hacluster only.
-    Two reads must say so: in such a heal the address may be on its way back here already.
+    The probe reports the resource as stopped. It is needed if no recurring monitor does so:
+
+    - After a partition ends, Pacemaker finds the resource active on two nodes. It may keep the
+      wrong instance, or neither monitor nor stop either of them (`multiple-active=block`).
+    - After Pacemaker restarts, it may not monitor a resource that it found running.
+
+    `crm_resource --fail` would be faster, but Pacemaker accepts it only from root and hacluster.
     """
 
-    def __init__(self, run: ToolRunner) -> None:
-        self._run = run
-        self._noticed_at: dict[str, float] = {}
-        self._look_at: dict[str, float] = {}
+    def __init__(self, crm_resource: ToolRunner) -> None:
+        self._crm_resource = crm_resource
+        self._lost_since: dict[str, float] = {}
+        self._next_probe_at: dict[str, float] = {}
 
     def step(self, snapshot: NodeState) -> None:
-        """Sees to each loss; where Pacemaker does not run here, the monitor tells of it."""
+        """Request the probes that are due, provided that the last Pacemaker poll succeeded."""
+        status_read_at = snapshot.arbiter.read_at
         for resource in snapshot.last_actions:
             if not is_view_current(snapshot) or not has_lost_grant(snapshot, resource):
-                self._noticed_at.pop(resource, None)
+                self._lost_since.pop(resource, None)
                 continue
-            known_for = snapshot.arbiter.read_at - self._noticed_at.setdefault(
-                resource, snapshot.arbiter.read_at
+            lost_seconds = status_read_at - self._lost_since.setdefault(resource, status_read_at)
+            # Require a second status read, because the IP may already be moving back to this node.
+            is_confirmed = lost_seconds > 0.0
+            is_monitor_overdue = (
+                is_holder_unreachable(snapshot, resource) and lost_seconds >= _MONITOR_GRACE_SECONDS
             )
-            unmonitored = (
-                is_holder_unreachable(snapshot, resource) and known_for >= _MONITORED_SECONDS
-            )
-            if (known_for > 0.0 and is_multiple_active(snapshot, resource)) or unmonitored:
-                self._have_looked(snapshot, resource)
+            if (is_confirmed and is_multiple_active(snapshot, resource)) or is_monitor_overdue:
+                self._request_probe(snapshot, resource)
 
-    def _have_looked(self, snapshot: NodeState, resource: str) -> None:
-        """Has Pacemaker look anew at this copy, which then says that it does not run."""
-        if snapshot.now < self._look_at.get(resource, NEVER):
+    def _request_probe(self, snapshot: NodeState, resource: str) -> None:
+        if snapshot.now < self._next_probe_at.get(resource, NEVER):
             return
-        self._look_at[resource] = snapshot.now + _LOOK_AGAIN_SECONDS
-        trouble = self._run(["--refresh", "--resource", resource, "--node", snapshot.node_name])
-        if trouble:
-            logger.warning("Cannot request a probe", resource=resource, reason=trouble)
+        self._next_probe_at[resource] = snapshot.now + _REPROBE_INTERVAL_SECONDS
+        arguments = ["--refresh", "--resource", resource, "--node", snapshot.node_name]
+        if error := self._crm_resource(arguments):
+            logger.warning("Cannot request a probe", resource=resource, reason=error)
         else:
             logger.info("Requested a probe after losing the floating IP", resource=resource)
 
 
-LEASE_SECONDS, _RENEW_SECONDS = 10, 3.0
-_IDLE_SECONDS = 15.0
-_ANSWER_SECONDS = 45.0
-"""For so long, a wait for the scheduler is not idle time. On a busy machine a question takes many
-seconds, and one that began before the order is followed by a pause and by another question."""
-_PREFER_SECONDS = 5.0
-_FIRST = ("failed", "moving", "seen", "done")
-_NO = "Pacemaker would not run it there"
-_KNOWN_SECONDS = 5.0
-"""An order may end while this node has no way to AWS: a move would then stop a healthy service."""
-
-
 @dataclass
-class _Followed:
-    """One order. `top`: the outermost resource; `banned`: the nodes that it was moved off."""
+class _Request:
+    """The local state of one failover request.
+
+    Attributes:
+        progress: The progress to report to the arbiter.
+        received_at: When the agent first read the request from the arbiter's status.
+        last_activity_at: The start of the idle timeout.
+        top_level: The resource to move, or its outermost group or clone. Empty until known.
+        move_requested_at: When the constraints were last created or renewed, or `NEVER`.
+        banned_nodes: The nodes from which the move has banned the resource.
+    """
 
     progress: RequestProgress
-    seen_at: float
-    busy_at: float
-    top: str = ""
-    asked_at: float = NEVER
-    banned: frozenset[str] = frozenset()
+    received_at: float
+    last_activity_at: float
+    top_level: str = ""
+    move_requested_at: float = NEVER
+    banned_nodes: frozenset[str] = frozenset()
 
 
 class FailoverRequests:
-    """Follows the orders to this node; the arbiter alone says when one is over."""
+    """Moves resources to this node while an operator's failover request targets it.
+
+    A move begins only after Pacemaker's scheduler confirms that the resource could run here. The
+    move's constraints are renewed while the request is pending. They expire if this node or its
+    agent dies, so no other node has to remove them. Only the arbiter ends a request.
+
+    Attributes:
+        progress: The progress to include in the next report. None if there is no request.
+    """
 
     def __init__(self, crm_resource: ToolRunner, crm_attribute: ToolRunner) -> None:
-        self._run, self._attribute = crm_resource, crm_attribute
-        self._followed: dict[str, _Followed] = {}
+        self._crm_resource, self._crm_attribute = crm_resource, crm_attribute
+        self._requests: dict[str, _Request] = {}
         self.progress: RequestProgress | None = None
 
     def step(self, snapshot: NodeState, now_epoch_ms: int) -> bool:
-        """Does the next thing for each order; tells whether the progress changed."""
-        for resource, followed in list(self._followed.items()):
-            if (
-                resource not in snapshot.failover_requests
-                or snapshot.failover_requests[resource].request_id != followed.progress.id
-            ):
-                self._take_back(snapshot, self._followed.pop(resource))
+        """Advance each request, and return True if `progress` changed."""
+        for resource, request in list(self._requests.items()):
+            current = snapshot.failover_requests.get(resource)
+            if current is None or current.request_id != request.progress.id:
+                self._clear_constraints(snapshot, self._requests.pop(resource))
         for resource, address in snapshot.failover_requests.items():
-            new = _Followed(
+            new_request = _Request(
                 RequestProgress(address.request_id or "", "seen"),
-                snapshot.arbiter.read_at,
-                snapshot.now,
+                received_at=snapshot.arbiter.read_at,
+                last_activity_at=snapshot.now,
             )
-            followed = self._followed.setdefault(resource, new)
-            stands = followed.progress.state != "failed" and now_epoch_ms < address.request_until_ms
-            if stands and (why := self._follow(snapshot, address, followed)):
-                self._take_back(snapshot, followed)
-                self._tell(followed, "failed", why)
-        # A report has room for one. A failure ends its order, which makes room for the next.
-        before, known = self.progress, (each.progress for each in self._followed.values())
-        self.progress = min(known, key=lambda each: _FIRST.index(each.state), default=None)
-        return self.progress != before
-
-    def _follow(self, snapshot: NodeState, address: AddressStatus, followed: _Followed) -> str:
-        """One step; gives the reason if the order cannot be carried out."""
-        resource, state = address.resource, get_resource_state(snapshot, address.resource)
-        is_done = (
-            state == "started"
-            and snapshot.resources.top_level.get(resource)
-            not in snapshot.resources.incomplete_groups
+            request = self._requests.setdefault(resource, new_request)
+            is_pending = (
+                request.progress.state != "failed" and now_epoch_ms < address.request_until_ms
+            )
+            if is_pending and (error := self._advance(snapshot, address, request)):
+                self._clear_constraints(snapshot, request)
+                self._set_progress(request, "failed", error)
+        previous = self.progress
+        self.progress = min(
+            (request.progress for request in self._requests.values()),
+            key=lambda progress: _PROGRESS_PRIORITY.index(progress.state),
+            default=None,
         )
+        return self.progress != previous
+
+    def _advance(self, snapshot: NodeState, address: AddressStatus, request: _Request) -> str:
+        """Take the request's next step. Return the reason if it has failed, or an empty string."""
+        now, resource = snapshot.now, address.resource
+        state = get_resource_state(snapshot, resource)
+        top_level = snapshot.resources.top_level.get(resource)
+        is_done = state == "started" and top_level not in snapshot.resources.incomplete_groups
         if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
-            followed.busy_at = snapshot.now
+            request.last_activity_at = now
         if is_done:
-            self._tell(followed, "done", "it runs here")
+            self._set_progress(request, "done", "the resource is running on the target node")
             return ""
-        why_not = _why_not_now(snapshot, followed.seen_at)
-        if not why_not and not followed.top:
-            followed.top = snapshot.resources.top_level.get(resource, resource)
+        # A blocker delays the move. It fails the request only when the idle timeout expires.
+        blocker = _find_connection_blocker(snapshot, request.received_at)
+        if not blocker and not request.top_level:  # True only once for each request.
+            request.top_level = top_level or resource
             if address.request_force:
-                return self._lift(snapshot, followed.top)
-        chance = snapshot.readiness.placements.get(resource, Placement())
-        if followed.asked_at == NEVER:
-            # An answer that still holds is confirmed at each look: an older one is being replaced.
-            is_awaited = (
-                not why_not and snapshot.now - snapshot.readiness.checked_at > _KNOWN_SECONDS
-            )
-            if is_awaited and snapshot.now - followed.seen_at <= _ANSWER_SECONDS:
-                followed.busy_at = snapshot.now
-            why_not = why_not or _why_not_here(snapshot, address, followed.seen_at)
-        elif chance.could_run is False and not snapshot.pacemaker.is_in_transition:
-            # Its start failed, and the lease keeps the old node from serving.
-            return chance.reason or _NO
-        if snapshot.now - followed.busy_at >= _IDLE_SECONDS:
-            quorum = "" if snapshot.membership.quorate else ", and has no quorum"
-            return why_not or f"Pacemaker has done nothing for {_IDLE_SECONDS:.0f} s{quorum}"
-        is_due = snapshot.now - followed.asked_at >= _RENEW_SECONDS
-        return self._move(snapshot, resource, followed) if is_due and not why_not else ""
+                return self._make_node_eligible(snapshot, request.top_level)
+        placement = snapshot.readiness.placements.get(resource, Placement())
+        if request.move_requested_at == NEVER:
+            # Each poll refreshes the time of a scheduler result that is still valid. An old time
+            # therefore means that a new result is being computed.
+            is_scheduler_busy = now - snapshot.readiness.checked_at > _MAX_DATA_AGE_SECONDS
+            can_wait = now - request.received_at <= _SCHEDULER_WAIT_SECONDS
+            if not blocker and is_scheduler_busy and can_wait:
+                request.last_activity_at = now
+            blocker = blocker or _find_scheduler_blocker(snapshot, address, request.received_at)
+        elif placement.could_run is False and not snapshot.pacemaker.is_in_transition:
+            # The start failed here. Give up now, because the ban keeps the old node from serving.
+            return placement.reason or _DEFAULT_REJECTION_REASON
+        if now - request.last_activity_at >= _IDLE_TIMEOUT_SECONDS:
+            suffix = "" if snapshot.membership.quorate else ", and has no quorum"
+            return blocker or f"Pacemaker has been idle for {_IDLE_TIMEOUT_SECONDS:.0f} s{suffix}"
+        is_due = now - request.move_requested_at >= _CONSTRAINT_RENEWAL_SECONDS
+        return self._move(snapshot, resource, request) if is_due and not blocker else ""
 
-    def _lift(self, snapshot: NodeState, top: str) -> str:
-        """Lifts this node's failures, bans and standby; gives what went wrong."""
-        here = ["--node", snapshot.node_name]
-        said = [self._run(["--cleanup", "--resource", top, *here])]
-        banned = sorted(snapshot.resources.banned_here.get(top, ()))
-        said += [self._run(["--clear", "--resource", part, *here]) for part in banned]
-        for lifetime in ("forever", "reboot") if snapshot.pacemaker.state == "standby" else ():
-            standby = ["--name", "standby", "--lifetime", lifetime]
-            said.append(self._attribute(["--delete", *standby, *here]))
-        return next(filter(None, said), "")
+    def _make_node_eligible(self, snapshot: NodeState, top_level: str) -> str:
+        """Clear this node's failures, bans and standby mode. Return the first error, if any."""
+        node_option = ["--node", snapshot.node_name]
+        errors = [self._crm_resource(["--cleanup", "--resource", top_level, *node_option])]
+        banned = sorted(snapshot.resources.banned_here.get(top_level, ()))
+        errors += [
+            self._crm_resource(["--clear", "--resource", name, *node_option]) for name in banned
+        ]
+        if snapshot.pacemaker.state == "standby":
+            for lifetime in ("forever", "reboot"):
+                arguments = ["--delete", "--name", "standby", "--lifetime", lifetime, *node_option]
+                errors.append(self._crm_attribute(arguments))
+        return next((error for error in errors if error), "")
 
-    def _move(self, snapshot: NodeState, resource: str, followed: _Followed) -> str:
-        """Prefers this node and bans the old one: infinite stickiness beats any preference."""
-        if followed.asked_at == NEVER:
-            followed.busy_at = snapshot.now
-        followed.asked_at = snapshot.now
-        self._tell(followed, "moving", "Pacemaker is asked to move it")
-        lease = ["--resource", followed.top, "--lifetime", f"PT{LEASE_SECONDS}S", "--node"]
-        # A ban that lapses stops a clone's copy, even with `--promoted`: try without one first.
-        is_in_vain = followed.banned or snapshot.now - followed.busy_at >= _PREFER_SECONDS
-        only_prefer = followed.top in snapshot.resources.promotable and not is_in_vain
-        if only_prefer and not self._run(["--move", *lease, snapshot.node_name]):
-            return ""
-        # `--move` bans only where it still runs, and what it depends on may be stopping there.
-        for node in sorted(followed.banned):
-            self._run(["--ban", *lease, node])
-        followed.banned |= snapshot.resources.running_on.get(resource, frozenset()) - {
-            snapshot.node_name
-        }
-        return self._run(["--move", *lease, snapshot.node_name, "--force"])
+    def _move(self, snapshot: NodeState, resource: str, request: _Request) -> str:
+        """Create or renew the constraints of the move. Return the error message, if any.
 
-    def _take_back(self, snapshot: NodeState, followed: _Followed) -> None:
-        """Ends the lease early. By node, or Pacemaker would drop an operator's bans as well."""
-        if followed.asked_at > NEVER and followed.progress.state != "failed":
-            for node in (*sorted(followed.banned), snapshot.node_name):
-                self._run(["--clear", "--resource", followed.top, "--node", node])
+        `--move` adds a preference for this node. `--force` also bans the old node, which is
+        necessary because infinite stickiness outweighs any preference.
+        """
+        if request.move_requested_at == NEVER:
+            request.last_activity_at = snapshot.now
+        request.move_requested_at = snapshot.now
+        self._set_progress(request, "moving", "waiting for Pacemaker to move the resource")
+        lifetime = f"PT{_CONSTRAINT_LIFETIME_SECONDS}S"
+        options = ["--resource", request.top_level, "--lifetime", lifetime]
+        move_here = ["--move", *options, "--node", snapshot.node_name]
+        # A ban with a lifetime stops a clone instance instead of demoting it, even with
+        # `--promoted`. For a promotable clone, try the preference alone first.
+        idle_seconds = snapshot.now - request.last_activity_at
+        needs_ban = request.banned_nodes or idle_seconds >= _PREFERENCE_TIMEOUT_SECONDS
+        if request.top_level in snapshot.resources.promotable and not needs_ban:
+            error = self._crm_resource(move_here)
+            if not error:
+                return ""
+        # Renew the bans explicitly. `--force` bans a node only while the resource runs there, but
+        # the ban must last until the resource's dependencies have stopped too.
+        for node in sorted(request.banned_nodes):
+            self._crm_resource(["--ban", *options, "--node", node])
+        running_on = snapshot.resources.running_on.get(resource, frozenset())
+        request.banned_nodes |= running_on - {snapshot.node_name}
+        return self._crm_resource([*move_here, "--force"])
 
-    def _tell(self, followed: _Followed, state: str, detail: str) -> None:
-        if state == followed.progress.state:
+    def _clear_constraints(self, snapshot: NodeState, request: _Request) -> None:
+        """Remove the move's constraints, unless they were already removed after a failure."""
+        if request.move_requested_at > NEVER and request.progress.state != "failed":
+            # Without `--node`, the command would also remove an operator's bans on other nodes.
+            for node in (*sorted(request.banned_nodes), snapshot.node_name):
+                self._crm_resource(["--clear", "--resource", request.top_level, "--node", node])
+
+    def _set_progress(self, request: _Request, state: str, detail: str) -> None:
+        if state == request.progress.state:
             return
-        order, printable = followed.progress.id, re.sub("[^ -~]", " ", detail)[:120]
-        followed.progress = RequestProgress(order, state, printable)
+        request_id = request.progress.id
+        detail = re.sub("[^ -~]", " ", detail)[:_MAX_DETAIL_LENGTH]  # Printable ASCII only.
+        request.progress = RequestProgress(request_id, state, detail)
         level = logging.WARNING if state == "failed" else logging.INFO
         logger.log(
-            level, "Failover request state changed", request=order, state=state, details=printable
+            level, "Failover request state changed", request=request_id, state=state, details=detail
         )
 
 
-def _why_not_now(snapshot: NodeState, since: float) -> str:
-    if snapshot.now - snapshot.arbiter.read_at > _KNOWN_SECONDS or snapshot.errors.publish:
-        return "it has lost its way to AWS"
-    return (
-        ""
-        if is_view_current(snapshot) and snapshot.poll.read_at >= since
-        else "it cannot read its Pacemaker"
-    )
+def _find_connection_blocker(snapshot: NodeState, received_at: float) -> str:
+    """Return a message if AWS or Pacemaker is unavailable, and an empty string otherwise."""
+    if snapshot.now - snapshot.arbiter.read_at > _MAX_DATA_AGE_SECONDS or snapshot.errors.publish:
+        return "cannot reach AWS"
+    if not is_view_current(snapshot) or snapshot.poll.read_at < received_at:
+        return "cannot read the Pacemaker status"
+    return ""
 
 
-def _why_not_here(snapshot: NodeState, address: AddressStatus, since: float) -> str:
-    """What the scheduler has said against it since; unknown is no yes, unless it is forced."""
-    chance = snapshot.readiness.placements.get(address.resource)
-    if chance is None or snapshot.readiness.checked_at < since:
-        return "Pacemaker's scheduler has not answered"
-    if chance.could_run is None:
+def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, received_at: float) -> str:
+    """Return the reason why the scheduler's result prevents the move, or an empty string.
+
+    A result that predates the request is ignored. An inconclusive result prevents the move unless
+    the request is forced.
+    """
+    placement = snapshot.readiness.placements.get(address.resource)
+    if placement is None or snapshot.readiness.checked_at < received_at:
+        return "Pacemaker's scheduler has not responded"
+    if placement.could_run is None:
         return (
-            "" if address.request_force else f"it takes `force`, since it may fail: {chance.reason}"
+            ""
+            if address.request_force
+            else f"the move may fail and needs --force: {placement.reason}"
         )
-    return "" if chance.could_run else chance.reason or _NO
-
-
-_AGAIN_SECONDS, _JOIN_SECONDS = 30.0, 10.0
-_REMOVE_DAMAGE = ["--delete-all", "--force", "--xpath", "//transient_attributes[not(@id)]"]
-"""Where an ACL denies the attribute at a join, Pacemaker 2.1.5 leaves a section without an id. That
-hides all attributes of the node from the scheduler, even its wish to shut down."""
+    return "" if placement.could_run else (placement.reason or _DEFAULT_REJECTION_REASON)
 
 
 class NodeAttribute:
-    """Sets the attribute whenever Pacemaker does not show it."""
+    """Maintains the instance attribute, which describes this node to the other nodes.
+
+    The attribute is transient, so only current Corosync members see it, and it is never copied
+    into a machine image. Its value is one of the following:
+
+    - `<instance ID>@<time>` while the arbiter receives this node's reports.
+    - The same text followed by `UNREACHABLE_SUFFIX` while the arbiter does not receive them.
+    - `OUTVOTED_VALUE` while the arbiter, as the quorum device, votes for the other partition.
+      A location constraint then stops this node's resources, which `no-quorum-policy=freeze`
+      would leave running.
+    """
 
     def __init__(self, settings: Settings, attrd_updater: ToolRunner, cibadmin: ToolRunner) -> None:
-        self._settings, self._run = settings, attrd_updater
-        self._cibadmin, self._was_blind = cibadmin, False
-        self._tried_at, self._lost_at, self._ban, self._trouble = NEVER, NEVER, (False, False), ""
-        self._written_as_heard = False
+        self._settings, self._attrd_updater, self._cibadmin = settings, attrd_updater, cibadmin
+        self._had_poll_error = False
+        self._outvoted_at = NEVER
+        # The last attempt to write the attribute.
+        self._attempted_at = NEVER
+        self._was_reporting = False
+        self._last_error = ""
+        # The result of `_update_vote_phase` at the last successful write.
+        self._written_phase = "normal"
 
     def step(self, snapshot: NodeState) -> None:
-        """One look."""
-        heard = is_arbiter_receiving(snapshot, self._settings)
-        # `freeze` stops nothing, so a constraint does, while the other half is known to go on.
-        lost = heard and snapshot.quorum_vote.state == REFUSED
-        self._lost_at = snapshot.now if lost or self._ban[0] else self._lost_at
-        # It is lifted twice: a write during a join can get lost on the DC alone, unseen from here.
-        ban = lost, snapshot.now - self._lost_at < _JOIN_SECONDS
-        shown = (
-            snapshot.instance_id in snapshot.membership.instance_ids,
-            snapshot.node_name in snapshot.membership.reporting,
-        )
-        if self._was_blind and is_view_current(snapshot) and not any(shown):
-            self._cibadmin(_REMOVE_DAMAGE)
-        self._was_blind = bool(snapshot.errors.cluster_poll) or (
-            self._was_blind and not is_view_current(snapshot)
-        )
-        if not is_view_current(snapshot) or (shown, ban) == ((not lost, heard), self._ban):
-            self._tried_at = NEVER
+        """Write the attribute if Pacemaker does not show the correct value."""
+        is_reporting = is_arbiter_receiving(snapshot, self._settings)
+        is_outvoted = is_reporting and snapshot.quorum_vote.state == REFUSED
+        phase = self._update_vote_phase(snapshot.now, is_outvoted=is_outvoted)
+        shows_id = snapshot.instance_id in snapshot.membership.instance_ids
+        shows_reporting = snapshot.node_name in snapshot.membership.reporting
+
+        # If the attribute is missing after failed polls, an ACL may have denied access to the CIB.
+        if self._had_poll_error and is_view_current(snapshot) and not (shows_id or shows_reporting):
+            self._cibadmin(_CIB_REPAIR_ARGUMENTS)
+        if snapshot.errors.cluster_poll:
+            self._had_poll_error = True
+        elif is_view_current(snapshot):
+            self._had_poll_error = False
+
+        should_show_id = not is_outvoted
+        is_correct = shows_id == should_show_id and shows_reporting == is_reporting
+        if not is_view_current(snapshot) or (is_correct and phase == self._written_phase):
+            self._attempted_at = NEVER  # The next write does not have to wait.
         elif (
-            ban != self._ban
-            or heard != self._written_as_heard
-            or snapshot.now - self._tried_at >= _AGAIN_SECONDS
+            phase != self._written_phase
+            or is_reporting != self._was_reporting
+            or snapshot.now - self._attempted_at >= _ATTRIBUTE_RETRY_SECONDS
         ):
-            # Pacemaker writes only a value that is new, even if a join has lost the old one.
-            value = (
-                OUTVOTED_VALUE
-                if lost
-                else f"{snapshot.instance_id}@{snapshot.now:.0f}{'' if heard else UNREACHABLE_SUFFIX}"
-            )
-            self._written_as_heard = heard
-            self._tried_at, before = snapshot.now, self._trouble
-            self._trouble = self._run(["--name", INSTANCE_ATTRIBUTE, "--update", value])
-            self._ban = self._ban if self._trouble else ban
-            if self._trouble and not before:
-                logger.warning("Cannot set the instance ID node attribute", reason=self._trouble)
+            self._write(snapshot, phase, is_reporting=is_reporting)
 
+    def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
+        """Track when this node was last outvoted, and return "outvoted", "rejoining" or "normal".
 
-_HEALTH_REFRESH_SECONDS = 60.0
-HEALTH_ATTRIBUTE = "#health-eip-agent"
-_NO_VALUE = "attribute does not exist"
-"""What `attrd_updater --query` says where there is no value, in all versions. Its exit status does
-not tell: it is 78 or 105 then, and 105 also where it could not connect."""
+        Each change of phase causes a write, so the instance ID is restored twice. The first write
+        happens during the join, when Pacemaker's designated controller (DC) can miss it although
+        this node shows the new value.
+        """
+        if is_outvoted or self._written_phase == "outvoted":
+            self._outvoted_at = now
+        if is_outvoted:
+            return "outvoted"
+        return "rejoining" if now - self._outvoted_at < _REJOIN_SECONDS else "normal"
+
+    def _write(self, snapshot: NodeState, phase: str, *, is_reporting: bool) -> None:
+        if phase == "outvoted":
+            value = OUTVOTED_VALUE
+        else:
+            # The time makes each value unique. Pacemaker does not write an unchanged value to the
+            # CIB, even if the CIB lost that value during a join.
+            suffix = "" if is_reporting else UNREACHABLE_SUFFIX
+            value = f"{snapshot.instance_id}@{snapshot.now:.0f}{suffix}"
+        self._attempted_at, self._was_reporting = snapshot.now, is_reporting
+        error = self._attrd_updater(["--name", INSTANCE_ATTRIBUTE, "--update", value])
+        if not error:
+            self._written_phase = phase
+        elif not self._last_error:
+            logger.warning("Cannot set the instance ID node attribute", reason=error)
+        self._last_error = error
 
 
 class HealthAttribute:
@@ -429,40 +537,40 @@ class HealthAttribute:
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
-        self._wanting = False
+        self._has_logged_wait = False
         self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
-        self._told, self._told_at = "", float("-inf")
-        self._telling = CallStatus("set_health_attribute", system.monotonic)
+        self._written_value, self._written_at = "", NEVER
+        self._write_status = CallStatus("set_health_attribute", system.monotonic)
 
     def read(self) -> str | None:
         """Return `GREEN`, `RED`, an empty string if neither is set, or None if the query fails."""
-        done = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
-        known = done.combined_output
-        if done.status != 0 and _NO_VALUE not in known:
-            if not self._wanting:
-                reason = done.describe_error()
+        result = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
+        output = result.combined_output
+        if result.status != 0 and _ATTRIBUTE_UNSET_MESSAGE not in output:
+            if not self._has_logged_wait:
+                reason = result.describe_error()
                 logger.info("Waiting for Pacemaker to return the health attribute", reason=reason)
-            self._wanting = True
+            self._has_logged_wait = True
             return None
-        return next((value for value in (RED, GREEN) if f'value="{value}"' in known), "")
+        return next((value for value in (RED, GREEN) if f'value="{value}"' in output), "")
 
     def write(self, value: str) -> None:
-        """Sets the attribute; again now and then, as a Pacemaker that restarts forgets it."""
+        """Set the attribute, unless the same value was written recently."""
         now = self._system.monotonic()
-        if value == self._told and now - self._told_at < _HEALTH_REFRESH_SECONDS:
+        if value == self._written_value and now - self._written_at < _HEALTH_REFRESH_SECONDS:
             return
         if self._update("--update", value, "--delay", "0"):
-            self._told, self._told_at = value, now
+            self._written_value, self._written_at = value, now
 
     def delete(self) -> None:
         """Delete the attribute."""
         self._update("--delete")
 
     def _update(self, *arguments: str) -> bool:
-        """Asks Pacemaker to change the attribute; what it answers to that is kept."""
-        done = self._system.run([*self._command, *arguments], QUERY_TIMEOUT_SECONDS)
-        if done.status == 0:
-            self._telling.record_success()
+        """Run `attrd_updater`, record the outcome, and return True on success."""
+        result = self._system.run([*self._command, *arguments], QUERY_TIMEOUT_SECONDS)
+        if result.status == 0:
+            self._write_status.record_success()
         else:
-            self._telling.record_failure(str(done.status), done.describe_error())
-        return done.status == 0
+            self._write_status.record_failure(str(result.status), result.describe_error())
+        return result.status == 0

@@ -1,12 +1,8 @@
-"""Corosync's link state and quorum.
+"""Reads Corosync's link state, quorum and configuration. This module changes nothing.
 
-Which nodes Corosync's links reach right now, long before the membership says so.
-
-Reads only: by Corosync's own library where it is installed, otherwise by `corosync-cfgtool -n`.
-
-Corosync's quorum: its mode, and whether the rest would be quorate without some nodes.
-
-The mode is asked when who takes part has changed, and now and then.
+The link state shows that a node is unreachable long before Corosync removes the node from the
+membership. `LibraryLinks` reads it through Corosync's libcfg, and `CommandLinks` is the fallback
+that runs `corosync-cfgtool -n`. Quorum information comes from `corosync-quorumtool -s`.
 """
 
 from __future__ import annotations
@@ -32,69 +28,84 @@ from eip_agent.system import (
 try:
     import ctypes
 except MemoryError:
-    # An older libffi wants memory that is writable and executable, which the unit denies, or a
-    # folder for temporary files that may be executed, which a hardened machine does not have.
+    # An old libffi needs either writable and executable memory, which the systemd unit denies, or a
+    # temporary directory that allows execution, which a hardened machine does not have.
     ctypes = None  # type: ignore[assignment]
 
-_TIMEOUT_SECONDS = 2.0
+COROSYNC_CONF = "/etc/corosync/corosync.conf"
+# The value of `quorum.device.model` that selects this agent as the quorum device.
+QDEVICE_MODEL = "eip_arbiter"
+
+# The time limit for a link query, which a frozen Corosync would otherwise block forever.
+_LINK_TIMEOUT_SECONDS = 2.0
+# How long the quorum mode is cached while the membership stays the same.
+_QUORUM_MODE_CACHE_SECONDS = 300.0
+
+# Corosync listens for libcfg on an abstract socket by default, or else on a socket file.
+_CFG_SOCKETS = (b"\0cfg".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/cfg")
 
 _CS_OK = 1
-_CS_NOBODY = (2, 12)
-"""CS_ERR_LIBRARY and CS_ERR_NOT_EXIST, to a new connection: nobody may listen. Any other error, as
-CS_ERR_TRY_AGAIN of a Corosync that is busy, says nothing of the kind."""
+# CS_ERR_LIBRARY and CS_ERR_NOT_EXIST. Only these connection errors can mean that Corosync is
+# stopped. For example, CS_ERR_TRY_AGAIN means that it is busy.
+_CS_CONNECT_ERRORS = (2, 12)
+# CS_ERR_LIBRARY, CS_ERR_TIMEOUT and CS_ERR_BAD_HANDLE, which make an open connection unusable.
+_CS_CONNECTION_LOST_ERRORS = (2, 5, 9)
 
-_SOCKETS = (b"\0cfg".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/cfg")
-"""Where Corosync listens for the library, by libqb's default and with its socket files."""
-
-_CS_LOST = (2, 5, 9)
-"""CS_ERR_LIBRARY, CS_ERR_TIMEOUT and CS_ERR_BAD_HANDLE: this connection is of no more use."""
-
+# `struct corosync_cfg_node_status_v1` in corosync/cfg.h begins with version (4 bytes), nodeid
+# (4 bytes) and reachable (1 byte). It has up to 4,176 bytes; the buffer allows for future growth.
 _NODE_STATUS_V1 = 1
 _REACHABLE_OFFSET = 8
 _NODE_STATUS_BYTES = 8192
-"""`struct corosync_cfg_node_status_v1` of corosync/cfg.h: version (4), nodeid (4), reachable (1),
-and up to 4,176 bytes in all; the buffer leaves room for a later version of the structure."""
 
-_NOBODY = re.compile(r"error (?:2|CS_ERR_LIBRARY)\b")
-_NODE_LINE = re.compile(r"^nodeid: *([0-9]+):? +(.*)$", re.MULTILINE)
+_CFGTOOL_CONNECT_ERROR = re.compile(r"error (?:2|CS_ERR_LIBRARY)\b")
+_CFGTOOL_NODE_LINE = re.compile(r"^nodeid: *([0-9]+):? +(.*)$", re.MULTILINE)
+
+# Patterns for `corosync-quorumtool -s`. A member row may have no leading space, because a node ID
+# that Corosync derives from an IP address can fill the ten-character column.
+_MEMBER_ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
+_VOTE_TOTAL_LINE = re.compile(r"^(Total votes|Quorum): +([0-9]+)", re.MULTILINE)
+_FLAGS_LINE = re.compile(r"^Flags:.*$", re.MULTILINE)
+_DYNAMIC_QUORUM_FLAGS = re.compile(r"^Flags:.*(AutoTieBreaker|LastManStanding)", re.MULTILINE)
 
 
 class LinkQueryError(Exception):
-    """Corosync could not be asked, which is no word about its links, nor that it is gone."""
+    """A link query failed. Corosync may still be running, and its links may still be up."""
 
 
-def is_corosync_stopped(sockets: Iterable[bytes] = _SOCKETS) -> bool:
-    """Whether no Corosync takes a connection here, and the kernel says so.
+def is_corosync_stopped(sockets: Iterable[bytes] = _CFG_SOCKETS) -> bool:
+    """Return True if the kernel confirms that Corosync is not listening on any of its sockets.
 
-    The library and the tools give the same error for much else, as for a full /dev/shm, where
-    Corosync goes on as before; and so does all that asks Pacemaker.
+    The errors of libcfg and of the Corosync and Pacemaker tools do not prove this. They are the
+    same for other problems, such as a full /dev/shm, during which Corosync keeps running.
     """
     for address in sockets:
         try:
-            user = identify_listener(address)[1]
+            _pid, uid = identify_listener(address)
         except (ConnectionRefusedError, FileNotFoundError):
             continue
         except OSError:
             return False
-        # Anybody may listen by an abstract name that nobody has: Corosync is root's.
-        if user in (0, os.getuid()):
+        # Any user can bind an unused abstract socket name, so trust only root, which runs Corosync,
+        # and the agent's own user.
+        if uid in (0, os.getuid()):
             return False
     return True
 
 
 class LibraryLinks:
-    """Asks Corosync through libcfg; one call per node costs some microseconds.
+    """Reads the link state through libcfg, which takes a few microseconds for each node.
 
     libcfg waits without a time limit while Corosync is frozen, so a worker thread makes the calls.
 
     Raises:
-        OSError, AttributeError: at construction, when there is no such library, or an old one.
+        OSError: The library is not installed.
+        AttributeError: The library is too old, or ctypes is unavailable.
     """
 
-    def __init__(self, timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
-        self._cfg = ctypes.CDLL("libcfg.so.7")
-        self._cfg.corosync_cfg_finalize.argtypes = [ctypes.c_uint64]
-        self._cfg.corosync_cfg_node_status_get.argtypes = [
+    def __init__(self, timeout_seconds: float = _LINK_TIMEOUT_SECONDS) -> None:
+        self._libcfg = ctypes.CDLL("libcfg.so.7")
+        self._libcfg.corosync_cfg_finalize.argtypes = [ctypes.c_uint64]
+        self._libcfg.corosync_cfg_node_status_get.argtypes = [
             ctypes.c_uint64,
             ctypes.c_uint,
             ctypes.c_int,
@@ -106,107 +117,105 @@ class LibraryLinks:
         self._worker: Worker[Mapping[int, bool] | None] = Worker("libcfg")
 
     def read(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
-        """Reachability by node id, or None when Corosync is not there.
+        """Return the reachability by node ID, or None if Corosync is stopped.
 
         Raises:
-            NoReadingError: it is not known what Corosync would say.
+            LinkQueryError: Corosync returned an error or did not respond in time.
         """
         try:
-            return self._worker.call(partial(self._read, tuple(node_ids)), self._timeout_seconds)
+            return self._worker.call(
+                partial(self._read_blocking, tuple(node_ids)), self._timeout_seconds
+            )
         except TimeoutError:
             message = f"Corosync did not respond within {self._timeout_seconds:g} s"
             raise LinkQueryError(message) from None
 
-    def _read(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
+    def _read_blocking(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
         if self._handle is not None:
-            reachable = self._ask(self._handle, node_ids)
+            reachable = self._query_nodes(self._handle, node_ids)
             if reachable is not None:
                 return reachable
-            # The connection is lost: whether Corosync is, a new one tells.
-            self._cfg.corosync_cfg_finalize(self._handle)
+            # The connection was lost. Reconnect to find out whether Corosync is still running.
+            self._libcfg.corosync_cfg_finalize(self._handle)
             self._handle = None
-        # First: the library waits for ever for whoever took Corosync's name and says nothing.
+        # Check before connecting: libcfg would hang if another process had bound Corosync's socket
+        # name and never responded.
         if is_corosync_stopped():
             return None
         handle = ctypes.c_uint64()
-        answer = self._cfg.corosync_cfg_initialize(ctypes.byref(handle), None)
-        if answer in _CS_NOBODY and is_corosync_stopped():
+        code = self._libcfg.corosync_cfg_initialize(ctypes.byref(handle), None)
+        if code in _CS_CONNECT_ERRORS and is_corosync_stopped():
             return None
-        if answer != _CS_OK:
-            raise LinkQueryError(f"Corosync takes no connection (error {answer})")
+        if code != _CS_OK:
+            raise LinkQueryError(f"Cannot connect to Corosync (error {code})")
         self._handle = handle
-        reachable = self._ask(handle, node_ids)
+        reachable = self._query_nodes(handle, node_ids)
         if reachable is None:
-            raise LinkQueryError("Corosync does not answer over a new connection")
+            raise LinkQueryError("Corosync did not respond on a new connection")
         return reachable
 
-    def _ask(self, handle: ctypes.c_uint64, node_ids: Iterable[int]) -> dict[int, bool] | None:
-        """Reachability by node id, or None when the connection is of no more use."""
+    def _query_nodes(
+        self, handle: ctypes.c_uint64, node_ids: Iterable[int]
+    ) -> dict[int, bool] | None:
+        """Return the reachability by node ID, or None if the connection was lost."""
         reachable = {}
         for node_id in node_ids:
-            answer = self._cfg.corosync_cfg_node_status_get(
+            code = self._libcfg.corosync_cfg_node_status_get(
                 handle, node_id, _NODE_STATUS_V1, self._buffer
             )
-            if answer in _CS_LOST:
+            if code in _CS_CONNECTION_LOST_ERRORS:
                 return None
-            # Any other error is about this one node, a Pacemaker Remote node for example.
-            if answer == _CS_OK:
+            # Any other error affects only the queried node, such as a Pacemaker Remote node.
+            if code == _CS_OK:
                 reachable[node_id] = self._buffer[_REACHABLE_OFFSET] != b"\0"
         return reachable
 
 
 class CommandLinks:
-    """Asks Corosync through `corosync-cfgtool -n`, a process per question."""
+    """Reads the link state by running `corosync-cfgtool -n` for each query."""
 
-    def __init__(self, command: Sequence[str], timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
+    def __init__(
+        self, command: Sequence[str], timeout_seconds: float = _LINK_TIMEOUT_SECONDS
+    ) -> None:
         self._command = [*command, "-n"]
         self._timeout_seconds = timeout_seconds
 
     def read(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
-        """Reachability by node id, or None when the tool says that Corosync is not there.
+        """Return the reachability by node ID, or None if Corosync is stopped.
 
         Raises:
-            NoReadingError: the tool could not be run, was too slow or says something else.
+            LinkQueryError: The command could not run, timed out or printed unexpected output.
         """
-        done = run_command(self._command, self._timeout_seconds)
-        if done.status is None or "Local node ID" not in done.output:
+        result = run_command(self._command, self._timeout_seconds)
+        if result.status is None or "Local node ID" not in result.output:
             if (
-                done.status is not None
-                and _NOBODY.search(done.combined_output)
+                result.status is not None
+                and _CFGTOOL_CONNECT_ERROR.search(result.combined_output)
                 and is_corosync_stopped()
             ):
                 return None
-            raise LinkQueryError(done.describe_error())
-        shown = parse_cfgtool(done.output)
-        # The tool leaves out a node that it cannot reach.
-        return {node_id: shown.get(node_id, False) for node_id in node_ids}
+            raise LinkQueryError(result.describe_error())
+        reachable = parse_cfgtool(result.output)
+        # The command omits unreachable nodes.
+        return {node_id: reachable.get(node_id, False) for node_id in node_ids}
 
 
 def parse_cfgtool(text: str) -> dict[int, bool]:
-    """Reachability by node id from the output of `corosync-cfgtool -n`."""
-    return {int(node): words.split()[0] == "reachable" for node, words in _NODE_LINE.findall(text)}
-
-
-COROSYNC_CONF = "/etc/corosync/corosync.conf"
-QDEVICE_MODEL = "eip_arbiter"
-_AGAIN_SECONDS = 300.0
-
-_ROW = re.compile(r"^ *(?P<id>[0-9]+) +(?P<votes>[0-9]+) ", re.MULTILINE)
-"""A node's id may fill its column of ten characters: Corosync derives it from an address then."""
-
-_NUMBER = re.compile(r"^(Total votes|Quorum): +([0-9]+)", re.MULTILINE)
-_FLAGS = re.compile(r"^Flags:.*$", re.MULTILINE)
-_TOLERANT = re.compile(r"^Flags:.*(AutoTieBreaker|LastManStanding)", re.MULTILINE)
+    """Return the reachability by node ID from the output of `corosync-cfgtool -n`."""
+    return {
+        int(node): status.split()[0] == "reachable"
+        for node, status in _CFGTOOL_NODE_LINE.findall(text)
+    }
 
 
 def count_qdevice_nodes(conf: str) -> int:
-    """For how many nodes the text of corosync.conf asks for the third vote; 0 if it does not."""
-    is_on = re.search(rf"^\s*model:\s*{QDEVICE_MODEL}\s*$", conf, re.MULTILINE)
-    return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_on else 0
+    """Return the node count in corosync.conf text, or 0 unless this agent is the quorum device."""
+    is_configured = re.search(rf"^\s*model:\s*{QDEVICE_MODEL}\s*$", conf, re.MULTILINE)
+    return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_configured else 0
 
 
 def read_qdevice_node_count() -> int:
-    """The same of this node's file, which need not be there."""
+    """Apply `count_qdevice_nodes` to the local corosync.conf. Return 0 if it is unreadable."""
     try:
         with open(COROSYNC_CONF, encoding="utf-8", errors="replace") as file:
             return count_qdevice_nodes(file.read())
@@ -214,58 +223,74 @@ def read_qdevice_node_count() -> int:
         return 0
 
 
-def parse_votes(quorumtool: str) -> tuple[object, ...]:
-    """What of `corosync-quorumtool -s` the quorum depends on; empty where it says nothing.
+def parse_votes(quorumtool_output: str) -> tuple[object, ...]:
+    """Return the vote totals, member rows and flags, or an empty tuple if there are no totals.
 
-    A quorum device that loses its vote changes nothing that Pacemaker shows.
+    Callers compare the results to detect changes that Pacemaker does not show, such as a quorum
+    device that stops voting.
     """
-    numbers, rows = _NUMBER.findall(quorumtool), _ROW.findall(quorumtool)
-    return (numbers, rows, _FLAGS.findall(quorumtool)) if numbers else ()
+    totals, rows = (
+        _VOTE_TOTAL_LINE.findall(quorumtool_output),
+        _MEMBER_ROW.findall(quorumtool_output),
+    )
+    return (totals, rows, _FLAGS_LINE.findall(quorumtool_output)) if totals else ()
 
 
-def parse_member_ids(quorumtool: str) -> list[int]:
-    """The ids of the nodes that vote now; a quorum device has the number 0."""
-    return [int(row["id"]) for row in _ROW.finditer(quorumtool) if int(row["id"])]
+def parse_member_ids(quorumtool_output: str) -> list[int]:
+    """Return the IDs of the current members, excluding the quorum device, whose ID is 0."""
+    return [int(row["id"]) for row in _MEMBER_ROW.finditer(quorumtool_output) if int(row["id"])]
 
 
-def is_quorate_without(quorumtool: str, node_ids: Collection[int]) -> bool | None:
-    """Whether the rest would be quorate at once if these nodes failed, None where nobody knows.
+def is_quorate_without(quorumtool_output: str, node_ids: Collection[int]) -> bool | None:
+    """Return whether the cluster would keep quorum if the given nodes failed, or None if unknown.
+
+    The vote of a quorum device is assumed to stay the same.
 
     Args:
-        quorumtool: what `corosync-quorumtool -s` prints, votes and members included.
-        node_ids: Corosync's ids of the nodes; a quorum device goes on to vote as it does now.
+        quorumtool_output: The complete output of `corosync-quorumtool -s`.
+        node_ids: The Corosync IDs of the nodes that would fail.
     """
-    numbers = dict(_NUMBER.findall(quorumtool))
-    parse_votes = {int(row["id"]): int(row["votes"]) for row in _ROW.finditer(quorumtool)}
-    if numbers.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= parse_votes.keys():
+    totals = dict(_VOTE_TOTAL_LINE.findall(quorumtool_output))
+    votes_by_id = {
+        int(row["id"]): int(row["votes"]) for row in _MEMBER_ROW.finditer(quorumtool_output)
+    }
+    if totals.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= votes_by_id.keys():
         return None
-    left = int(numbers["Total votes"]) - sum(parse_votes[node_id] for node_id in node_ids)
-    if left >= int(numbers["Quorum"]) or (left and " 2Node " in quorumtool):
-        return True  # With two_node, a quorum device raises the quorum only while both are there.
-    # Either of these may let the rest go on, at once or after a while.
-    return None if _TOLERANT.search(quorumtool) else False
+    remaining_votes = int(totals["Total votes"]) - sum(votes_by_id[node_id] for node_id in node_ids)
+    # With `two_node`, one node is enough. A quorum device raises the displayed quorum only while
+    # both nodes are members.
+    if remaining_votes >= int(totals["Quorum"]) or (
+        remaining_votes and " 2Node " in quorumtool_output
+    ):
+        return True
+    # With `auto_tie_breaker` or `last_man_standing`, the remaining nodes may keep or regain quorum.
+    return None if _DYNAMIC_QUORUM_FLAGS.search(quorumtool_output) else False
 
 
 class QuorumMode:
-    """Asks for one thread; a nodelist that is loaded anew changes the members or their ids."""
+    """Polls the quorum mode, such as "two_node", "majority" or "device". Not thread-safe."""
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
-        self._command = ["corosync-quorumtool", "-s"]
-        self._asking = CallStatus("poll_corosync_quorum", system.monotonic)
-        self._asked: tuple[object, float] = (None, NEVER)
+        self._call_status = CallStatus("poll_corosync_quorum", system.monotonic)
+        self._last_membership: object = None
+        self._queried_at = NEVER
 
-    def get_mode(self, seen: ClusterView, known: str, now: float) -> str:
-        """The mode now; `known` is the last one, which stands while there is no need to ask."""
-        who, (asked_for, at) = (seen.membership.members, seen.membership.node_ids), self._asked
-        if known != "unknown" and who == asked_for and now - at < _AGAIN_SECONDS:
-            return known
-        done = self._system.run(self._command, QUERY_TIMEOUT_SECONDS)
-        mode = parse_quorum_mode(done.output)
+    def get_mode(self, view: ClusterView, last_mode: str, now: float) -> str:
+        """Return the quorum mode, or `last_mode` if that is still current or the query fails.
+
+        A change of the members or their IDs triggers a query, because it can mean that Corosync
+        has reloaded its node list. A failed query is retried on the next call.
+        """
+        membership = (view.membership.members, view.membership.node_ids)
+        is_recent = now - self._queried_at < _QUORUM_MODE_CACHE_SECONDS
+        if last_mode != "unknown" and membership == self._last_membership and is_recent:
+            return last_mode
+        result = self._system.run(["corosync-quorumtool", "-s"], QUERY_TIMEOUT_SECONDS)
+        mode = parse_quorum_mode(result.output)
         if mode == "unknown":
-            # A tool that fails says nothing of the quorum; the next look asks again.
-            self._asking.record_failure("unreadable", done.describe_error())
-            return known
-        self._asking.record_success()
-        self._asked = (who, now)
+            self._call_status.record_failure("unreadable", result.describe_error())
+            return last_mode
+        self._call_status.record_success()
+        self._last_membership, self._queried_at = membership, now
         return mode

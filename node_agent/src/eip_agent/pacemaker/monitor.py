@@ -1,31 +1,25 @@
-"""Polls Pacemaker and Corosync, and keeps the shared state current.
+"""Polls Pacemaker and Corosync, and writes the results to the agent's shared state.
 
-Whether Pacemaker's controller has ended here: its peers see that at once, and take over.
+`ClusterMonitor` runs the polls, with the help of three classes:
 
-No alert is run for it, and no link of Corosync's goes down. A calm node would look in ten seconds.
+- `CrmMonCommand` runs `crm_mon`. The parsed output is called a view (`ClusterView`).
+- `ProbeCheck` distinguishes stopped resources from resources that Pacemaker has not probed yet.
+- `Controller` detects a crash of Pacemaker between polls.
 
-One look at Pacemaker: `crm_mon`, read under the name that Pacemaker itself gives this node.
+The agent reports this state to the arbiter, the service on AWS that moves the floating IPs. A
+wrong "stopped" or "offline" could cause a failover. After a failed poll, the last result therefore
+stays valid for a grace period, and then the state becomes "unknown". Pacemaker is considered
+offline only if Corosync is stopped too.
 
-That name need not be the machine's: Corosync's `nodelist` may say otherwise. A look that brings
-nothing says why, in the words of the command that failed.
-
-Whether Pacemaker has looked at a resource here at all, before its "stopped" is believed.
-
-If Pacemaker alone crashes, what it ran goes on. Started again, it shows that as stopped until its
-probe, which waits for whatever is under way in the cluster: for minutes, if a start takes so long.
-Only the results in the CIB tell the two apart.
-
-The threads that bring facts in: Pacemaker and Corosync's links.
-
-Each step asks once, puts the answer on the board and returns the seconds until it should run again.
+Names that end in `_at` or `_since` are monotonic times in seconds.
 """
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from typing import Callable, Protocol
 
 from eip_contract.report import MAX_NODES
@@ -60,8 +54,33 @@ from eip_agent.system import (
 
 logger = Logger(__name__)
 
-_SOCKETS = (b"\0crmd".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/crmd")
-"""Where the controller listens, by libqb's default and with its socket files."""
+# How long to wait for a probe before accepting that a resource is stopped. The limit is needed
+# because some clusters never probe (`enable-startup-probes=false`).
+PROBE_TIMEOUT_SECONDS = 300.0
+
+# The Pacemaker poll interval while a resource is starting.
+_STARTING_POLL_SECONDS = 0.5
+# The Pacemaker poll interval while the cluster is degraded or changing.
+_FAST_POLL_SECONDS = 2.0
+
+# The grace period for failed polls covers at least this time and this many regular poll intervals.
+_MIN_GRACE_SECONDS = 30.0
+_MIN_GRACE_POLLS = 3
+# The grace period is shorter if a group is only partially started. Such a group provides no
+# service, and Pacemaker will not start the remaining members if it has crashed.
+_PARTIAL_GROUP_GRACE_SECONDS = 5.0
+
+# This timeout is short because the check delays the agent's shutdown.
+_UNINSTALL_CHECK_TIMEOUT_SECONDS = 2.0
+
+# The controller listens on an abstract socket by default, or else on a socket file.
+_CONTROLLER_SOCKETS = (b"\0crmd".ljust(SOCKET_ADDRESS_BYTES, b"\0"), b"/run/crmd")
+# Our resource agent's name without its prefix, which is `ocf:` or, in older versions, `ocf::`.
+_RESOURCE_AGENT = "eip-arbiter:eip"
+# The exit status of `cibadmin` if an XPath query matches nothing.
+_EXIT_NO_MATCH = 105
+# The `op-status` of an operation that has no result yet.
+_OP_STATUS_PENDING = "-1"
 
 
 class CrmMon(Protocol):
@@ -88,195 +107,12 @@ class Links(Protocol):
         """Return the reachability by node ID, or None if Corosync is not running.
 
         Raises:
-            NoReadingError: Corosync could not be queried.
+            LinkQueryError: Corosync could not be queried.
         """
 
 
-class Controller:
-    """Knows the process that listens as Pacemaker's controller."""
-
-    def __init__(self) -> None:
-        self._pid = 0
-
-    def identify(self) -> None:
-        """Finds out which process it is, once in each of its lives."""
-        for address in () if self._pid else _SOCKETS:
-            try:
-                self._pid = identify_listener(address)[0]
-            except OSError:
-                continue
-            return
-
-    def has_exited(self) -> bool:
-        """Whether the one that was found has ended since; tells it once."""
-        if not self._pid:
-            return False
-        try:
-            os.kill(self._pid, 0)
-        except ProcessLookupError:
-            self._pid = 0
-            return True
-        except OSError:  # It is there, and not ours.
-            pass
-        return False
-
-
-class CrmMonCommand:
-    """Asks Pacemaker how the cluster is; its name for this node, once in each life of Pacemaker."""
-
-    def __init__(self, settings: Settings) -> None:
-        self._settings = settings
-        self.naming = CallStatus("read_node_name")
-        self._name_is_known = False
-
-    def poll(self, node_name: str) -> tuple[ClusterView, str]:
-        """What `crm_mon` shows, and its text; `node_name` counts until Pacemaker says another."""
-        command = ["crm_mon", "-1", "--output-as=xml"]
-        done = run_command(command, QUERY_TIMEOUT_SECONDS)
-        seen = parse_crm_mon(done.output, node_name, self._settings.resources)
-        if seen.state == "offline":
-            self._name_is_known = False
-        elif not self._name_is_known and list_cluster_nodes(done.output):
-            name = self._ask_name() or node_name
-            seen = parse_crm_mon(done.output, name, self._settings.resources)
-        if seen.node_name and seen.node_name != node_name:
-            name = seen.node_name
-            logger.info("Using the node name from Pacemaker", name=name, previous_name=node_name)
-        if seen.state == "unknown" and done.status != 0:
-            reason = seen.error if is_xml(done.output) else ""
-            seen = dataclasses.replace(seen, error=done.describe_error(reason))
-        return seen, done.output
-
-    def _ask_name(self) -> str:
-        done = run_command(["crm_node", "--name"], QUERY_TIMEOUT_SECONDS)
-        name = done.output.strip() if done.status == 0 else ""
-        if name:
-            self.naming.record_success()
-            self._name_is_known = True
-        else:
-            self.naming.record_failure("unreadable", done.describe_error())
-        return name
-
-
-Look = Callable[[], tuple[ClusterView, str]]
-
-UNPROBED_SECONDS = 300.0
-"""Some clusters probe nothing (`enable-startup-probes`): there Pacemaker is believed in the end."""
-
-_OURS = "eip-arbiter:eip"  # after `ocf:`, or `ocf::` of older versions
-_NO_MATCH = 105
-_UNDER_WAY = "-1"
-"""The `op-status` of an operation that has no result yet."""
-
-
-class Probes:
-    """Asks the CIB about what ran here a moment ago and is shown as stopped."""
-
-    def __init__(self, system: System = REAL_SYSTEM) -> None:
-        self._system = system
-        self._doubted_since: dict[str, float] = {}
-
-    def checked(self, look: Look, before: NodeState) -> tuple[ClusterView, str]:
-        """A look, in which what Pacemaker has not looked at here is `unknown`, not `stopped`."""
-        seen, crm_mon = look()
-        if seen.state not in SETTLED_STATES:
-            return seen, crm_mon
-        now, since = self._system.monotonic(), self._doubted_since
-        stopped = [name for name, role in seen.resources.roles.items() if role == "stopped"]
-        doubted = [name for name in stopped if _is_doubted(before, name, crm_mon)]
-        self._doubted_since = since = {name: since.get(name, now) for name in doubted}
-        if not doubted:
-            return seen, crm_mon
-        found = self._unprobed(doubted, crm_mon, seen.node_name)
-        patience = SETTLING_SECONDS if found is None else UNPROBED_SECONDS
-        left = doubted if found is None else found
-        left = [name for name in left if now - since[name] < patience]
-        if left != doubted:
-            seen, crm_mon = look()  # a result may be newer than the first one
-        unknown = {name: "unknown" for name in left if seen.resources.roles.get(name) == "stopped"}
-        return dataclasses.replace(
-            seen,
-            resources=dataclasses.replace(
-                seen.resources, roles={**seen.resources.roles, **unknown}
-            ),
-        ), crm_mon
-
-    def _unprobed(self, names: Collection[str], crm_mon: str, node: str) -> list[str] | None:
-        """Those that have yet to be probed, None where the CIB cannot be read."""
-        xpath = f"//node_state[@uname='{node}']//lrm_resource"
-        command = ["cibadmin", "--query", "--xpath", xpath]
-        done = self._system.run(command, QUERY_TIMEOUT_SECONDS)
-        if done.status not in (0, _NO_MATCH):
-            return None
-        try:
-            return unprobed(done.output if done.status == 0 else "", crm_mon, names)
-        except ET.ParseError:
-            return None
-
-
-def _is_doubted(before: NodeState, name: str, crm_mon: str) -> bool:
-    """Whether the last that was known of a resource is that it runs here, or may.
-
-    An agent that has just started knows nothing yet. Our resource agent would have told it.
-    """
-    word = before.last_actions.get(name)
-    if word is not None:
-        return word.state == "started"
-    role = before.history.last_roles.get(name)
-    return role in ("started", "unknown") or (role is None and not is_ours(crm_mon, name))
-
-
-def is_ours(crm_mon: str, name: str) -> bool:
-    """Whether a resource, or a part of it, is of our resource agent."""
-    ways = find_instance_sets(ET.fromstring(crm_mon), name)  # noqa: S314 - Pacemaker's own
-    copies = (copy for way in ways for found in way.members.values() for copy in found)
-    return any(copy.get("resource_agent", "").endswith(_OURS) for copy in copies)
-
-
-def is_uninstalled(snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
-    """Whether Pacemaker shows now that it has no resource of ours; a stop waits little for that."""
-    if snapshot.errors.cluster_poll or snapshot.pacemaker.state == "offline":
-        return False
-    command = ["crm_mon", "-1", "--inactive", "--output-as=xml"]
-    shown = system.run(command, 2.0)
-    return shown.status == 0 and "<node " in shown.output and _OURS not in shown.output
-
-
-def unprobed(history: str, crm_mon: str, names: Collection[str]) -> list[str]:
-    """Those of the resources of which a part has no result of an operation.
-
-    Args:
-        history: the `lrm_resource` elements of this node, as `cibadmin` prints them.
-        crm_mon: what `crm_mon` printed; it tells the parts of groups and clones.
-        names: the resources.
-    """
-    found = ET.fromstring(history).iter("lrm_resource") if history else ()  # noqa: S314 - Pacemaker's own
-    probed = {
-        get_base_name(each)
-        for each in found
-        if any(op.get("op-status") != _UNDER_WAY for op in each.iterfind("lrm_rsc_op"))
-    }
-    root = ET.fromstring(crm_mon)  # noqa: S314 - see above
-    return [name for name in names if not _parts(root, name) <= probed]
-
-
-def _parts(root: ET.Element, name: str) -> set[str]:
-    """The primitives of a resource; what is in a bundle has its history on a node of its own."""
-    return {
-        part for way in find_instance_sets(root, name) if not way.is_replica for part in way.members
-    }
-
-
-_STARTING_SECONDS, _TROUBLED_SECONDS, _HALF_SECONDS = 0.5, 2.0, 5.0
-_STANDING_SECONDS, _STANDING_LOOKS = 30.0, 3
-"""For so long, but at least for so many looks of a calm node, what was read last stands for looks
-that bring nothing: a look that fails is the absence of a reading, and no word of Pacemaker's."""
-
-_UNREADABLE, _NOT_RUNNING = ("offline", "unknown"), ("stopped", "unknown")
-
-
 class ClusterMonitor:
-    """The steps of all watching threads; each step runs in one thread only."""
+    """Polls Pacemaker and Corosync's links. Each poll method is called by a single thread."""
 
     def __init__(
         self,
@@ -290,200 +126,432 @@ class ClusterMonitor:
         self._store, self._settings = store, settings
         self._system = store.system
         self._crm_mon, self._controller, self._links = crm_mon, controller, links
-        self._asking_corosync = CallStatus("poll_corosync_links", store.system.monotonic)
+        self._link_query = CallStatus("poll_corosync_links", store.system.monotonic)
         self._quorum = QuorumMode(store.system)
-        self._probes = Probes(store.system)
-        self._stands_seconds = max(_STANDING_SECONDS, _STANDING_LOOKS * settings.report_seconds)
-        self._first_look_at: float | None = None
-        self._links_at = self._joined_at = NEVER
+        self._probe_check = ProbeCheck(store.system)
+        self._grace_seconds = max(_MIN_GRACE_SECONDS, _MIN_GRACE_POLLS * settings.report_seconds)
+        self._first_failure_at: float | None = None
+        self._links_read_at = self._membership_changed_at = NEVER
 
     def poll_pacemaker(self) -> float:
-        """Asks Pacemaker, and reads notes that the resource agent left while nobody answered."""
-        began = self._system.monotonic()
-        known = self._store.snapshot()
-        seen, text = self._probes.checked(lambda: self._crm_mon.poll(known.node_name), known)
-        unread = seen.state in _UNREADABLE
-        if not unread:
+        """Poll Pacemaker, store the view, and return the number of seconds until the next poll."""
+        polled_at = self._system.monotonic()
+        initial = self._store.snapshot()
+        view, xml = self._probe_check.poll_and_verify(
+            lambda: self._crm_mon.poll(initial.node_name), initial
+        )
+        is_readable = view.state not in ("offline", "unknown")
+        quorum_mode = "unknown"
+        if is_readable:
             self._controller.identify()
-        mode = "unknown" if unread else self._quorum.get_mode(seen, known.poll.quorum_mode, began)
+            quorum_mode = self._quorum.get_mode(view, initial.poll.quorum_mode, polled_at)
         with self._store.changed:
-            if seen.node_name:
-                self._store.update(node_name=seen.node_name)
-            before = self._store.snapshot()
+            if view.node_name:
+                self._store.update(node_name=view.node_name)
+            previous = self._store.snapshot()
+            # The resource agent leaves a flag file if it cannot reach the daemon during a stop.
             for name in self._settings.resources:
-                apply_released_flag(self._store, name, began)
-            self._note_reading(seen, gone=before.corosync.is_stopped)
-            if seen.state not in _UNREADABLE:
+                apply_released_flag(self._store, name, polled_at)
+            self._record_poll_outcome(view, is_corosync_stopped=previous.corosync.is_stopped)
+            if is_readable:
                 self._store.update(
-                    pacemaker=seen,
-                    poll=ClusterPoll(read_at=began, crm_mon_xml=text, quorum_mode=mode),
-                    history=self._extend_history(before, seen, began),
+                    pacemaker=view,
+                    poll=ClusterPoll(read_at=polled_at, crm_mon_xml=xml, quorum_mode=quorum_mode),
+                    history=self._extend_history(previous, view, polled_at),
                 )
-            elif self._stands(before, began):
-                self._store.update()
+            elif self._is_within_grace(previous, polled_at):
+                self._store.update()  # Keep the last view, but wake the waiting threads.
             else:
-                # Corosync may still tell of links: keep who is who. While it answers, no
-                # connection to Pacemaker is no more than a look that failed: both must say so.
-                kept, state = before.pacemaker, seen.state
-                if not before.corosync.is_stopped:
-                    state = "unknown"
-                # The arbiter knows a group only from its holder, so that is kept as well.
-                seen = dataclasses.replace(
-                    seen,
-                    state=state,
-                    membership=dataclasses.replace(
-                        seen.membership,
-                        node_ids=kept.membership.node_ids,
-                        shut_down=kept.membership.shut_down,
-                    ),
-                    resources=dataclasses.replace(
-                        seen.resources, top_level=kept.resources.top_level
-                    ),
-                )
-                poll = dataclasses.replace(before.poll, quorum_mode=mode)
-                self._store.update(pacemaker=seen, poll=poll)
+                view = self._build_unavailable_view(previous, view)
+                poll = replace(previous.poll, quorum_mode=quorum_mode)
+                self._store.update(pacemaker=view, poll=poll)
         snapshot = self._store.snapshot()
-        self._tell_membership(before.pacemaker, snapshot.pacemaker)
+        self._record_membership_change(previous.pacemaker, snapshot.pacemaker)
         self._store.readiness_wake.set()
         if is_any_resource_starting(snapshot):
-            return _STARTING_SECONDS
-        troubled = (
-            seen.state not in ("online", "standby")
+            return _STARTING_POLL_SECONDS
+        needs_attention = (
+            view.state not in ("online", "standby")
             or find_lost_peers(snapshot)
             or snapshot.failover_requests
         )
-        # No alert tells that a new member has published its instance id.
-        meets = (
-            len(seen.membership.instance_ids) < len(seen.membership.members)
-            and began - self._joined_at < SETTLING_SECONDS
+        # Pacemaker sends no alert when a new member publishes its EC2 instance ID.
+        is_awaiting_instance_id = (
+            len(view.membership.instance_ids) < len(view.membership.members)
+            and polled_at - self._membership_changed_at < SETTLING_SECONDS
         )
-        return _TROUBLED_SECONDS if troubled or meets else self._settings.report_seconds
+        return (
+            _FAST_POLL_SECONDS
+            if needs_attention or is_awaiting_instance_id
+            else self._settings.report_seconds
+        )
 
-    def _note_reading(self, seen: ClusterView, *, gone: bool) -> None:
-        if seen.state == "unknown":
-            reason = seen.error or "crm_mon gives no readable answer"
+    def _record_poll_outcome(self, view: ClusterView, *, is_corosync_stopped: bool) -> None:
+        if view.state == "unknown":
+            reason = view.error or "cannot parse the output of crm_mon"
             self._store.cluster_polls.record_failure("unreadable", reason)
-        elif seen.state == "offline" and not gone:
+        elif view.state == "offline" and not is_corosync_stopped:
             self._store.cluster_polls.record_failure(
-                "offline", "crm_mon is not connected, but Corosync is there"
+                "offline", "crm_mon cannot connect to Pacemaker, but Corosync is running"
             )
         else:
             self._store.cluster_polls.record_success()
 
-    def _stands(self, before: NodeState, now: float) -> bool:
-        """Whether the view in force, for want of a reading, goes on to stand.
+    def _is_within_grace(self, previous: NodeState, now: float) -> bool:
+        """Return True if the last view stays valid after a failed poll.
 
-        Not where Corosync is gone: Pacemaker cannot do without, so two sources agree.
+        There is no grace period if Corosync is stopped, because Pacemaker cannot run without it.
         """
-        if before.corosync.is_stopped:
+        if previous.corosync.is_stopped:
             return False
-        if self._first_look_at is None:
-            self._first_look_at = now
-        since = max(before.poll.read_at, self._first_look_at)
-        # Half of a group serves nobody, and a Pacemaker that has crashed will not start the rest.
-        parts = {
-            (top, get_resource_state(before, name))
-            for name, top in before.resources.top_level.items()
+        if self._first_failure_at is None:
+            self._first_failure_at = now
+        grace_started_at = max(previous.poll.read_at, self._first_failure_at)
+        member_states = {
+            (group, get_resource_state(previous, name))
+            for name, group in previous.resources.top_level.items()
         }
-        is_half = any((top, "started") in parts for top, state in parts if state in _NOT_RUNNING)
-        return now - since < (_HALF_SECONDS if is_half else self._stands_seconds)
+        has_partial_group = any(
+            state in ("stopped", "unknown") and (group, "started") in member_states
+            for group, state in member_states
+        )
+        grace_seconds = _PARTIAL_GROUP_GRACE_SECONDS if has_partial_group else self._grace_seconds
+        return now - grace_started_at < grace_seconds
 
     @staticmethod
-    def _extend_history(before: NodeState, seen: ClusterView, began: float) -> ClusterHistory:
-        """What follows from a view that was read; only a settled one tells of resources."""
-        if seen.state not in SETTLED_STATES:
-            return before.history
-        incomplete_since = {
-            name: before.history.partially_started_since.get(name, began)
-            for name in seen.resources.partially_started
+    def _build_unavailable_view(previous: NodeState, failed_view: ClusterView) -> ClusterView:
+        """Return the view to store when a poll has failed and no grace period applies."""
+        return replace(
+            failed_view,
+            # While Corosync is running, a failed connection does not prove that Pacemaker is down.
+            state=failed_view.state if previous.corosync.is_stopped else "unknown",
+            # Link polls continue, and their results must still be matched to nodes.
+            membership=replace(
+                failed_view.membership,
+                node_ids=previous.membership.node_ids,
+                shut_down=previous.membership.shut_down,
+            ),
+            # The arbiter learns which resources form a group only from the active node's reports.
+            resources=replace(failed_view.resources, top_level=previous.resources.top_level),
+        )
+
+    @staticmethod
+    def _extend_history(previous: NodeState, view: ClusterView, polled_at: float) -> ClusterHistory:
+        """Add a view to the history, unless its resource roles are unreliable, as during a join."""
+        if view.state not in SETTLED_STATES:
+            return previous.history
+        partially_started_since = {
+            name: previous.history.partially_started_since.get(name, polled_at)
+            for name in view.resources.partially_started
         }
-        # A part that runs alone is a start under way only for as long as the rest may follow.
-        for_good = {
-            name: seen.resources.partially_started[name]
-            for name, since in incomplete_since.items()
-            if began - since > SETTLING_SECONDS
+        # A partially started resource counts as "starting" only while its other members can be
+        # expected to follow. After that, it gets the role that `partially_started` specifies.
+        settled_roles = {
+            name: view.resources.partially_started[name]
+            for name, since in partially_started_since.items()
+            if polled_at - since > SETTLING_SECONDS
         }
-        met = dict.fromkeys((*seen.membership.instance_ids, *before.history.peer_instance_ids))
-        whole = {
-            name: began
-            for name, top in seen.resources.top_level.items()
-            if seen.resources.roles.get(name) == "started"
-            and top not in seen.resources.incomplete_groups
+        instance_ids = dict.fromkeys(
+            (*view.membership.instance_ids, *previous.history.peer_instance_ids)
+        )
+        fully_started_at = {
+            name: polled_at
+            for name, top_level in view.resources.top_level.items()
+            if view.resources.roles.get(name) == "started"
+            and top_level not in view.resources.incomplete_groups
         }
         return ClusterHistory(
-            fully_started_at={**before.history.fully_started_at, **whole},
-            # What Pacemaker has yet to look at is as it was.
+            fully_started_at={**previous.history.fully_started_at, **fully_started_at},
+            # A resource that Pacemaker has not probed yet keeps its previous role.
             last_roles={
-                name: before.history.last_roles.get(name, role) if role == "unknown" else role
-                for name, role in {**seen.resources.roles, **for_good}.items()
+                name: previous.history.last_roles.get(name, role) if role == "unknown" else role
+                for name, role in {**view.resources.roles, **settled_roles}.items()
             },
-            partially_started_since=incomplete_since,
-            peer_instance_ids=tuple(i for i in met if i != before.instance_id)[:MAX_NODES],
-            seen_nodes=before.history.seen_nodes | set(seen.membership.members),
+            partially_started_since=partially_started_since,
+            peer_instance_ids=tuple(peer for peer in instance_ids if peer != previous.instance_id)[
+                :MAX_NODES
+            ],
+            seen_nodes=previous.history.seen_nodes | set(view.membership.members),
             shown_stopped_since={
-                name: before.history.shown_stopped_since.get(name, began)
-                for name, word in before.last_actions.items()
-                if word.state == "started" and seen.resources.roles.get(name) == "stopped"
+                name: previous.history.shown_stopped_since.get(name, polled_at)
+                for name, action in previous.last_actions.items()
+                if action.state == "started" and view.resources.roles.get(name) == "stopped"
             },
         )
 
-    def _tell_membership(self, before: ClusterView, after: ClusterView) -> None:
-        if (before.state, before.membership.members) != (after.state, after.membership.members):
-            self._joined_at = self._system.monotonic()
+    def _record_membership_change(self, previous: ClusterView, current: ClusterView) -> None:
+        if (previous.state, previous.membership.members) != (
+            current.state,
+            current.membership.members,
+        ):
+            self._membership_changed_at = self._system.monotonic()
             logger.info(
                 "Pacemaker membership changed",
-                state=after.state,
-                members=",".join(after.membership.members),
-                lost=",".join(sorted(after.membership.lost)),
-                quorate=after.membership.quorate,
+                state=current.state,
+                members=",".join(current.membership.members),
+                lost=",".join(sorted(current.membership.lost)),
+                quorate=current.membership.quorate,
             )
 
     def poll_links(self) -> float:
-        """Asks Corosync which nodes its links reach."""
+        """Poll and store the link state, and return the number of seconds until the next poll.
+
+        A link change or an exit of Pacemaker's controller triggers an immediate Pacemaker poll.
+        """
         if self._controller.has_exited():
             self._store.cluster_wake.set()
         snapshot = self._store.peek()
-        names = {
-            i: name
-            for name, i in snapshot.membership.node_ids.items()
+        peer_names = {
+            node_id: name
+            for name, node_id in snapshot.membership.node_ids.items()
             if name != snapshot.node_name
         }
-        links, gone = self._read_links(snapshot, names)
-        if links != snapshot.corosync.links or gone != snapshot.corosync.is_stopped:
-            reached = ",".join(sorted(names.get(i, "?") for i, up in (links or {}).items() if up))
+        links, is_corosync_stopped = self._read_links(snapshot, peer_names)
+        if links != snapshot.corosync.links or is_corosync_stopped != snapshot.corosync.is_stopped:
+            reachable_ids = [node_id for node_id, is_up in (links or {}).items() if is_up]
+            reachable = ",".join(sorted(peer_names.get(node_id, "?") for node_id in reachable_ids))
             logger.info(
-                "Corosync links changed", reachable_nodes=reached, readable=links is not None
+                "Corosync links changed", reachable_nodes=reachable, readable=links is not None
             )
             with self._store.changed:
-                seen = self._store.peek().pacemaker
-                if seen.state == "offline" and not gone:
-                    # It takes both to say so, and Pacemaker may start before the next look at it.
-                    seen = dataclasses.replace(seen, state="unknown")
-                corosync = dataclasses.replace(
-                    self._store.peek().corosync, links=links, is_stopped=gone
+                view = self._store.peek().pacemaker
+                if view.state == "offline" and not is_corosync_stopped:
+                    # "offline" requires that Corosync is stopped. Reset the state now, because
+                    # Pacemaker may start before it is polled again.
+                    view = replace(view, state="unknown")
+                corosync = replace(
+                    self._store.peek().corosync, links=links, is_stopped=is_corosync_stopped
                 )
-                self._store.update(pacemaker=seen, corosync=corosync)
+                self._store.update(pacemaker=view, corosync=corosync)
             self._store.cluster_wake.set()
             if snapshot.quorum_vote.ballot:
-                self._store.status_wake.set()  # or a calm node would take itself for unheard
+                # The quorum device needs a fresh status from the arbiter. With a stale status, it
+                # would conclude that this node's reports no longer arrive.
+                self._store.status_wake.set()
         return self._settings.link_seconds
 
     def _read_links(
-        self, snapshot: NodeState, names: Mapping[int, str]
+        self, snapshot: NodeState, peer_ids: Iterable[int]
     ) -> tuple[Mapping[int, bool] | None, bool]:
-        """What the links reach, None where that is not known, and whether Corosync is gone."""
-        began = self._system.monotonic()
+        """Return the reachability by node ID (None if unknown) and whether Corosync is stopped."""
+        polled_at = self._system.monotonic()
         try:
-            links = self._links.read(names)
+            links = self._links.read(peer_ids)
         except LinkQueryError as error:
-            self._asking_corosync.record_failure("unreadable", str(error))
+            self._link_query.record_failure("unreadable", str(error))
             self._store.update_record("corosync", query_failed=True)
-            stands = began - self._links_at < self._stands_seconds
-            return (
-                (snapshot.corosync.links, snapshot.corosync.is_stopped) if stands else (None, False)
-            )
-        self._asking_corosync.record_success()
+            if polled_at - self._links_read_at < self._grace_seconds:
+                return snapshot.corosync.links, snapshot.corosync.is_stopped
+            return None, False
+        self._link_query.record_success()
         if snapshot.corosync.query_failed:
             self._store.update_record("corosync", query_failed=False)
-        self._links_at = began
+        self._links_read_at = polled_at
         return links, links is None
+
+
+class Controller:
+    """Detects that Pacemaker's controller process (pacemaker-controld) has exited on this node.
+
+    The other nodes notice the exit immediately and take over. On this node, no Pacemaker alert
+    runs and no Corosync link goes down, so the agent would not notice until its next regular poll.
+    """
+
+    def __init__(self) -> None:
+        self._pid = 0  # 0 means that no process is identified.
+
+    def identify(self) -> None:
+        """Look up the controller's process ID through its socket, unless the ID is known."""
+        if self._pid:
+            return
+        for address in _CONTROLLER_SOCKETS:
+            try:
+                self._pid, _uid = identify_listener(address)
+            except OSError:
+                continue
+            return
+
+    def has_exited(self) -> bool:
+        """Return True if the identified process has exited. Each exit is reported only once."""
+        if not self._pid:
+            return False
+        try:
+            os.kill(self._pid, 0)
+        except ProcessLookupError:
+            self._pid = 0
+            return True
+        except OSError:  # The process exists but belongs to another user.
+            pass
+        return False
+
+
+class CrmMonCommand:
+    """Runs `crm_mon` and parses the output from this node's perspective.
+
+    Pacemaker's name for this node can differ from the host name, because Corosync's `nodelist` can
+    override it. The name is therefore queried once after each start of Pacemaker.
+
+    Attributes:
+        name_query: The outcome of the last `crm_node --name` command.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self.name_query = CallStatus("read_node_name")
+        self._name_is_known = False
+
+    def poll(self, node_name: str) -> tuple[ClusterView, str]:
+        """Return the view and the XML output. If the command fails, the view contains its error.
+
+        Args:
+            node_name: The name to use for this node unless Pacemaker returns a different name.
+        """
+        command = ["crm_mon", "-1", "--output-as=xml"]
+        result = run_command(command, QUERY_TIMEOUT_SECONDS)
+        view = parse_crm_mon(result.output, node_name, self._settings.resources)
+        if view.state == "offline":
+            self._name_is_known = False
+        elif not self._name_is_known and list_cluster_nodes(result.output):
+            name = self._query_node_name() or node_name
+            view = parse_crm_mon(result.output, name, self._settings.resources)
+        if view.node_name and view.node_name != node_name:
+            name = view.node_name
+            logger.info("Using the node name from Pacemaker", name=name, previous_name=node_name)
+        if view.state == "unknown" and result.status != 0:
+            reason = view.error if is_xml(result.output) else ""
+            view = replace(view, error=result.describe_error(reason))
+        return view, result.output
+
+    def _query_node_name(self) -> str:
+        result = run_command(["crm_node", "--name"], QUERY_TIMEOUT_SECONDS)
+        name = result.output.strip() if result.status == 0 else ""
+        if name:
+            self.name_query.record_success()
+            self._name_is_known = True
+        else:
+            self.name_query.record_failure("unreadable", result.describe_error())
+        return name
+
+
+class ProbeCheck:
+    """Verifies that Pacemaker has probed a resource before its "stopped" role is accepted.
+
+    If Pacemaker crashes, its resources keep running. After a restart, Pacemaker shows them as
+    stopped until it has probed them. The probes wait for other operations in the cluster, which
+    can take minutes. Only the operation history in the CIB shows whether a probe has finished.
+    """
+
+    def __init__(self, system: System = REAL_SYSTEM) -> None:
+        self._system = system
+        self._unverified_since: dict[str, float] = {}
+
+    def poll_and_verify(
+        self, poll: Callable[[], tuple[ClusterView, str]], previous: NodeState
+    ) -> tuple[ClusterView, str]:
+        """Return the result of `poll`, with the role of unprobed resources changed to "unknown".
+
+        Args:
+            poll: Runs `crm_mon` and returns the view and the XML. It may be called twice.
+            previous: The state before this poll, which shows the resources that were running.
+        """
+        view, xml = poll()
+        if view.state not in SETTLED_STATES:
+            return view, xml
+        now = self._system.monotonic()
+        stopped = [name for name, role in view.resources.roles.items() if role == "stopped"]
+        unverified = [name for name in stopped if _may_still_be_running(previous, name, xml)]
+        self._unverified_since = {
+            name: self._unverified_since.get(name, now) for name in unverified
+        }
+        if not unverified:
+            return view, xml
+        unprobed = self._query_unprobed(unverified, xml, view.node_name)
+        timeout_seconds = PROBE_TIMEOUT_SECONDS
+        if unprobed is None:  # The CIB is unreadable. Assume briefly that no probe has finished.
+            unprobed, timeout_seconds = unverified, SETTLING_SECONDS
+        awaiting_probe = [
+            name for name in unprobed if now - self._unverified_since[name] < timeout_seconds
+        ]
+        if awaiting_probe != unverified:
+            view, xml = poll()  # A probe may have finished after the first poll.
+        roles = {
+            name: "unknown" if role == "stopped" and name in awaiting_probe else role
+            for name, role in view.resources.roles.items()
+        }
+        return replace(view, resources=replace(view.resources, roles=roles)), xml
+
+    def _query_unprobed(
+        self, resources: Collection[str], crm_mon_xml: str, node_name: str
+    ) -> list[str] | None:
+        """Return the resources that are not probed yet, or None if the CIB cannot be read."""
+        xpath = f"//node_state[@uname='{node_name}']//lrm_resource"
+        result = self._system.run(["cibadmin", "--query", "--xpath", xpath], QUERY_TIMEOUT_SECONDS)
+        if result.status not in (0, _EXIT_NO_MATCH):
+            return None
+        history_xml = result.output if result.status == 0 else ""
+        try:
+            return _find_unprobed(history_xml, crm_mon_xml, resources)
+        except ET.ParseError:
+            return None
+
+
+def _may_still_be_running(previous: NodeState, resource: str, crm_mon_xml: str) -> bool:
+    """Return True if the resource was, or may have been, running on this node before the poll."""
+    last_action = previous.last_actions.get(resource)
+    if last_action is not None:
+        return last_action.state == "started"
+    last_role = previous.history.last_roles.get(resource)
+    if last_role is None:
+        # The daemon has just started. A start by our resource agent would be in `last_actions`,
+        # but a resource of any other type could be running without a record.
+        return not _uses_our_resource_agent(crm_mon_xml, resource)
+    return last_role in ("started", "unknown")
+
+
+def _uses_our_resource_agent(crm_mon_xml: str, resource: str) -> bool:
+    """Return True if the resource or any of its members is an `ocf:eip-arbiter:eip` resource."""
+    root = ET.fromstring(crm_mon_xml)  # noqa: S314 - trusted Pacemaker output
+    return any(
+        instance.get("resource_agent", "").endswith(_RESOURCE_AGENT)
+        for instance_set in find_instance_sets(root, resource)
+        for instances in instance_set.members.values()
+        for instance in instances
+    )
+
+
+def _find_unprobed(history_xml: str, crm_mon_xml: str, resources: Collection[str]) -> list[str]:
+    """Return the resources that contain a primitive without any completed operation.
+
+    Args:
+        history_xml: This node's `lrm_resource` elements from `cibadmin`, or an empty string.
+        crm_mon_xml: The output of `crm_mon`, which lists the members of groups and clones.
+        resources: The names of the resources to check.
+    """
+    histories = ET.fromstring(history_xml).iter("lrm_resource") if history_xml else ()  # noqa: S314 - trusted Pacemaker output
+    probed = {
+        get_base_name(history)
+        for history in histories
+        if any(op.get("op-status") != _OP_STATUS_PENDING for op in history.iterfind("lrm_rsc_op"))
+    }
+    root = ET.fromstring(crm_mon_xml)  # noqa: S314 - trusted Pacemaker output
+    return [name for name in resources if not _find_primitives(root, name).issubset(probed)]
+
+
+def _find_primitives(root: ET.Element, resource: str) -> set[str]:
+    """Return a resource's primitives, except those in bundles, whose history is on guest nodes."""
+    return {
+        name
+        for instance_set in find_instance_sets(root, resource)
+        if not instance_set.is_replica
+        for name in instance_set.members
+    }
+
+
+def is_uninstalled(snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
+    """Return True if a new `crm_mon` run confirms that no resource uses our resource agent."""
+    if snapshot.errors.cluster_poll or snapshot.pacemaker.state == "offline":
+        return False
+    command = ["crm_mon", "-1", "--inactive", "--output-as=xml"]
+    result = system.run(command, _UNINSTALL_CHECK_TIMEOUT_SECONDS)
+    # Output without any node proves nothing, because an ACL may be hiding the configuration.
+    return result.status == 0 and "<node " in result.output and _RESOURCE_AGENT not in result.output

@@ -1,16 +1,25 @@
-"""The third vote: the agent as Corosync's quorum device.
+"""Runs the agent as Corosync's quorum device in a two-node cluster.
 
-Corosync's interface for a quorum device: votequorum_qdevice_register(3) and its neighbors.
+When the two nodes lose contact, each needs the device's vote to keep quorum. A node requests the
+vote by including a ballot in its reports to the arbiter, the service on AWS that decides failovers.
+The node then reads the response from the arbiter's status:
 
-This node as Corosync's quorum device: it asks the arbiter for the third vote, and obeys.
+- `LENT`: the node may vote for the duration of a lease, which each acknowledged report renews.
+- `KEPT`: the node may vote even if its reports no longer reach the arbiter.
+- `RECALLED`: the node must return the vote.
+- `REFUSED`: the other node has the vote.
 
-No two clocks are compared. A lease runs from before the sending of a report that the state shows,
-and the arbiter counts from its arrival. It is loaded only where corosync.conf asks for it.
+A report is acknowledged when its number appears in the arbiter's status. The node measures the
+lease from before it sent the report, and the arbiter measures it from the report's arrival. The
+lease therefore ends on the node first, without any need for synchronized clocks.
+
+A ring is one Corosync membership. Names that end in `_at` are monotonic times in seconds. This
+module is imported only if corosync.conf configures the device.
 """
 
 from __future__ import annotations
 
-import ctypes as c
+import ctypes
 import select
 import time
 
@@ -26,178 +35,272 @@ from eip_agent.state import NEVER, VOTE_PENDING, NodeState, QuorumVote, StateSto
 
 logger = Logger(__name__)
 
-_OK, _NOT_REGISTERED, _OLD_RING = 1, 12, 22
-_TRACK_CURRENT_AND_CHANGES, _DISPATCH_ALL = 3, 2
-_SETTLED_SECONDS = 3.0
-"""A registration that crosses the first join of two nodes aborts the peer's Corosync (3.1.7)."""
+# After this time without an acknowledgment, a node considers itself disconnected from the arbiter.
+# It stops waiting for the vote, because the other node can get the vote by then.
+_ACK_TIMEOUT_SECONDS = 2.5
+# How long the ballot states that this node has just reconnected to the arbiter. After an AWS
+# outage, the other node may need this much time to reconnect too.
+_RECONNECT_GRACE_SECONDS = 10.0
+# How long the device waits for the arbiter after a membership change. It sends Corosync nothing
+# meanwhile, because a negative vote would be final. `sync_timeout` limits Corosync's own wait.
+_RESPONSE_TIMEOUT_SECONDS = DEVICE_TIMEOUT_MS / 1000
+# The interval between votes, and the shorter interval while the arbiter's response is pending.
+_POLL_SECONDS = 0.25
+_PENDING_POLL_SECONDS = 0.02
+# An unchanged vote is stored again at this interval, to show that the device's thread is alive.
+_LIVENESS_SECONDS = 3.0
+# How long the membership must be stable before the device registers. Registering while two nodes
+# join for the first time crashes Corosync 3.1.7 on the other node.
+_REGISTRATION_DELAY_SECONDS = 3.0
+# The arbiter breaks ties only in clusters of this size.
+_SUPPORTED_NODE_COUNT = 2
 
+# A report number is a pair of the agent's run number and a sequence number. This pair sorts first.
+_NO_REPORT = (0, 0)
+# The ring number in a ballot that requests nothing.
+_NO_RING = 0
 
-class _Ring(c.Structure):
-    _fields_ = (("nodeid", c.c_uint32), ("seq", c.c_uint64))
-
-
-class Votequorum:
-    """A quorum device, for one thread; each method raises `OSError`."""
-
-    def __init__(self, name: str) -> None:
-        self._library, self._name = c.CDLL("libvotequorum.so.8"), name.encode()
-        self._handle, self._fd, self._ring, self._members = c.c_uint64(), c.c_int(), _Ring(), 0
-        kind = c.CFUNCTYPE(None, c.c_uint64, c.c_uint64, _Ring, c.c_uint32, c.c_void_p)
-        self._callback, self._changed_at = kind(self._changed), time.monotonic()
-        # Of votequorum_callbacks_t, only the last one is set: that for a new membership.
-        callbacks = (c.c_void_p * 3)(None, None, c.cast(self._callback, c.c_void_p))
-        if (code := self._library.votequorum_initialize(c.byref(self._handle), callbacks)) != _OK:
-            raise OSError(f"votequorum_initialize: Corosync's error {code}")
-        self._call("trackstart", c.c_uint64(0), _TRACK_CURRENT_AND_CHANGES)
-        self._call("fd_get", c.byref(self._fd))
-
-    def membership(self, seconds: float) -> tuple[int, int]:
-        """The ring's sequence number and size, after so long or once they change; 0 at first."""
-        if select.select([self._fd.value], [], [], seconds)[0]:
-            self._call("dispatch", _DISPATCH_ALL)
-        return self._ring.seq, self._members
-
-    def poll(self, *, casts: bool) -> None:
-        """Casts or withholds the vote for that ring; Corosync ignores it for an older one."""
-        code = self._call("qdevice_poll", self._name, int(casts), self._ring)
-        is_settled = time.monotonic() - self._changed_at > _SETTLED_SECONDS
-        if code == _NOT_REGISTERED and casts and is_settled:
-            self._call("qdevice_register", self._name)
-
-    def unregister(self) -> None:
-        """Ends it."""
-        self._call("qdevice_unregister", self._name)
-        self._library.votequorum_finalize(self._handle)
-
-    def _changed(self, _handle: int, _context: int, ring: _Ring, size: int, _ids: int) -> None:
-        self._ring, self._members = _Ring(ring.nodeid, ring.seq), size
-        self._changed_at = time.monotonic()
-
-    def _call(self, name: str, *arguments: object) -> int:
-        code: int = getattr(self._library, f"votequorum_{name}")(self._handle, *arguments)
-        if code not in (_OK, _NOT_REGISTERED, _OLD_RING):
-            self._library.votequorum_finalize(self._handle)
-            raise OSError(f"votequorum_{name}: Corosync's error {code}")
-        return code
-
-
-UNHEARD_SECONDS = 2.5
-"""A node that is cut off gives up when the other one can get the vote."""
-BACK_SECONDS = 10.0
-"""After an outage of AWS the other node may need so long to be heard as well."""
-_OPEN_SECONDS = DEVICE_TIMEOUT_MS / 1000
-"""While an answer may come, a no would be final. Corosync ends its own wait, by `sync_timeout`."""
-_STEP_SECONDS, _OPEN_STEP_SECONDS, _ALIVE_SECONDS, _TWO = 0.25, 0.02, 3.0, 2
-
-
-class Lease:
-    """What follows from Corosync's memberships and the arbiter's answers; it calls nothing."""
-
-    def __init__(self) -> None:
-        self.ballot, self.word = Ballot(), ""
-        self._ring_at = self._calm_at = self._unheard_at = self._heard_at = self._until = NEVER
-        self._awaited = self._heard = self._newest = self._keeps_from = (0, 0)
-        self._awaited_at = NEVER
-
-    def casts(
-        self, snapshot: NodeState, ring: int, next_report: tuple[int, int], *, whole: bool
-    ) -> bool:
-        """Whether the answers let this node vote; `word` is `VOTE_PENDING` while Corosync is to wait."""
-        ballot, status = self.ballot, snapshot.arbiter.status
-        if ring != ballot.ring:
-            ballot = Ballot(ring, ring if whole else ballot.last_full_ring)
-            self._ring_at, self._until = snapshot.now, NEVER
-        heard = snapshot.own_node.last_report or (0, 0)
-        if heard >= self._awaited:
-            self._heard, self._heard_at = self._awaited, self._awaited_at
-            self._awaited = next_report
-        if self._awaited == next_report:
-            self._awaited_at = snapshot.now
-        if heard > self._newest:
-            self._newest, self._calm_at = heard, snapshot.now
-        if not self.ballot.ring or (whole and not find_lost_peers(snapshot)):
-            self._calm_at, self._unheard_at = snapshot.now, NEVER if whole else snapshot.now
-        is_unheard = snapshot.now - max(self._awaited_at, self._calm_at) > UNHEARD_SECONDS
-        self._unheard_at = snapshot.now if is_unheard else self._unheard_at
-        vote = status.votes.get(snapshot.instance_id) if status else None
-        word = vote.state if vote and vote.is_for_ballot(ballot) else ""
-        # A read may be older than the one before it.
-        if word and heard >= self._heard:
-            self._until = self._heard_at + LEASE_MS / 1000 if word in (LENT, KEPT) else NEVER
-        if word == RECALLED:
-            ballot, self._until = ballot._replace(votes_returned=ballot.votes_returned + 1), NEVER
-        if not ballot.keeps_vote:
-            self._keeps_from = next_report
-        is_back = word != KEPT and snapshot.now - self._unheard_at < BACK_SECONDS
-        self.ballot = ballot._replace(keeps_vote=word == KEPT, reconnected=is_back)
-        casts = snapshot.now < self._until or (word == KEPT and heard >= self._keeps_from)
-        may_come = not (casts or whole or is_unheard) and word in ("", LENT, KEPT)
-        self.word = (
-            VOTE_PENDING if may_come and snapshot.now - self._ring_at < _OPEN_SECONDS else word
-        )
-        return casts
+# Constants from corosync/corotypes.h.
+_CS_OK = 1
+_CS_ERR_NOT_EXIST = 12  # The device is not registered.
+_CS_ERR_MESSAGE_ERROR = 22  # The vote is for an outdated ring.
+_CS_TRACK_CURRENT_AND_CHANGES = 3
+_CS_DISPATCH_ALL = 2
 
 
 class QuorumDevice:
-    """The device's thread. Should it hang, the vote lapses, and the reports say so."""
+    """Passes the arbiter's vote to Corosync, in a dedicated thread.
+
+    If the thread hangs, the vote expires in Corosync, and the reports show the device as down.
+    """
 
     def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
         self._store, self._settings, self._reporter = store, settings, reporter
-        self._voting = CallStatus("cast_quorum_vote")
+        self._call_status = CallStatus("cast_quorum_vote")
         store.update_record("quorum_vote", ballot=Ballot())
 
     def run(self) -> None:
-        """Votes whenever Corosync runs, until corosync.conf no longer asks for it."""
+        """Vote whenever Corosync is running, until the device is removed from corosync.conf."""
         while read_qdevice_node_count():
             try:
                 if not is_corosync_stopped():
                     device, lease = Votequorum(QDEVICE_MODEL), Lease()
-                    while (nodes := read_qdevice_node_count()) or lease.ballot.needs_vote:
-                        self._vote(device, lease, nodes or _TWO)
-                        self._voting.record_success()
+                    # The count is 0 once the device is removed from the file. A node that is alone
+                    # continues to vote even then, because its quorum depends on the vote.
+                    while (node_count := read_qdevice_node_count()) or lease.ballot.needs_vote:
+                        self._vote(device, lease, node_count or _SUPPORTED_NODE_COUNT)
+                        self._call_status.record_success()
                     device.unregister()
-            # MemoryError: an old libffi makes no callback under MemoryDenyWriteExecute.
+            # Under systemd's MemoryDenyWriteExecute, an old libffi cannot create a callback, and
+            # ctypes raises a MemoryError without a message.
             except (OSError, MemoryError) as error:
-                self._voting.record_failure("votequorum", str(error) or "ctypes makes no callback")
+                reason = str(error) or "ctypes cannot create a callback"
+                self._call_status.record_failure("votequorum", reason)
                 self._store.update_record("quorum_vote", state="", is_cast=False)
-            time.sleep(_STEP_SECONDS)
+            time.sleep(_POLL_SECONDS)
         self._store.update_record("quorum_vote", ballot=None, state="", is_cast=False)
 
-    def _vote(self, device: Votequorum, lease: Lease, nodes: int) -> None:
+    def _vote(self, device: Votequorum, lease: Lease, node_count: int) -> None:
+        """Wait for up to one interval, cast or withhold the vote, and store the result."""
         store = self._store
-        ring, size = device.membership(
-            _OPEN_STEP_SECONDS if lease.word == VOTE_PENDING else _STEP_SECONDS
+        ring, member_count = device.wait_for_membership(
+            _PENDING_POLL_SECONDS if lease.state == VOTE_PENDING else _POLL_SECONDS
         )
-        whole = 2 * size > nodes
+        has_majority = 2 * member_count > node_count
         with store.changed:
             snapshot, next_report = store.snapshot(), self._reporter.next_report_number
-        # The arbiter decides between two nodes only.
-        casts = lease.casts(
-            snapshot, ring if whole or nodes == _TWO else 0, next_report, whole=whole
-        )
-        word = lease.word
-        if whole:
-            # It decides nothing now, but lets Corosync's own tools show whether it is there.
-            is_known = snapshot.own_node.is_voter and not snapshot.errors.publish
-            casts = nodes < _TWO or (is_known and is_arbiter_receiving(snapshot, self._settings))
-        if word != VOTE_PENDING:
-            device.poll(casts=casts)
-        # Only now: the arbiter takes a new ballot for the end of the old vote.
+        # A minority of a larger cluster must not request the vote.
+        ballot_ring = ring if has_majority or node_count == _SUPPORTED_NODE_COUNT else _NO_RING
+        cast_vote = lease.update(snapshot, ballot_ring, next_report, has_majority=has_majority)
+        if has_majority:
+            # A majority does not need the vote. Casting it anyway lets Corosync's tools show
+            # whether the arbiter is available.
+            cast_vote = node_count < _SUPPORTED_NODE_COUNT or (
+                snapshot.own_node.is_voter
+                and not snapshot.errors.publish
+                and is_arbiter_receiving(snapshot, self._settings)
+            )
+        if lease.state != VOTE_PENDING:
+            device.poll(cast_vote=cast_vote)
+        # Store the ballot only after updating Corosync, because the arbiter treats a new ballot as
+        # proof that this node has stopped casting the old vote.
         previous = snapshot.quorum_vote
-        has_changed = (lease.ballot, word, casts) != (
-            previous.ballot,
-            previous.state,
-            previous.is_cast,
-        )
-        if has_changed or snapshot.now - previous.updated_at > _ALIVE_SECONDS:
-            store.update(quorum_vote=QuorumVote(lease.ballot, word, casts, snapshot.now))
-        if (word, casts) != (snapshot.quorum_vote.state, snapshot.quorum_vote.is_cast):
+        has_vote_changed = lease.state != previous.state or cast_vote != previous.is_cast
+        is_refresh_due = snapshot.now - previous.updated_at > _LIVENESS_SECONDS
+        if has_vote_changed or lease.ballot != previous.ballot or is_refresh_due:
+            store.update(quorum_vote=QuorumVote(lease.ballot, lease.state, cast_vote, snapshot.now))
+        if has_vote_changed:
             logger.info(
                 "Quorum device vote changed",
-                voting=casts,
-                arbiter_response=word or "none",
+                voting=cast_vote,
+                arbiter_response=lease.state or "none",
                 ring=ring,
-                members=size,
+                members=member_count,
             )
-            for wake in (store.status_wake, store.action_wake, store.readiness_wake):
-                wake.set()
+            for wake_event in (store.status_wake, store.action_wake, store.readiness_wake):
+                wake_event.set()
+
+
+class Lease:
+    """Decides whether this node may cast the vote. This class performs no I/O.
+
+    Attributes:
+        ballot: The ballot to include in the next report.
+        state: `VOTE_PENDING` while Corosync should wait. Otherwise the arbiter's response to the
+            ballot, or an empty string if there is no response.
+    """
+
+    def __init__(self) -> None:
+        self.ballot = Ballot()
+        self.state = ""
+        self._ring_changed_at = NEVER
+        self._expires_at = NEVER  # `NEVER` precedes all times, so it means that there is no lease.
+        # One report at a time is tracked until it is acknowledged. Its send time is a lower bound.
+        self._awaited_report, self._awaited_sent_at = _NO_REPORT, NEVER
+        # The last tracked report that was acknowledged. The lease starts at its send time.
+        self._lease_report, self._lease_report_sent_at = _NO_REPORT, NEVER
+        self._highest_acked_report = _NO_REPORT
+        self._ack_timer_reset_at = NEVER
+        self._disconnected_at = NEVER
+        # The first report in which this node confirms a `KEPT` response.
+        self._keep_confirmation_report = _NO_REPORT
+
+    def update(
+        self, snapshot: NodeState, ring: int, next_report: tuple[int, int], *, has_majority: bool
+    ) -> bool:
+        """Update `ballot` and `state`, and return True if the arbiter allows this node to vote.
+
+        Args:
+            snapshot: The node's state, including the last status read from the arbiter.
+            ring: The sequence number of Corosync's current membership.
+            next_report: The number of the next report that this node will send.
+            has_majority: Whether the membership includes more than half of the nodes.
+        """
+        now, ballot, status = snapshot.now, self.ballot, snapshot.arbiter.status
+        if ring != ballot.ring:
+            ballot = Ballot(ring, last_full_ring=ring if has_majority else ballot.last_full_ring)
+            self._ring_changed_at, self._expires_at = now, NEVER
+        acked_report = snapshot.own_node.last_report or _NO_REPORT
+        self._track_reports(acked_report, next_report, now)
+        is_connected = self._check_connection(snapshot, has_majority=has_majority)
+
+        vote = status.votes.get(snapshot.instance_id) if status else None
+        response = vote.state if vote and vote.is_for_ballot(ballot) else ""
+        is_granted = response in (LENT, KEPT)
+        # A read can return an older status than the previous read. That must not change the lease.
+        if response and acked_report >= self._lease_report:
+            self._expires_at = self._lease_report_sent_at + LEASE_MS / 1000 if is_granted else NEVER
+        if response == RECALLED:
+            ballot = ballot._replace(votes_returned=ballot.votes_returned + 1)
+            self._expires_at = NEVER
+        if not ballot.keeps_vote:
+            self._keep_confirmation_report = next_report
+        keeps_vote = response == KEPT
+        reconnected = not keeps_vote and now - self._disconnected_at < _RECONNECT_GRACE_SECONDS
+        self.ballot = ballot._replace(keeps_vote=keeps_vote, reconnected=reconnected)
+
+        # A kept vote outlasts the lease only after the arbiter has received the confirmation.
+        is_keep_confirmed = keeps_vote and acked_report >= self._keep_confirmation_report
+        may_vote = now < self._expires_at or is_keep_confirmed
+        needs_vote = not may_vote and not has_majority
+        can_get_vote = is_connected and (is_granted or not response)
+        can_wait = now - self._ring_changed_at < _RESPONSE_TIMEOUT_SECONDS
+        self.state = VOTE_PENDING if needs_vote and can_get_vote and can_wait else response
+        return may_vote
+
+    def _track_reports(
+        self, acked_report: tuple[int, int], next_report: tuple[int, int], now: float
+    ) -> None:
+        """Record the arbiter's latest acknowledgment, and choose the report to wait for."""
+        if acked_report >= self._awaited_report:
+            self._lease_report = self._awaited_report
+            self._lease_report_sent_at = self._awaited_sent_at
+            self._awaited_report = next_report
+        if self._awaited_report == next_report:  # The awaited report has not been sent yet.
+            self._awaited_sent_at = now
+        if acked_report > self._highest_acked_report:
+            self._highest_acked_report, self._ack_timer_reset_at = acked_report, now
+
+    def _check_connection(self, snapshot: NodeState, *, has_majority: bool) -> bool:
+        """Update the connection timers, and return False if an acknowledgment is overdue."""
+        # The timeout does not run at startup, or in a healthy cluster, where status reads are rare.
+        if self.ballot.ring == _NO_RING or (has_majority and not find_lost_peers(snapshot)):
+            self._ack_timer_reset_at = snapshot.now
+            # A node that starts alone is treated as if it had just reconnected.
+            self._disconnected_at = NEVER if has_majority else snapshot.now
+        waiting_since = max(self._awaited_sent_at, self._ack_timer_reset_at)
+        if snapshot.now - waiting_since > _ACK_TIMEOUT_SECONDS:
+            self._disconnected_at = snapshot.now
+            return False
+        return True
+
+
+class _RingId(ctypes.Structure):
+    """`votequorum_ring_id_t` from corosync/votequorum.h."""
+
+    _fields_ = (("nodeid", ctypes.c_uint32), ("seq", ctypes.c_uint64))
+
+
+class Votequorum:
+    """A connection to Corosync's quorum device API. See votequorum_qdevice_register(3).
+
+    This class is not thread-safe. If a library call fails, the connection is closed and `OSError`
+    is raised.
+    """
+
+    def __init__(self, device_name: str) -> None:
+        self._library = ctypes.CDLL("libvotequorum.so.8")
+        self._device_name = device_name.encode()
+        self._handle, self._fd = ctypes.c_uint64(), ctypes.c_int()
+        self._ring, self._member_count = _RingId(), 0
+        callback_type = ctypes.CFUNCTYPE(
+            None, ctypes.c_uint64, ctypes.c_uint64, _RingId, ctypes.c_uint32, ctypes.c_void_p
+        )
+        self._callback = callback_type(self._on_membership_change)
+        self._ring_changed_at = time.monotonic()
+        # `votequorum_callbacks_t` has three function pointers. The third is for membership changes.
+        callbacks = (ctypes.c_void_p * 3)(None, None, ctypes.cast(self._callback, ctypes.c_void_p))
+        code = self._library.votequorum_initialize(ctypes.byref(self._handle), callbacks)
+        if code != _CS_OK:
+            raise OSError(f"votequorum_initialize failed with Corosync error {code}")
+        unused_context = ctypes.c_uint64(0)
+        self._call("trackstart", unused_context, _CS_TRACK_CURRENT_AND_CHANGES)
+        self._call("fd_get", ctypes.byref(self._fd))
+
+    def wait_for_membership(self, timeout_seconds: float) -> tuple[int, int]:
+        """Wait for a change or the timeout, then return the ring number and the member count.
+
+        Both values are 0 until Corosync has reported a membership.
+        """
+        readable, _, _ = select.select([self._fd.value], [], [], timeout_seconds)
+        if readable:
+            self._call("dispatch", _CS_DISPATCH_ALL)
+        return self._ring.seq, self._member_count
+
+    def poll(self, *, cast_vote: bool) -> None:
+        """Cast or withhold the vote for the last known ring, and register the device if needed.
+
+        Corosync ignores the vote if the ring has changed in the meantime.
+        """
+        code = self._call("qdevice_poll", self._device_name, int(cast_vote), self._ring)
+        is_stable = time.monotonic() - self._ring_changed_at > _REGISTRATION_DELAY_SECONDS
+        if code == _CS_ERR_NOT_EXIST and cast_vote and is_stable:
+            self._call("qdevice_register", self._device_name)
+
+    def unregister(self) -> None:
+        """Unregister the device and close the connection."""
+        self._call("qdevice_unregister", self._device_name)
+        self._library.votequorum_finalize(self._handle)
+
+    def _on_membership_change(
+        self, _handle: int, _context: int, ring: _RingId, member_count: int, _node_ids: int
+    ) -> None:
+        self._ring, self._member_count = _RingId(ring.nodeid, ring.seq), member_count
+        self._ring_changed_at = time.monotonic()
+
+    def _call(self, function: str, *arguments: object) -> int:
+        code: int = getattr(self._library, f"votequorum_{function}")(self._handle, *arguments)
+        if code not in (_CS_OK, _CS_ERR_NOT_EXIST, _CS_ERR_MESSAGE_ERROR):
+            self._library.votequorum_finalize(self._handle)
+            raise OSError(f"votequorum_{function} failed with Corosync error {code}")
+        return code

@@ -1,4 +1,11 @@
-"""Pacemaker as the agent's role source. The daemon imports no other module of this package."""
+"""Connects the agent's daemon to Pacemaker and Corosync.
+
+The daemon learns which resources run on this node from a role source (`RoleSource`). This module
+implements that interface by combining the pollers and actions of this package into tasks, which
+the daemon runs in threads. The daemon imports no other module of this package.
+
+The arbiter is the service on AWS that receives each node's reports and moves the floating IPs.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +16,7 @@ from typing import Callable
 
 from eip_contract.report import RequestProgress
 
-from eip_agent.aws.client import (
-    AwsClock,
-)
+from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Reporter
@@ -40,7 +45,10 @@ from eip_agent.system import ToolRunner
 
 logger = Logger(__name__)
 
-_ACTION_SECONDS, _STEADY_ACTION_SECONDS = 1.0, 3.0
+# The interval between runs of the actions while a cleanup is pending or the node reports rapidly.
+_FAST_ACTION_INTERVAL_SECONDS = 1.0
+# The interval in the steady state. It is longer to save CPU time.
+_STEADY_ACTION_INTERVAL_SECONDS = 3.0
 
 
 @dataclass(frozen=True)
@@ -78,7 +86,7 @@ def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
     if not settings.corosync_cfgtool:
         try:
             return LibraryLinks()
-        except (OSError, AttributeError):  # Corosync's before 3.1.1 does not have the function
+        except (OSError, AttributeError):  # The library is missing or older than Corosync 3.1.1.
             logger.info("Corosync library unavailable; using corosync-cfgtool")
     return CommandLinks(shlex.split(settings.corosync_cfgtool or "corosync-cfgtool"))
 
@@ -99,14 +107,16 @@ class PacemakerSource:
         self._environment, self._reporter, self._clock = environment, reporter, clock
         self._system = system = store.system
 
-        crm_resource = self._tool("crm_resource")
+        crm_resource = self._build_tool_runner("crm_resource")
         self._cleanup = FailureCleanup(
             store.runtime_files, settings.resources, crm_resource, system.monotonic()
         )
         self._reprobe = Reprobe(crm_resource)
-        self._failover_requests = FailoverRequests(crm_resource, self._tool("crm_attribute"))
+        self._failover_requests = FailoverRequests(
+            crm_resource, self._build_tool_runner("crm_attribute")
+        )
         self._node_attribute = NodeAttribute(
-            settings, self._tool("attrd_updater"), self._tool("cibadmin")
+            settings, self._build_tool_runner("attrd_updater"), self._build_tool_runner("cibadmin")
         )
 
         self._monitor = ClusterMonitor(
@@ -144,9 +154,10 @@ class PacemakerSource:
         ]
 
     def on_failure(self, resource: str) -> None:
-        """Schedule the cleanup of a failed action, for which Pacemaker bans this node.
+        """Schedule a cleanup, because Pacemaker bans a resource from the node where it failed.
 
-        The store is updated immediately, because the next report must continue the claim.
+        The store is updated immediately, because the next report to the arbiter must continue to
+        request the floating IP.
         """
         with self._store.changed:
             self._cleanup.record_failure(resource, self._system.monotonic())
@@ -157,7 +168,7 @@ class PacemakerSource:
         return self._cleanup.resources
 
     def list_failing_checks(self) -> list[str]:
-        """Return the names of the health checks that make this node red."""
+        """Return the names of the health checks that currently mark this node as unhealthy."""
         return self._health.failing
 
     def get_request_progress(self) -> RequestProgress | None:
@@ -168,33 +179,36 @@ class PacemakerSource:
         """Return True if Pacemaker confirms that no resource uses our resource agent."""
         return is_uninstalled(self._store.peek(), self._system)
 
-    def _tool(self, command: str) -> ToolRunner:
+    def _build_tool_runner(self, command: str) -> ToolRunner:
         return partial(self._system.try_command, [command])
 
     def _start_quorum_device(self) -> None:
-        """Once corosync.conf asks for the third vote; nobody else pays for it in memory."""
-        if (
-            self._store.peek().quorum_vote.ballot is None
-            and self._environment.quorum_device_nodes()
-        ):
+        """Start the quorum device's thread if the device is configured and not yet running.
+
+        The import is lazy to save memory on nodes that do not use the device.
+        """
+        is_running = self._store.peek().quorum_vote.ballot is not None
+        if not is_running and self._environment.quorum_device_nodes():
             from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
 
-            voter = QuorumDevice(self._store, self._settings, self._reporter)
-            self._system.start_thread(voter.run)
+            device = QuorumDevice(self._store, self._settings, self._reporter)
+            self._system.start_thread(device.run)
 
     def _run_actions(self) -> float:
+        """Run each action once, and return the number of seconds until the next run."""
         self._start_quorum_device()
         snapshot = self._store.snapshot()
         self._cleanup.step(snapshot)
         with self._store.changed:
-            owed = frozenset(self._cleanup.resources)
-            if owed != self._store.peek().pending_cleanups:
-                self._store.update(pending_cleanups=owed)
+            pending_cleanups = frozenset(self._cleanup.resources)
+            if pending_cleanups != self._store.peek().pending_cleanups:
+                self._store.update(pending_cleanups=pending_cleanups)
         self._reprobe.step(snapshot)
         if self._failover_requests.step(snapshot, self._clock.now_ms()):
-            self._store.update()
+            self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)
         if snapshot.failover_requests:
             return self._settings.claim_seconds
-        is_calm = not owed and self._store.report_interval_seconds >= self._settings.report_seconds
-        return _STEADY_ACTION_SECONDS if is_calm else _ACTION_SECONDS
+        if pending_cleanups or self._store.report_interval_seconds < self._settings.report_seconds:
+            return _FAST_ACTION_INTERVAL_SECONDS
+        return _STEADY_ACTION_INTERVAL_SECONDS

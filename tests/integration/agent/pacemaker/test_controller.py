@@ -24,7 +24,7 @@ sys.stdin.read()
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "crmd"
-    monkeypatch.setattr(monitor, "_SOCKETS", (b"\0nobody-listens-here", bytes(path)))
+    monkeypatch.setattr(monitor, "_CONTROLLER_SOCKETS", (b"\0nobody-listens-here", bytes(path)))
     return path
 
 

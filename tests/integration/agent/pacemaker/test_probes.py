@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.ownership import SETTLING_SECONDS
-from eip_agent.pacemaker.monitor import UNPROBED_SECONDS, CrmMonCommand, Probes
+from eip_agent.pacemaker.monitor import PROBE_TIMEOUT_SECONDS, CrmMonCommand, ProbeCheck
 from eip_agent.state import ClusterView, LastAction, NodeState
 from eip_agent.system import System
 from needs import needed
@@ -42,7 +42,7 @@ class Cluster:
         self,
         before: NodeState = RAN,
         settings: Settings = SETTINGS,
-        probes: Probes | None = None,
+        probes: ProbeCheck | None = None,
         between: str = "",
     ) -> str:
         """The role of what the agent watches on n1; `between` is remembered after a first look."""
@@ -56,7 +56,7 @@ class Cluster:
                 self.remembers(between)
             return seen
 
-        role = (probes or Probes()).checked(look, before)[0].resources.roles[watched]
+        role = (probes or ProbeCheck()).poll_and_verify(look, before)[0].resources.roles[watched]
         assert first[0] == "stopped", "what crm_mon alone would say"
         return role
 
@@ -144,7 +144,7 @@ def test_nobody_asks_about_what_did_not_run_here(cluster: Cluster, before: NodeS
 
 @pytest.mark.parametrize(
     ("has_cibadmin", "patience"),
-    [(False, SETTLING_SECONDS), (True, UNPROBED_SECONDS)],
+    [(False, SETTLING_SECONDS), (True, PROBE_TIMEOUT_SECONDS)],
     ids=["a CIB that cannot be read", "a cluster that probes nothing"],
 )
 def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
@@ -155,7 +155,7 @@ def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
     monkeypatch.setattr(system, "monotonic", lambda: now[0])
     if not has_cibadmin:
         cluster.commands.hide("cibadmin")
-    probes = Probes(system)
+    probes = ProbeCheck(system)
     cluster.remembers("")
     for later, role in ((0.0, "unknown"), (patience - 1, "unknown"), (1.0, "stopped")):
         now[0] += later

@@ -109,11 +109,11 @@ def test_a_promoted_copy_is_banned_only_if_a_preference_moves_nothing() -> None:
     ("changes", "why"),
     [
         ({"readiness__placements": BANNED}, "a ban"),
-        ({"readiness__placements": UNKNOWN}, "it takes `force`, since it may fail: too slow"),
-        ({"poll__read_at": -1.0}, "it cannot read its Pacemaker"),
-        ({"errors__cluster_poll": "it hangs"}, "it cannot read its Pacemaker"),
-        ({"arbiter__read_at": -6.0}, "it has lost its way to AWS"),
-        ({"errors__publish": "throttled"}, "it has lost its way to AWS"),
+        ({"readiness__placements": UNKNOWN}, "the move may fail and needs --force: too slow"),
+        ({"poll__read_at": -1.0}, "cannot read the Pacemaker status"),
+        ({"errors__cluster_poll": "it hangs"}, "cannot read the Pacemaker status"),
+        ({"arbiter__read_at": -6.0}, "cannot reach AWS"),
+        ({"errors__publish": "throttled"}, "cannot reach AWS"),
     ],
 )
 def test_nothing_stops_without_the_schedulers_yes(changes: dict[str, Any], why: str) -> None:
@@ -132,19 +132,19 @@ def test_an_order_waits_for_a_slow_scheduler(before: dict[str, Any]) -> None:
     """A question of 9 s, the pause of 10 s, and the question whose answer counts."""
     waiting = (ordered(now, **before) for now in range(28))
     asked, progress = followed(*waiting, ordered(28, readiness__checked_at=19.0))
-    assert (asked, progress) == ([MOVE], "moving: Pacemaker is asked to move it")
+    assert (asked, progress) == ([MOVE], "moving: waiting for Pacemaker to move the resource")
 
 
 def test_an_order_ends_after_a_minute_without_the_schedulers_answer() -> None:
     silent = (ordered(now, readiness__checked_at=-1.0) for now in range(61))
-    assert followed(*silent) == ([], "failed: Pacemaker's scheduler has not answered")
+    assert followed(*silent) == ([], "failed: Pacemaker's scheduler has not responded")
 
 
 @pytest.mark.parametrize(
     ("then", "why"),
     [
         (ordered(1, readiness__placements=BANNED), "a ban"),
-        (ordered(15), "Pacemaker has done nothing for 15 s"),
+        (ordered(15), "Pacemaker has been idle for 15 s"),
     ],
 )
 def test_a_move_in_vain_is_taken_back_and_not_tried_again(then: NodeState, why: str) -> None:

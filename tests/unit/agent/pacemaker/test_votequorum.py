@@ -30,10 +30,10 @@ class FakeLibrary:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "casts", "registers"), [(1, True, False), (4, False, False), (4, True, True)]
+    ("seconds", "cast_vote", "registers"), [(1, True, False), (4, False, False), (4, True, True)]
 )
 def test_it_registers_only_to_cast_a_vote_and_not_during_a_join(
-    monkeypatch: pytest.MonkeyPatch, seconds: int, casts: bool, registers: bool
+    monkeypatch: pytest.MonkeyPatch, seconds: int, cast_vote: bool, registers: bool
 ) -> None:
     """A registration that crossed the first join aborted the other node's Corosync."""
     library, began = FakeLibrary(), time.monotonic()
@@ -42,5 +42,5 @@ def test_it_registers_only_to_cast_a_vote_and_not_during_a_join(
         patch.setattr(time, "monotonic", lambda: began)
         device = Votequorum("eip_arbiter")
         patch.setattr(time, "monotonic", lambda: began + seconds)
-        device.poll(casts=casts)
+        device.poll(cast_vote=cast_vote)
     assert library.registered == registers

@@ -94,7 +94,7 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
     findings += _run_socket_check(settings.socket)
     unit_state = _get_output("systemctl", "is-enabled", "eip-agent.service").strip()
     findings += node.check_service(unit_state)
-    findings += node.check_node_names(view, crm_mon.naming.error, settings.node_name)
+    findings += node.check_node_names(view, crm_mon.name_query.error, settings.node_name)
 
     # Like the agent, the remaining checks prefer Pacemaker's name for this node.
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
