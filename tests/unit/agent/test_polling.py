@@ -1,4 +1,4 @@
-"""What one read of the metadata service adds to what this node knows."""
+"""Tests how polls of Pacemaker, instance metadata (IMDS) and the arbiter update the state."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from unit.agent.test_report_fields import PEER, status, with_reports, with_view
 HERE, ELSEWHERE = ("203.0.113.7",), ()
 
 
-def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
+def test_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     views = [
         with_view(),
         with_view(membership__members=("n1",)),
@@ -31,27 +31,29 @@ def test_a_member_that_pacemaker_no_longer_lists_is_still_suspected() -> None:
     ]
     crm_mon = SimpleNamespace(poll=lambda _: (views.pop(0), ""))
     stopped = {"eip": LastAction("stopped", 0.0)}
-    words: Any = SimpleNamespace(load=lambda _now: stopped, clear_flag=lambda *_: False)
-    board = StateStore("n1", "i-1", words, FakeCommands(lambda _: CommandResult("x", 0, "")))
-    monitor = build_cluster_monitor(board, crm_mon)
+    runtime_files: Any = SimpleNamespace(load=lambda _now: stopped, clear_flag=lambda *_: False)
+    store = StateStore(
+        "n1", "i-1", runtime_files, FakeCommands(lambda _: CommandResult("x", 0, ""))
+    )
+    monitor = build_cluster_monitor(store, crm_mon)
     for _ in range(3):
         monitor.poll_pacemaker()
-    update_store(board, corosync__links={2: False})
-    assert find_lost_peers(board.snapshot()) == {"n2"}
+    update_store(store, corosync__links={2: False})
+    assert find_lost_peers(store.snapshot()) == {"n2"}
 
 
-class Reader:
-    """A fake metadata service on a fake clock, in front of the shipped watchers and board."""
+class Pollers:
+    """The real IMDS and status pollers, with a fake clock, IMDS and arbiter."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now = 100.0
-        self.answer: tuple[str, ...] | None = None
+        self.public_ips: tuple[str, ...] | None = None
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
-        words: Any = SimpleNamespace(
+        runtime_files: Any = SimpleNamespace(
             load=lambda _now: {"eip": LastAction("started", 50.0, term=3, public_ip=HERE[0])},
-            save=lambda _words: None,
+            save=lambda _actions: None,
         )
-        self.board = StateStore("n1", "i-1", words)
+        self.store = StateStore("n1", "i-1", runtime_files)
         settings = Settings(cluster_id="web")
         metadata: Any = SimpleNamespace(public_ips=self._public_ips)
         arbiter: Any = SimpleNamespace(
@@ -60,122 +62,136 @@ class Reader:
         )
         self.status: ClusterStatus | None = None
         self.changes: list[float] = []
-        self.said = capture_log()
-        tracker = StatusTracker(self.board, settings)
-        self.status_poller = StatusPoller(self.board, settings, arbiter, tracker)
-        self.imds_poller = ImdsPoller(self.board, settings, metadata, arbiter)
+        self.log = capture_log()
+        tracker = StatusTracker(self.store, settings)
+        self.status_poller = StatusPoller(self.store, settings, arbiter, tracker)
+        self.imds_poller = ImdsPoller(self.store, settings, metadata, arbiter)
 
-    def read(self, answer: tuple[str, ...] | None, after: float) -> tuple[float, float] | None:
-        """One read, so many seconds after the last one; returns the row of absences."""
-        self.now, self.answer = self.now + after, answer
+    def read(self, public_ips: tuple[str, ...] | None, after: float) -> tuple[float, float] | None:
+        """Poll IMDS `after` seconds later. Return the first and last time of an absence, if any."""
+        self.now, self.public_ips = self.now + after, public_ips
         self.imds_poller.poll()
-        seen = self.board.snapshot().imds.observations.get("eip")
-        return (seen.first_read_at, seen.last_read_at) if seen and not seen.is_present else None
+        observation = self.store.snapshot().imds.observations.get("eip")
+        return (
+            (observation.first_read_at, observation.last_read_at)
+            if observation and not observation.is_present
+            else None
+        )
 
     def _public_ips(self) -> tuple[str, ...]:
-        if self.answer is None:
+        if self.public_ips is None:
             raise AwsError("timeout", "metadata")
-        return self.answer
+        return self.public_ips
 
 
 @pytest.fixture
-def reader(monkeypatch: pytest.MonkeyPatch) -> Reader:
-    return Reader(monkeypatch)
+def pollers(monkeypatch: pytest.MonkeyPatch) -> Pollers:
+    return Pollers(monkeypatch)
 
 
-def test_kept_connections_are_told_of_each_change_of_the_public_addresses(reader: Reader) -> None:
-    for answer in (HERE, HERE, None, (), (), HERE):
-        reader.read(answer, after=1.0)
-    assert reader.changes == [101.0, 104.0, 106.0]
+def test_ipv4_connections_are_closed_when_public_addresses_change(pollers: Pollers) -> None:
+    for public_ips in (HERE, HERE, None, (), (), HERE):
+        pollers.read(public_ips, after=1.0)
+    assert pollers.changes == [101.0, 104.0, 106.0]
 
 
-def test_reads_in_a_row_tell_since_when_an_address_is_absent(reader: Reader) -> None:
-    assert reader.read(ELSEWHERE, 1.0) == (101.0, 101.0)
-    assert reader.read(None, 1.0) == (101.0, 101.0)
-    assert reader.read(ELSEWHERE, 1.0) == (101.0, 103.0)
-    assert reader.read(HERE, 1.0) is None
+def test_consecutive_imds_reads_track_how_long_an_address_is_absent(pollers: Pollers) -> None:
+    assert pollers.read(ELSEWHERE, 1.0) == (101.0, 101.0)
+    assert pollers.read(None, 1.0) == (101.0, 101.0)
+    assert pollers.read(ELSEWHERE, 1.0) == (101.0, 103.0)
+    assert pollers.read(HERE, 1.0) is None
 
 
-def test_what_was_read_before_a_freeze_is_forgotten(reader: Reader) -> None:
-    reader.read(ELSEWHERE, 1.0)
-    reader.read(ELSEWHERE, 1.0)
-    reader.read(None, ABSENCE_SECONDS)
-    assert reader.read(ELSEWHERE, 1.0) == (108.0, 108.0)
+def test_imds_observation_restarts_after_a_long_gap(pollers: Pollers) -> None:
+    pollers.read(ELSEWHERE, 1.0)
+    pollers.read(ELSEWHERE, 1.0)
+    pollers.read(None, ABSENCE_SECONDS)
+    assert pollers.read(ELSEWHERE, 1.0) == (108.0, 108.0)
 
 
-def test_a_new_word_of_the_resource_agent_begins_anew(reader: Reader) -> None:
-    reader.read(ELSEWHERE, 1.0)
-    reader.board.set_last_action(
-        "eip", LastAction("started", reader.now, term=4, public_ip=HERE[0])
+def test_imds_observation_is_reset_by_a_new_resource_action(pollers: Pollers) -> None:
+    pollers.read(ELSEWHERE, 1.0)
+    pollers.store.set_last_action(
+        "eip", LastAction("started", pollers.now, term=4, public_ip=HERE[0])
     )
-    assert reader.board.snapshot().imds.observations == {}
+    assert pollers.store.snapshot().imds.observations == {}
 
 
-def test_ec2_is_asked_each_second_whose_an_address_is_that_the_state_gives_to_another(
-    reader: Reader,
+def test_imds_is_polled_rapidly_when_arbiter_names_another_holder(
+    pollers: Pollers,
 ) -> None:
-    """A copy that was granted by the metadata service's word alone ends by that word alone."""
-    reader.answer, reader.status = HERE, status("i-1")
-    reader.status_poller.poll()
-    assert reader.imds_poller.poll() == Settings().report_seconds
-    reader.board.metadata_wake.clear()
-    reader.now, reader.status = reader.now + 1.0, status(PEER)
-    reader.status_poller.poll()
-    assert reader.board.metadata_wake.is_set(), "at once"
-    assert reader.imds_poller.poll() == Settings().fast_report_seconds
+    """If only IMDS justified a start, only IMDS can show that the address is lost."""
+    pollers.public_ips, pollers.status = HERE, status("i-1")
+    pollers.status_poller.poll()
+    assert pollers.imds_poller.poll() == Settings().report_seconds
+    pollers.store.metadata_wake.clear()
+    pollers.now, pollers.status = pollers.now + 1.0, status(PEER)
+    pollers.status_poller.poll()
+    assert pollers.store.metadata_wake.is_set(), "the IMDS poller wakes immediately"
+    assert pollers.imds_poller.poll() == Settings().fast_report_seconds
 
 
-def test_an_instance_that_the_state_does_not_have_is_told_once(reader: Reader) -> None:
-    """It is not tagged, was retagged while it runs, or was forgotten."""
+def test_unregistered_instance_is_logged_once_per_occurrence(pollers: Pollers) -> None:
+    """The instance was never tagged, was retagged while running, or was removed."""
 
-    def since(status: ClusterStatus | None, after: float) -> float | None:
-        reader.now, reader.status = reader.now + after, status
-        reader.status_poller.poll()
-        return reader.board.snapshot().arbiter.unregistered_since
+    def poll_unregistered_since(status: ClusterStatus | None, after: float) -> float | None:
+        pollers.now, pollers.status = pollers.now + after, status
+        pollers.status_poller.poll()
+        return pollers.store.snapshot().arbiter.unregistered_since
 
-    with_me = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
-    told = "Instance is not registered with the arbiter"
-    without = with_reports(with_me, {PEER: (1, 1)})
-    assert since(None, 1.0) == 101.0, "its first report is yet to be taken in"
-    assert since(with_me, 1.0) is None
-    assert since(without, 1.0) == since(without, 9.0) == 103.0
-    assert told not in str(reader.said)
+    registered = with_reports(status(PEER), {"i-1": (1, 9), PEER: (1, 1)})
+    message = "Instance is not registered with the arbiter"
+    unregistered = with_reports(registered, {PEER: (1, 1)})
+    assert poll_unregistered_since(None, 1.0) == 101.0, "the first report has not arrived yet"
+    assert poll_unregistered_since(registered, 1.0) is None
+    assert (
+        poll_unregistered_since(unregistered, 1.0)
+        == poll_unregistered_since(unregistered, 9.0)
+        == 103.0
+    )
+    assert message not in str(pollers.log)
     for _ in range(3):
-        since(without, 5.0)
-    assert str(reader.said).count(told) == 1
-    assert since(with_me, 5.0) is None
+        poll_unregistered_since(unregistered, 5.0)
+    assert str(pollers.log).count(message) == 1
+    assert poll_unregistered_since(registered, 5.0) is None
     for _ in range(3):
-        since(without, 8.0)
-    assert str(reader.said).count(told) == 2
+        poll_unregistered_since(unregistered, 8.0)
+    assert str(pollers.log).count(message) == 2
 
 
-def test_a_start_sees_its_address_come_only_after_it_saw_it_absent(reader: Reader) -> None:
-    def arrival() -> ImdsObservation | None:
-        return reader.board.snapshot().imds.observations.get("eip")
+def test_address_arrival_is_detected_only_after_an_absence_during_the_same_start(
+    pollers: Pollers,
+) -> None:
+    def get_observation() -> ImdsObservation | None:
+        return pollers.store.snapshot().imds.observations.get("eip")
 
-    update_store(reader.board, arbiter__status=status(PEER))
-    reader.read(HERE, 1.0)
-    reader.board.set_last_action("eip", LastAction("starting", reader.now))
-    reader.read(HERE, 1.0)
-    assert arrival() == ImdsObservation(True, 102.0, 102.0), "it was here all along"
-    reader.read(ELSEWHERE, 1.0)
-    reader.read(None, 1.0)
-    assert arrival() == ImdsObservation(False, 103.0, 103.0, has_changed=True)
-    reader.read(HERE, 1.0)
-    reader.read(HERE, 1.0)
-    assert arrival() == ImdsObservation(True, 105.0, 106.0, has_changed=True)
-    reader.read(ELSEWHERE, 1.0)
-    assert arrival() == ImdsObservation(False, 107.0, 107.0, has_changed=True), "it went again"
-    reader.read(HERE, 1.0)
-    reader.board.set_last_action("eip", LastAction("starting", reader.now))
-    reader.read(HERE, 1.0)
-    assert arrival() == ImdsObservation(True, 109.0, 109.0), "that was another start"
+    update_store(pollers.store, arbiter__status=status(PEER))
+    pollers.read(HERE, 1.0)
+    pollers.store.set_last_action("eip", LastAction("starting", pollers.now))
+    pollers.read(HERE, 1.0)
+    assert get_observation() == ImdsObservation(True, 102.0, 102.0), "the address was never absent"
+    pollers.read(ELSEWHERE, 1.0)
+    pollers.read(None, 1.0)
+    assert get_observation() == ImdsObservation(False, 103.0, 103.0, has_changed=True)
+    pollers.read(HERE, 1.0)
+    pollers.read(HERE, 1.0)
+    assert get_observation() == ImdsObservation(True, 105.0, 106.0, has_changed=True)
+    pollers.read(ELSEWHERE, 1.0)
+    assert get_observation() == ImdsObservation(False, 107.0, 107.0, has_changed=True), (
+        "the address is absent again"
+    )
+    pollers.read(HERE, 1.0)
+    pollers.store.set_last_action("eip", LastAction("starting", pollers.now))
+    pollers.read(HERE, 1.0)
+    assert get_observation() == ImdsObservation(True, 109.0, 109.0), (
+        "a new start resets the observation"
+    )
 
 
-def test_the_state_is_read_each_second_while_an_order_stands(reader: Reader) -> None:
-    """Its target takes back what Pacemaker was asked, as soon as the order is over."""
-    reader.board.report_interval_seconds = Settings().report_seconds
-    reader.status = status(PEER)
-    assert reader.status_poller.poll() == Settings().status_seconds
-    reader.status = status(PEER, request_id="ops-1", request_target="i-1")
-    assert reader.status_poller.poll() == Settings().fast_report_seconds
+def test_status_is_polled_rapidly_while_a_failover_request_is_pending(pollers: Pollers) -> None:
+    """The target node must remove its constraints as soon as the request ends."""
+    pollers.store.report_interval_seconds = Settings().report_seconds
+    pollers.status = status(PEER)
+    assert pollers.status_poller.poll() == Settings().status_seconds
+    pollers.status = status(PEER, request_id="ops-1", request_target="i-1")
+    assert pollers.status_poller.poll() == Settings().fast_report_seconds

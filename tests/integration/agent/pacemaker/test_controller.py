@@ -1,4 +1,4 @@
-"""The end of a process that listens, as Pacemaker's controller does, is noticed once."""
+"""Tests that `Controller` detects the exit of a process that listens on its socket."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from eip_agent.pacemaker import monitor
 from eip_agent.pacemaker.monitor import Controller
 from support.agent.fake_node import wait_until
 
-LISTENS = """import socket, sys
-channel = socket.socket(socket.AF_UNIX)
-channel.bind(sys.argv[1])
-channel.listen()
+LISTENER_SCRIPT = """import socket, sys
+server = socket.socket(socket.AF_UNIX)
+server.bind(sys.argv[1])
+server.listen()
 print("listens", flush=True)
 sys.stdin.read()
 """
@@ -24,14 +24,14 @@ sys.stdin.read()
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "crmd"
-    monkeypatch.setattr(monitor, "_CONTROLLER_SOCKETS", (b"\0nobody-listens-here", bytes(path)))
+    monkeypatch.setattr(monitor, "_CONTROLLER_SOCKETS", (b"\0unused-socket", bytes(path)))
     return path
 
 
 @pytest.fixture
-def listening(path: Path) -> Iterator[subprocess.Popen[str]]:
+def listener(path: Path) -> Iterator[subprocess.Popen[str]]:
     process = subprocess.Popen(
-        [sys.executable, "-c", LISTENS, str(path)],
+        [sys.executable, "-c", LISTENER_SCRIPT, str(path)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -43,21 +43,21 @@ def listening(path: Path) -> Iterator[subprocess.Popen[str]]:
         process.kill()
 
 
-def test_an_end_is_told_once(listening: subprocess.Popen[str], path: Path) -> None:
-    watched = Controller()
-    assert not watched.has_exited(), "nobody is known yet"
-    watched.identify()
-    assert not watched.has_exited()
-    listening.kill()
-    listening.wait()
-    wait_until(watched.has_exited, "its end is noticed")
-    assert not watched.has_exited()
-    watched.identify()
-    assert not watched.has_exited(), f"nobody listens at {path} any more"
+def test_controller_exit_is_reported_once(listener: subprocess.Popen[str], path: Path) -> None:
+    controller = Controller()
+    assert not controller.has_exited(), "no process is identified yet"
+    controller.identify()
+    assert not controller.has_exited()
+    listener.kill()
+    listener.wait()
+    wait_until(controller.has_exited, "the exit is detected")
+    assert not controller.has_exited()
+    controller.identify()
+    assert not controller.has_exited(), f"no process listens on {path}"
 
 
-def test_where_nobody_listens_nothing_ends(path: Path) -> None:
-    watched = Controller()
-    watched.identify()
+def test_no_exit_is_reported_without_a_listener(path: Path) -> None:
+    controller = Controller()
+    controller.identify()
     assert not path.exists()
-    assert not watched.has_exited()
+    assert not controller.has_exited()

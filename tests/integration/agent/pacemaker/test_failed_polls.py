@@ -1,4 +1,4 @@
-"""What stands while a look brings nothing, and what is looked up again."""
+"""Tests which results stay valid after a failed poll, and when cached results are refreshed."""
 
 from __future__ import annotations
 
@@ -28,41 +28,43 @@ RUNS_HERE = with_view(
 
 
 class Node:
-    """The shipped watchers on a fake clock, before a scripted Pacemaker, Corosync and table."""
+    """The real pollers, with a fake clock, Pacemaker, Corosync and arbiter."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now = 1_000.0
-        self.shows: ClusterView = RUNS_HERE
+        self.view: ClusterView = RUNS_HERE
         self.links: dict[int, bool] | Exception | None = {2: True}
-        self.quorum, self.asked_quorum = "two_node", 0
+        self.quorum, self.quorum_queries = "two_node", 0
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.pacemaker.corosync.parse_quorum_mode", self._quorum_mode)
-        words: Any = SimpleNamespace(
+        runtime_files: Any = SimpleNamespace(
             load=lambda _: {}, save=lambda _: None, clear_flag=lambda *_: False
         )
-        self.board = StateStore("n1", ME, words, FakeCommands(lambda _: CommandResult("x", 0, "")))
-        self.table: Any = SimpleNamespace(get_status=None)
+        self.store = StateStore(
+            "n1", ME, runtime_files, FakeCommands(lambda _: CommandResult("x", 0, ""))
+        )
+        self.arbiter: Any = SimpleNamespace(get_status=None)
         self.monitor = build_cluster_monitor(
-            self.board,
-            crm_mon=SimpleNamespace(poll=lambda _: (self.shows, "")),
+            self.store,
+            crm_mon=SimpleNamespace(poll=lambda _: (self.view, "")),
             links=SimpleNamespace(read=self._read),
         )
-        tracker = StatusTracker(self.board, Settings())
-        self.status_poller = StatusPoller(self.board, Settings(), self.table, tracker)
+        tracker = StatusTracker(self.store, Settings())
+        self.status_poller = StatusPoller(self.store, Settings(), self.arbiter, tracker)
 
-    def poll(self, shows: ClusterView, after: float = 0.0) -> NodeState:
-        """One look at the links and at Pacemaker, so many seconds after the last one."""
-        self.now, self.shows = self.now + after, shows
+    def poll(self, view: ClusterView, after: float = 0.0) -> NodeState:
+        """Advance the clock by `after` seconds, then poll the links and Pacemaker."""
+        self.now, self.view = self.now + after, view
         self.monitor.poll_links()
         self.monitor.poll_pacemaker()
-        return self.board.snapshot()
+        return self.store.snapshot()
 
-    def read(self, found: Any, after: float = 1.0) -> NodeState:
-        """One read of the table."""
+    def read(self, cluster_status: Any, after: float = 1.0) -> NodeState:
+        """Advance the clock by `after` seconds, then poll the arbiter's status."""
         self.now += after
-        self.table.get_status = lambda **_: found
+        self.arbiter.get_status = lambda **_: cluster_status
         self.status_poller.poll()
-        return self.board.snapshot()
+        return self.store.snapshot()
 
     def _read(self, _: object) -> Any:
         if isinstance(self.links, Exception):
@@ -70,7 +72,7 @@ class Node:
         return self.links
 
     def _quorum_mode(self, _: str) -> str:
-        self.asked_quorum += 1
+        self.quorum_queries += 1
         return self.quorum
 
 
@@ -79,59 +81,67 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     return Node(monkeypatch)
 
 
-@pytest.mark.parametrize(("nothing", "at_last"), [(HUNG, "unknown"), (DISCONNECTED, "unknown")])
-def test_what_was_read_last_stands_for_looks_that_bring_nothing(
-    node: Node, nothing: ClusterView, at_last: str
+@pytest.mark.parametrize(
+    ("failed_view", "final_state"), [(HUNG, "unknown"), (DISCONNECTED, "unknown")]
+)
+def test_last_view_stays_valid_for_the_grace_period_when_polls_fail(
+    node: Node, failed_view: ClusterView, final_state: str
 ) -> None:
     node.poll(RUNS_HERE)
     for after in (0.0, 2.0, 27.0):
-        s = node.poll(nothing, after)
-        assert (s.pacemaker, get_resource_state(s, "eip")) == (RUNS_HERE, "started")
-        assert s.poll.read_at == 1_000.0, "a view that stands is no newer for it"
-        assert not is_view_current(s), "and nobody acts on it"
-    s = node.poll(nothing, 2.0)
-    assert (s.pacemaker.state, get_resource_state(s, "eip")) == (at_last, "unknown")
-    assert s.membership.node_ids, "Corosync may still tell of links"
+        snapshot = node.poll(failed_view, after)
+        assert (snapshot.pacemaker, get_resource_state(snapshot, "eip")) == (RUNS_HERE, "started")
+        assert snapshot.poll.read_at == 1_000.0, "a failed poll does not update the time"
+        assert not is_view_current(snapshot), "actions must not use the old view"
+    snapshot = node.poll(failed_view, 2.0)
+    assert (snapshot.pacemaker.state, get_resource_state(snapshot, "eip")) == (
+        final_state,
+        "unknown",
+    )
+    assert snapshot.membership.node_ids, "link polls still need the node IDs"
     assert is_view_current(node.poll(RUNS_HERE, 2.0))
 
 
-@pytest.mark.parametrize(("nothing", "state"), [(HUNG, "unknown"), (DISCONNECTED, "offline")])
-def test_nothing_stands_where_corosync_says_that_it_is_gone(
-    node: Node, nothing: ClusterView, state: str
+@pytest.mark.parametrize(("failed_view", "state"), [(HUNG, "unknown"), (DISCONNECTED, "offline")])
+def test_no_grace_period_applies_when_corosync_is_stopped(
+    node: Node, failed_view: ClusterView, state: str
 ) -> None:
     node.poll(RUNS_HERE)
     node.links = None
-    assert node.poll(nothing, 0.1).pacemaker.state == state
+    assert node.poll(failed_view, 0.1).pacemaker.state == state
 
 
-def test_offline_is_said_only_once_corosync_is_gone_as_well(node: Node) -> None:
+def test_pacemaker_is_offline_only_when_corosync_is_stopped_too(node: Node) -> None:
     for after in (0.0, 29.0, 1.0, 600.0):
-        s = node.poll(DISCONNECTED, after)
-        assert (s.pacemaker.state, get_resource_state(s, "eip")) == ("unknown", "unknown")
+        snapshot = node.poll(DISCONNECTED, after)
+        assert (snapshot.pacemaker.state, get_resource_state(snapshot, "eip")) == (
+            "unknown",
+            "unknown",
+        )
     node.links = None
     assert node.poll(DISCONNECTED).pacemaker.state == "offline"
 
 
-def test_at_boot_two_sources_agree_that_nothing_is_there(node: Node) -> None:
+def test_pacemaker_is_offline_at_boot_before_corosync_starts(node: Node) -> None:
     node.links = None
     assert node.poll(DISCONNECTED).pacemaker.state == "offline"
 
 
-def test_links_that_cannot_be_read_stand_as_well_and_say_nothing_of_corosync(node: Node) -> None:
+def test_last_link_state_stays_valid_for_the_grace_period_when_queries_fail(node: Node) -> None:
     node.poll(RUNS_HERE)
     node.links = LinkQueryError("the tool hangs")
-    s = node.poll(HUNG, 29.0)
-    assert (s.corosync.links, s.corosync.is_stopped, s.pacemaker.state) == (
+    snapshot = node.poll(HUNG, 29.0)
+    assert (snapshot.corosync.links, snapshot.corosync.is_stopped, snapshot.pacemaker.state) == (
         {2: True},
         False,
         "online",
     )
-    s = node.poll(HUNG, 1.0)
-    assert (s.corosync.links, s.corosync.is_stopped) == (None, False)
+    snapshot = node.poll(HUNG, 1.0)
+    assert (snapshot.corosync.links, snapshot.corosync.is_stopped) == (None, False)
     node.links = None
     assert node.poll(HUNG).corosync.is_stopped
     node.links = LinkQueryError("the tool hangs")
-    assert node.poll(HUNG, 1.0).corosync.is_stopped, "what Corosync said last stands"
+    assert node.poll(HUNG, 1.0).corosync.is_stopped, "the last result stays valid"
 
 
 @pytest.mark.parametrize(
@@ -145,8 +155,8 @@ def test_links_that_cannot_be_read_stand_as_well_and_say_nothing_of_corosync(nod
         ("sleep 9", LinkQueryError),
     ],
 )
-def test_a_tool_that_fails_is_not_a_corosync_that_is_gone(command: str, outcome: Any) -> None:
-    links = CommandLinks(["sh", "-c", command, "-"], 0.3)
+def test_cfgtool_failure_is_distinguished_from_stopped_corosync(command: str, outcome: Any) -> None:
+    links = CommandLinks(["sh", "-c", command, "-"], 0.3 if command.startswith("sleep") else 30.0)
     if outcome is LinkQueryError:
         with pytest.raises(LinkQueryError):
             links.read([2])
@@ -156,33 +166,33 @@ def test_a_tool_that_fails_is_not_a_corosync_that_is_gone(command: str, outcome:
         CommandLinks(["/not/there"]).read([2])
 
 
-def test_an_error_of_the_tool_is_no_word_while_somebody_listens(
+def test_corosync_is_not_considered_stopped_while_its_socket_accepts_connections(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, missing = tmp_path / "cfg", tmp_path / "missing"
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(str(path))
-        assert is_corosync_stopped([bytes(path), bytes(missing)])  # refused: it does not listen yet
+        assert is_corosync_stopped([bytes(path), bytes(missing)])  # Not listening yet.
         listening.listen()
         assert not is_corosync_stopped([bytes(missing), bytes(path)])
     monkeypatch.setattr(corosync, "is_corosync_stopped", lambda: False)
-    links = CommandLinks(["sh", "-c", "echo 'API error CS_ERR_LIBRARY' >&2; exit 1", "-"], 0.3)
+    links = CommandLinks(["sh", "-c", "echo 'API error CS_ERR_LIBRARY' >&2; exit 1", "-"], 30.0)
     with pytest.raises(LinkQueryError):
         links.read([2])
 
 
-def test_nobody_says_offline_between_corosyncs_return_and_the_next_look(node: Node) -> None:
-    """Pacemaker may start its resources by then, and a look may take seconds."""
+def test_link_poll_clears_offline_state_when_corosync_starts(node: Node) -> None:
+    """Pacemaker may start resources before the next `crm_mon` poll, which can take seconds."""
     node.links = None
     assert node.poll(DISCONNECTED).pacemaker.state == "offline"
     node.monitor.poll_links()
-    assert node.board.snapshot().pacemaker.state == "offline"
+    assert node.store.snapshot().pacemaker.state == "offline"
     node.links = {2: False}
     node.monitor.poll_links()
-    assert node.board.snapshot().pacemaker.state == "unknown"
+    assert node.store.snapshot().pacemaker.state == "unknown"
 
 
-def test_offline_does_not_stand_once_corosync_is_back(node: Node) -> None:
+def test_offline_state_gets_no_grace_period_after_corosync_starts(node: Node) -> None:
     node.poll(RUNS_HERE)
     node.links = None
     assert node.poll(DISCONNECTED, 1.0).pacemaker.state == "offline"
@@ -191,59 +201,61 @@ def test_offline_does_not_stand_once_corosync_is_back(node: Node) -> None:
     assert node.poll(HUNG, 1.0).pacemaker.state == "unknown"
 
 
-def test_the_quorum_mode_is_asked_for_again_when_who_takes_part_changes(node: Node) -> None:
+def test_quorum_mode_is_queried_again_when_membership_changes(node: Node) -> None:
     for _ in range(10):
         assert node.poll(RUNS_HERE, 10.0).poll.quorum_mode == "two_node"
-    assert node.asked_quorum == 1
-    three = with_fields(RUNS_HERE, membership__members=("n1", "n2", "n3"))
-    node.quorum = "unknown"  # the tool fails, which is no word about the quorum
-    assert node.poll(three, 10.0).poll.quorum_mode == "two_node"
+    assert node.quorum_queries == 1
+    three_nodes = with_fields(RUNS_HERE, membership__members=("n1", "n2", "n3"))
+    node.quorum = "unknown"  # The command fails.
+    assert node.poll(three_nodes, 10.0).poll.quorum_mode == "two_node"
     node.quorum = "majority"
-    assert node.poll(three, 10.0).poll.quorum_mode == "majority"
-    assert node.asked_quorum == 3
+    assert node.poll(three_nodes, 10.0).poll.quorum_mode == "majority"
+    assert node.quorum_queries == 3
 
 
-def test_the_quorum_mode_is_asked_for_again_now_and_then(node: Node) -> None:
+def test_quorum_mode_is_queried_again_periodically(node: Node) -> None:
     node.poll(RUNS_HERE)
     node.quorum = "device"
-    seen = [node.poll(RUNS_HERE, 10.0).poll.quorum_mode for _ in range(60)]
-    assert (seen[0], seen[-1]) == ("two_node", "device")
-    assert node.asked_quorum <= 3
+    modes = [node.poll(RUNS_HERE, 10.0).poll.quorum_mode for _ in range(60)]
+    assert (modes[0], modes[-1]) == ("two_node", "device")
+    assert node.quorum_queries <= 3
 
 
-def test_a_part_that_runs_alone_is_a_start_only_while_the_rest_may_follow(node: Node) -> None:
-    part = with_view(
+def test_partially_started_resource_counts_as_starting_for_a_limited_time(node: Node) -> None:
+    partial = with_view(
         resources__roles={"eip": "starting"}, resources__partially_started={"eip": "started"}
     )
-    states = [get_resource_state(node.poll(part, 5.0), "eip") for _ in range(6)]
+    states = [get_resource_state(node.poll(partial, 5.0), "eip") for _ in range(6)]
     assert states == ["starting"] * 4 + ["started"] * 2
-    really = with_view(resources__roles={"eip": "starting"})
-    assert get_resource_state(node.poll(really, 60.0), "eip") == "starting"
-    assert get_resource_state(node.poll(part, 60.0), "eip") == "starting", "it begins anew"
+    starting = with_view(resources__roles={"eip": "starting"})
+    assert get_resource_state(node.poll(starting, 60.0), "eip") == "starting"
+    assert get_resource_state(node.poll(partial, 60.0), "eip") == "starting", (
+        "the time limit restarts"
+    )
 
 
-def table(table_id: str, term: int, holder: str = ME) -> Any:
+def status_from_table(table_id: str, term: int, holder: str = ME) -> Any:
     return dataclasses.replace(status(holder, term=term), table_id=table_id)
 
 
-def test_held_by_us_renews_the_grant_that_a_running_copy_remembers(node: Node) -> None:
-    node.board.set_last_action(
+def test_status_that_names_this_node_as_holder_renews_the_recorded_grant(node: Node) -> None:
+    node.store.set_last_action(
         "eip", LastAction("started", 1_000.0, (1, 5), term=7, table_id="old")
     )
-    node.read(table("new", 1))
-    word = node.board.snapshot().last_actions["eip"]
-    assert (word.term, word.table_id, word.recorded_at) == (1, "new", 1_000.0)
-    assert word.associated_at == node.board.snapshot().arbiter.read_at
-    node.read(table("new", 4, PEER))
-    assert node.board.snapshot().last_actions["eip"] is word, "somebody else's grant is not ours"
+    node.read(status_from_table("new", 1))
+    action = node.store.snapshot().last_actions["eip"]
+    assert (action.term, action.table_id, action.recorded_at) == (1, "new", 1_000.0)
+    assert action.associated_at == node.store.snapshot().arbiter.read_at
+    node.read(status_from_table("new", 4, PEER))
+    assert node.store.snapshot().last_actions["eip"] is action, "a grant to the peer is ignored"
 
 
-def test_a_read_from_before_the_start_renews_nothing(node: Node) -> None:
-    node.board.set_last_action("eip", LastAction("started", 1_000.0, (1, 10), term=7, table_id="t"))
-    node.read(table("t", 5))
-    assert node.board.snapshot().last_actions["eip"].term == 7
+def test_status_from_before_the_start_does_not_renew_the_grant(node: Node) -> None:
+    node.store.set_last_action("eip", LastAction("started", 1_000.0, (1, 10), term=7, table_id="t"))
+    node.read(status_from_table("t", 5))
+    assert node.store.snapshot().last_actions["eip"].term == 7
 
 
-def test_before_the_first_look_nothing_was_seen() -> None:
-    s = NodeState("n1", ME, 1.0)
-    assert (s.poll.read_at, get_resource_state(s, "eip")) == (NEVER, "unknown")
+def test_resource_state_is_unknown_before_the_first_poll() -> None:
+    snapshot = NodeState("n1", ME, 1.0)
+    assert (snapshot.poll.read_at, get_resource_state(snapshot, "eip")) == (NEVER, "unknown")

@@ -1,4 +1,4 @@
-"""A frozen Corosync makes the links unknown and blocks nothing. The library is a fake."""
+"""Tests with a fake libcfg that a frozen Corosync does not block the agent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A resource that ran here counts as stopped only once Pacemaker has looked, by its real tools."""
+"""Tests with real Pacemaker tools that a resource counts as stopped only after its probe."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from support.agent.fake_commands import FakeCommands
 from support.agent.offline_cluster import EIP, TOOLS
 from unit.agent.test_report_fields import sight
 
-RAN = sight(last_actions={}, history__last_roles={"eip": "started", "web": "started"})
-WORD = sight(last_actions={"eip": LastAction("started", 10.0)}, history__last_roles={})
+SHOWN_STARTED = sight(last_actions={}, history__last_roles={"eip": "started", "web": "started"})
+RECORDED_STARTED = sight(last_actions={"eip": LastAction("started", 10.0)}, history__last_roles={})
 SETTINGS = replace(Settings(), node_name="n1", resources=("eip",))
 
 
@@ -34,30 +34,30 @@ class Cluster:
         monkeypatch.setenv("CIB_file", str(self._path))
         monkeypatch.setenv("CIB_shadow_dir", str(folder))
 
-    def remembers(self, history: str, resources: str = EIP) -> None:
-        """What the executor on n1 has of its operations."""
+    def set_history(self, history: str, resources: str = EIP) -> None:
+        """Write a CIB with the given operation history for n1."""
         self._path.write_text(cib(resources, nodes={"n1": history, "n2": ran("eip", rc=7)}))
 
-    def role(
+    def poll_role(
         self,
-        before: NodeState = RAN,
+        before: NodeState = SHOWN_STARTED,
         settings: Settings = SETTINGS,
         probes: ProbeCheck | None = None,
-        between: str = "",
+        later_history: str = "",
     ) -> str:
-        """The role of what the agent watches on n1; `between` is remembered after a first look."""
+        """Return the verified role on n1. `later_history` takes effect after the first poll."""
         (watched,) = settings.resources
-        first = []
+        raw_roles = []
 
-        def look() -> tuple[ClusterView, str]:
-            seen = CrmMonCommand(settings).poll("n1")
-            first.append(seen[0].resources.roles[watched])
-            if between:
-                self.remembers(between)
-            return seen
+        def poll() -> tuple[ClusterView, str]:
+            result = CrmMonCommand(settings).poll("n1")
+            raw_roles.append(result[0].resources.roles[watched])
+            if later_history:
+                self.set_history(later_history)
+            return result
 
-        role = (probes or ProbeCheck()).poll_and_verify(look, before)[0].resources.roles[watched]
-        assert first[0] == "stopped", "what crm_mon alone would say"
+        role = (probes or ProbeCheck()).poll_and_verify(poll, before)[0].resources.roles[watched]
+        assert raw_roles[0] == "stopped", "crm_mon itself shows the resource as stopped"
         return role
 
 
@@ -66,62 +66,64 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cluster:
     return Cluster(tmp_path, monkeypatch)
 
 
-OURS = EIP.replace("provider='pacemaker' type='Dummy'", "provider='eip-arbiter' type='eip'")
-LOOKED = ran("eip", task="monitor", rc=7)
+OUR_RESOURCE = EIP.replace("provider='pacemaker' type='Dummy'", "provider='eip-arbiter' type='eip'")
+PROBED = ran("eip", task="monitor", rc=7)
 PENDING = ran("eip", task="monitor", rc=193).replace("op-status='0'", "op-status='-1'")
 
 
-@pytest.mark.parametrize("before", [RAN, WORD], ids=["by Pacemaker's word", "by the agent's"])
+@pytest.mark.parametrize(
+    "before", [SHOWN_STARTED, RECORDED_STARTED], ids=["shown by Pacemaker", "recorded by the agent"]
+)
 @pytest.mark.parametrize(
     ("history", "role"),
     [
         ("", "unknown"),
         (PENDING, "unknown"),
         (ran("other", rc=7), "unknown"),
-        (LOOKED, "stopped"),
+        (PROBED, "stopped"),
         (ran("eip", task="stop"), "stopped"),
     ],
 )
-def test_what_ran_here_is_not_stopped_by_a_pacemaker_that_has_yet_to_look(
+def test_previously_running_resource_is_unknown_until_probed(
     cluster: Cluster, before: NodeState, history: str, role: str
 ) -> None:
-    cluster.remembers(history)
-    assert cluster.role(before) == role
+    cluster.set_history(history)
+    assert cluster.poll_role(before) == role
 
 
-def test_a_probe_that_ends_between_two_questions_is_believed(cluster: Cluster) -> None:
-    cluster.remembers("")
-    assert cluster.role(between=ran("eip", task="monitor")) == "started"
+def test_probe_that_finishes_between_two_queries_is_used(cluster: Cluster) -> None:
+    cluster.set_history("")
+    assert cluster.poll_role(later_history=ran("eip", task="monitor")) == "started"
 
 
-def test_a_group_is_stopped_once_all_of_it_was_looked_at(cluster: Cluster) -> None:
+def test_group_is_stopped_only_after_all_members_are_probed(cluster: Cluster) -> None:
     web = group(EIP, primitive("app"))
     settings = replace(SETTINGS, resources=("web",))
-    cluster.remembers(LOOKED, web)
-    assert cluster.role(settings=settings) == "unknown"
-    cluster.remembers(LOOKED + ran("app", task="monitor", rc=7), web)
-    assert cluster.role(settings=settings) == "stopped"
+    cluster.set_history(PROBED, web)
+    assert cluster.poll_role(settings=settings) == "unknown"
+    cluster.set_history(PROBED + ran("app", task="monitor", rc=7), web)
+    assert cluster.poll_role(settings=settings) == "stopped"
 
 
-def test_a_bundle_that_was_stopped_is_stopped(cluster: Cluster) -> None:
-    """What is inside has its history on a node of its own, which is gone."""
+def test_stopped_bundle_is_reported_as_stopped(cluster: Cluster) -> None:
+    """The bundled resource has its history on a guest node, which no longer exists."""
     bundle = (
         "<bundle id='web'><docker image='x' replicas='1'/><network control-port='3121'/>"
         "<primitive id='app' class='ocf' provider='pacemaker' type='Dummy'/></bundle>"
     )
-    cluster.remembers(ran("web-docker-0", task="stop"), bundle)
-    assert cluster.role(settings=replace(SETTINGS, resources=("web",))) == "stopped"
+    cluster.set_history(ran("web-docker-0", task="stop"), bundle)
+    assert cluster.poll_role(settings=replace(SETTINGS, resources=("web",))) == "stopped"
 
 
-def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_it(
+def test_restarted_agent_waits_for_probe_only_for_other_resource_agents(
     cluster: Cluster,
 ) -> None:
-    """It was restarted along with Pacemaker. Our resource agent would have told it what runs."""
+    """The agent restarted with Pacemaker, and has records only from our resource agent."""
     nothing_known = sight(last_actions={}, history__last_roles={})
-    cluster.remembers("")
-    assert cluster.role(nothing_known) == "unknown"
-    cluster.remembers("", OURS)
-    assert cluster.role(nothing_known) == "stopped"
+    cluster.set_history("")
+    assert cluster.poll_role(nothing_known) == "unknown"
+    cluster.set_history("", OUR_RESOURCE)
+    assert cluster.poll_role(nothing_known) == "stopped"
 
 
 @pytest.mark.parametrize(
@@ -135,20 +137,22 @@ def test_an_agent_that_has_just_started_believes_in_no_stop_of_what_nobody_told_
     ],
     ids=["stopped before", "stopped by its resource agent"],
 )
-def test_nobody_asks_about_what_did_not_run_here(cluster: Cluster, before: NodeState) -> None:
-    """A node that has just booted says so at once: a start elsewhere may wait for that word."""
-    cluster.remembers("")
+def test_cib_is_not_queried_for_a_resource_that_was_not_running(
+    cluster: Cluster, before: NodeState
+) -> None:
+    """A booted node must report "stopped" immediately, because a peer may be waiting to start."""
+    cluster.set_history("")
     cluster.commands.hide("cibadmin")
-    assert cluster.role(before) == "stopped"
+    assert cluster.poll_role(before) == "stopped"
 
 
 @pytest.mark.parametrize(
-    ("has_cibadmin", "patience"),
+    ("has_cibadmin", "timeout_seconds"),
     [(False, SETTLING_SECONDS), (True, PROBE_TIMEOUT_SECONDS)],
     ids=["a CIB that cannot be read", "a cluster that probes nothing"],
 )
-def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_cibadmin: bool, patience: float
+def test_wait_for_probe_times_out_and_restarts_after_the_next_crash(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_cibadmin: bool, timeout_seconds: float
 ) -> None:
     now = [100.0]
     system = System()
@@ -156,9 +160,9 @@ def test_a_doubt_ends_and_begins_anew_with_the_next_crash(
     if not has_cibadmin:
         cluster.commands.hide("cibadmin")
     probes = ProbeCheck(system)
-    cluster.remembers("")
-    for later, role in ((0.0, "unknown"), (patience - 1, "unknown"), (1.0, "stopped")):
+    cluster.set_history("")
+    for later, role in ((0.0, "unknown"), (timeout_seconds - 1, "unknown"), (1.0, "stopped")):
         now[0] += later
-        assert cluster.role(probes=probes) == role
-    assert cluster.role(sight(last_actions={}), probes=probes) == "stopped"
-    assert cluster.role(probes=probes) == "unknown"
+        assert cluster.poll_role(probes=probes) == role
+    assert cluster.poll_role(sight(last_actions={}), probes=probes) == "stopped"
+    assert cluster.poll_role(probes=probes) == "unknown"

@@ -1,4 +1,4 @@
-"""By which name a node looks for itself at Pacemaker, and what a look that fails says."""
+"""Tests how `CrmMonCommand` finds this node's name and describes a failed poll."""
 
 from __future__ import annotations
 
@@ -19,70 +19,74 @@ DENIED = (
 )
 
 
-class Pacemaker:
-    """Stand-ins of `crm_mon` and `crm_node`, which print what a test says."""
+class FakePacemaker:
+    """Fake `crm_mon` and `crm_node` commands with configurable output."""
 
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._commands = FakeCommands(folder, monkeypatch)
-        self.folder, self.said = folder, capture_log()
-        self.shows(HEALTHY)
-        self.calls_it("n1")
-        self.cluster_polls = CrmMonCommand(Settings())
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._commands = FakeCommands(directory, monkeypatch)
+        self.directory, self.log = directory, capture_log()
+        self.set_status_output(HEALTHY)
+        self.set_node_name("n1")
+        self.command = CrmMonCommand(Settings())
 
-    def shows(self, text: str, status: int = 0) -> None:
-        (self.folder / "shown").write_text(text)
-        self._commands.install("crm_mon", f"cat {self.folder}/shown; exit {status}")
+    def set_status_output(self, text: str, status: int = 0) -> None:
+        (self.directory / "output").write_text(text)
+        self._commands.install("crm_mon", f"cat {self.directory}/output; exit {status}")
 
-    def calls_it(self, name: str, status: int = 0) -> None:
-        noted = f"echo asked >> {self.folder}/asked"
-        self._commands.install("crm_node", f"{noted}; echo {name}; exit {status}")
+    def set_node_name(self, name: str, status: int = 0) -> None:
+        record_query = f"echo query >> {self.directory}/name_queries"
+        self._commands.install("crm_node", f"{record_query}; echo {name}; exit {status}")
 
     @property
-    def asked(self) -> int:
-        path = self.folder / "asked"
+    def name_queries(self) -> int:
+        path = self.directory / "name_queries"
         return len(path.read_text().splitlines()) if path.exists() else 0
 
     def poll(self, name: str) -> ClusterView:
-        return self.cluster_polls.poll(name)[0]
+        return self.command.poll(name)[0]
 
 
 @pytest.fixture
-def pacemaker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pacemaker:
-    return Pacemaker(tmp_path, monkeypatch)
+def pacemaker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePacemaker:
+    return FakePacemaker(tmp_path, monkeypatch)
 
 
-def test_pacemakers_own_name_counts_where_the_machine_has_another(pacemaker: Pacemaker) -> None:
+def test_pacemaker_node_name_overrides_host_name(pacemaker: FakePacemaker) -> None:
     view = pacemaker.poll("ip-10-0-1-11")
     assert (view.state, view.node_name) == ("online", "n1")
-    assert "node name from Pacemaker" in pacemaker.said[0]
+    assert "node name from Pacemaker" in pacemaker.log[0]
     assert pacemaker.poll("n1").node_name == "n1"
-    assert (len(pacemaker.said), pacemaker.asked) == (1, 1), "asked once, and said once"
+    assert (len(pacemaker.log), pacemaker.name_queries) == (1, 1), (
+        "the name is queried and logged once"
+    )
 
 
-def test_a_machine_that_is_called_as_another_node_is_not_taken_for_it(pacemaker: Pacemaker) -> None:
+def test_node_is_identified_correctly_when_host_name_matches_another_node(
+    pacemaker: FakePacemaker,
+) -> None:
     view = pacemaker.poll("n2")
     assert (view.node_name, view.resources.roles) == ("n1", {"eip": "started"})
 
 
-def test_the_name_is_asked_again_after_pacemaker_was_away(pacemaker: Pacemaker) -> None:
+def test_node_name_is_queried_again_after_pacemaker_was_offline(pacemaker: FakePacemaker) -> None:
     pacemaker.poll("n1")
-    pacemaker.shows(NOT_CONNECTED, 102)
+    pacemaker.set_status_output(NOT_CONNECTED, 102)
     assert pacemaker.poll("n1").state == "offline"
-    pacemaker.shows(HEALTHY)
-    pacemaker.calls_it("n2")
+    pacemaker.set_status_output(HEALTHY)
+    pacemaker.set_node_name("n2")
     assert pacemaker.poll("n1").node_name == "n2"
 
 
-def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
-    pacemaker: Pacemaker,
+def test_configured_name_is_used_and_error_is_logged_when_name_query_fails(
+    pacemaker: FakePacemaker,
 ) -> None:
-    pacemaker.calls_it("no", status=102)
+    pacemaker.set_node_name("no", status=102)
     assert pacemaker.poll("n1").state == "online"
-    assert "exit status 102" in pacemaker.said[0]
+    assert "exit status 102" in pacemaker.log[0]
     view = pacemaker.poll("ip-10-0-1-11")
     assert view.state == "unknown"
     assert view.error == "Pacemaker has no node ip-10-0-1-11; its nodes are n1, n2"
-    pacemaker.calls_it("n2")
+    pacemaker.set_node_name("n2")
     assert pacemaker.poll("ip-10-0-1-11").node_name == "n2"
 
 
@@ -98,8 +102,8 @@ def test_without_an_answer_the_settings_name_counts_and_the_reason_is_said(
         ("", 0, "crm_mon did not return XML"),
     ],
 )
-def test_a_look_that_fails_says_why(
-    pacemaker: Pacemaker, text: str, status: int, reason: str
+def test_failed_poll_returns_the_reason(
+    pacemaker: FakePacemaker, text: str, status: int, reason: str
 ) -> None:
-    pacemaker.shows(text, status)
+    pacemaker.set_status_output(text, status)
     assert pacemaker.poll("n1").error.startswith(reason)

@@ -1,4 +1,4 @@
-"""When the agent has Pacemaker forget a failed start, and when it keeps its hands off."""
+"""Tests the conditions under which the agent cleans up a failed start in Pacemaker."""
 
 from __future__ import annotations
 
@@ -13,95 +13,95 @@ if TYPE_CHECKING:
 from support.agent.builders import FakeCrmResource, build_failure_cleanup, failed_start_state
 
 
-def test_a_refused_start_is_forgotten_once_the_cluster_has_been_whole_for_a_while(
+def test_refused_start_is_cleaned_up_shortly_after_partition_ends(
     tmp_path: Path,
 ) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    clean_up.record_failure("eip", 10.0)
-    apart: dict[str, Any] = {"corosync__links": {2: False}, "arbiter__status": status(PEER)}
-    clean_up.step(failed_start_state(11.0, **apart))
-    clean_up.step(failed_start_state(12.0))
-    clean_up.step(failed_start_state(13.0))
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 10.0)
+    partitioned: dict[str, Any] = {"corosync__links": {2: False}, "arbiter__status": status(PEER)}
+    cleanup.step(failed_start_state(11.0, **partitioned))
+    cleanup.step(failed_start_state(12.0))
+    cleanup.step(failed_start_state(13.0))
     assert not pacemaker.calls
-    clean_up.step(failed_start_state(14.0))
+    cleanup.step(failed_start_state(14.0))
     assert pacemaker.calls == ["--cleanup --resource eip --node n1"]
-    clean_up.step(failed_start_state(15.0))
+    cleanup.step(failed_start_state(15.0))
     assert len(pacemaker.calls) == 1
-    clean_up.step(failed_start_state(40.0, pacemaker=with_view()))
-    assert clean_up.resources == []
+    cleanup.step(failed_start_state(40.0, pacemaker=with_view()))
+    assert cleanup.resources == []
 
 
-def test_a_failure_that_was_only_missing_while_nodes_joined_is_forgotten_too(
+def test_failure_that_reappears_after_a_join_is_cleaned_up(
     tmp_path: Path,
 ) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    clean_up.record_failure("eip", 10.0)
-    clean_up.step(failed_start_state(40.0, pacemaker=with_view()))
-    assert clean_up.resources == [], "it seems to be gone"
-    word = {"eip": LastAction("stopped", 10.0)}
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 10.0)
+    cleanup.step(failed_start_state(40.0, pacemaker=with_view()))
+    assert cleanup.resources == [], "the failure appears to be cleared"
+    last_actions = {"eip": LastAction("stopped", 10.0)}
     for now in (45.0, 46.0, 48.0):
-        clean_up.step(failed_start_state(now, last_actions=word))
+        cleanup.step(failed_start_state(now, last_actions=last_actions))
     assert pacemaker.calls == ["--cleanup --resource eip --node n1"]
-    clean_up.step(failed_start_state(80.0, pacemaker=with_view()))
-    assert clean_up.resources == []
+    cleanup.step(failed_start_state(80.0, pacemaker=with_view()))
+    assert cleanup.resources == []
     for now in (145.0, 146.0, 150.0):
-        clean_up.step(failed_start_state(now, last_actions=word))
-    assert len(pacemaker.calls) == 1, "by then it is another one"
+        cleanup.step(failed_start_state(now, last_actions=last_actions))
+    assert len(pacemaker.calls) == 1, "a much later failure is unrelated"
 
 
-def test_what_is_owed_outlives_a_full_disk_and_is_kept_once_there_is_room(tmp_path: Path) -> None:
+def test_pending_cleanup_is_saved_when_the_disk_becomes_writable(tmp_path: Path) -> None:
     folder = tmp_path / "not there"
-    clean_up = build_failure_cleanup(folder, FakeCrmResource().run)
-    clean_up.record_failure("eip", 10.0)
-    assert clean_up.resources == ["eip"]
+    cleanup = build_failure_cleanup(folder, FakeCrmResource().run)
+    cleanup.record_failure("eip", 10.0)
+    assert cleanup.resources == ["eip"]
     folder.mkdir()
-    clean_up.step(failed_start_state(11.0))
+    cleanup.step(failed_start_state(11.0))
     assert build_failure_cleanup(folder, FakeCrmResource().run).resources == ["eip"]
 
 
-def test_nothing_is_cleaned_up_while_the_resource_starts_or_runs(tmp_path: Path) -> None:
+def test_no_cleanup_runs_while_resource_is_starting(tmp_path: Path) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    clean_up.record_failure("eip", 10.0)
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 10.0)
     for now in (12.0, 15.0, 18.0):
-        clean_up.step(failed_start_state(now, last_actions={"eip": LastAction("starting", now)}))
+        cleanup.step(failed_start_state(now, last_actions={"eip": LastAction("starting", now)}))
     assert not pacemaker.calls
 
 
-def test_refused_starts_are_remembered_across_restarts_and_tried_again_while_pacemaker_fails(
+def test_pending_cleanup_survives_restart_and_is_retried_after_errors(
     tmp_path: Path,
 ) -> None:
     pacemaker = FakeCrmResource()
     before = build_failure_cleanup(tmp_path, pacemaker.run)
     before.record_failure("eip", 0.0)
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    assert clean_up.resources == ["eip"]
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    assert cleanup.resources == ["eip"]
     pacemaker.error = "exit status 1"
     for now in range(1, 121):
-        clean_up.step(failed_start_state(float(now)))
-    assert 20 <= len(pacemaker.calls) <= 25, "a failing command is no reason to wait ever longer"
+        cleanup.step(failed_start_state(float(now)))
+    assert 20 <= len(pacemaker.calls) <= 25, "command errors do not increase the backoff"
     assert build_failure_cleanup(tmp_path, pacemaker.run).resources == ["eip"]
-    clean_up.step(failed_start_state(140.0, pacemaker=with_view()))
+    cleanup.step(failed_start_state(140.0, pacemaker=with_view()))
     assert build_failure_cleanup(tmp_path, pacemaker.run).resources == []
 
 
-def test_what_failed_anew_during_a_step_is_not_taken_for_forgotten(tmp_path: Path) -> None:
+def test_failure_recorded_during_a_step_stays_pending(tmp_path: Path) -> None:
     def run(_: list[str]) -> str:
-        clean_up.record_failure("vip", 40.0)
+        cleanup.record_failure("vip", 40.0)
         return ""
 
-    clean_up = build_failure_cleanup(tmp_path, run)
-    clean_up.record_failure("eip", 1.0)
-    clean_up.record_failure("vip", 24.0)
-    clean_up.step(failed_start_state(37.0))
-    clean_up.step(failed_start_state(40.0))
-    assert clean_up.resources == ["eip", "vip"]
+    cleanup = build_failure_cleanup(tmp_path, run)
+    cleanup.record_failure("eip", 1.0)
+    cleanup.record_failure("vip", 24.0)
+    cleanup.step(failed_start_state(37.0))
+    cleanup.step(failed_start_state(40.0))
+    assert cleanup.resources == ["eip", "vip"]
 
 
-def running(now: float, **changes: Any) -> NodeState:
-    """Granted here long ago and running, while Pacemaker shows an old failure of it here."""
+def running_state(now: float, **changes: Any) -> NodeState:
+    """Return a state in which this node runs the resource but Pacemaker shows an old failure."""
     here = with_view(
         resources__failed_here=frozenset({"eip"}), resources__running_on={"eip": frozenset({"n1"})}
     )
@@ -111,84 +111,87 @@ def running(now: float, **changes: Any) -> NodeState:
     return with_fields(base, history__last_roles={"eip": "started"}, **changes)
 
 
-def test_a_failure_that_a_join_brought_back_is_forgotten_on_the_holder(tmp_path: Path) -> None:
+def test_stale_failure_is_cleaned_up_on_the_holder(tmp_path: Path) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
     for now in (10.0, 11.0, 12.0):
-        clean_up.step(running(now))
+        cleanup.step(running_state(now))
     assert pacemaker.calls == ["--cleanup --resource eip --node n1"]
 
 
-def test_nothing_is_forgotten_on_a_holder_while_others_may_run_it_or_it_was_not_granted(
+def test_no_cleanup_runs_on_holder_if_grant_is_missing_or_resource_may_run_elsewhere(
     tmp_path: Path,
 ) -> None:
-    twice = with_view(
+    multiple_active = with_view(
         resources__failed_here=frozenset({"eip"}),
         resources__running_on={"eip": frozenset({"n1", "n2"})},
     )
     changes: list[dict[str, Any]] = [
         {"corosync__links": {2: False}},
-        {"pacemaker": twice},
+        {"pacemaker": multiple_active},
         {"poll__read_at": 4.0},
         {"last_actions": {"eip": LastAction("started", 5.0)}},
         {"last_actions": {"eip": LastAction("starting", 5.0)}},
     ]
     for change in changes:
         pacemaker = FakeCrmResource()
-        clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
+        cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
         for now in (10.0, 11.0, 12.0, 13.0):
-            clean_up.step(with_fields(running(now), **change))
+            cleanup.step(with_fields(running_state(now), **change))
         assert not pacemaker.calls
 
 
-def test_nothing_is_forgotten_on_a_view_that_only_stands(tmp_path: Path) -> None:
+def test_no_cleanup_runs_while_polls_fail(tmp_path: Path) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    clean_up.record_failure("eip", 1.0)
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 1.0)
     for now in range(10, 40):
-        clean_up.step(failed_start_state(float(now), errors__cluster_poll="no answer"))
+        cleanup.step(failed_start_state(float(now), errors__cluster_poll="timed out"))
     assert not pacemaker.calls
 
 
-def test_each_new_split_brain_bans_a_node_no_longer_than_the_first(tmp_path: Path) -> None:
+def test_backoff_is_reset_for_each_new_split_brain(tmp_path: Path) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    served = with_view(
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    running_on_peer = with_view(
         resources__failed_here=frozenset({"eip"}), resources__running_on={"eip": frozenset({"n2"})}
     )
     for minute in range(1, 8):
         now = 60.0 * minute
-        clean_up.record_failure("eip", now)
+        cleanup.record_failure("eip", now)
         for after in (1, 3):
-            clean_up.step(failed_start_state(now + after, pacemaker=served))
+            cleanup.step(failed_start_state(now + after, pacemaker=running_on_peer))
         assert len(pacemaker.calls) == minute
-        clean_up.step(failed_start_state(now + 40, pacemaker=with_view()))
+        cleanup.step(failed_start_state(now + 40, pacemaker=with_view()))
 
 
-def test_starts_beside_the_holders_copy_are_forgotten_ever_later(tmp_path: Path) -> None:
+def test_cleanup_backs_off_while_resource_runs_on_the_holder(tmp_path: Path) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    clean_up.record_failure("eip", 1.0)
-    served = with_view(
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 1.0)
+    running_on_peer = with_view(
         resources__failed_here=frozenset({"eip"}), resources__running_on={"eip": frozenset({"n2"})}
     )
     for now in range(10, 300):
-        clean_up.step(failed_start_state(float(now), pacemaker=served))
+        cleanup.step(failed_start_state(float(now), pacemaker=running_on_peer))
     assert len(pacemaker.calls) == 5
-    clean_up.step(failed_start_state(300.0))
-    assert len(pacemaker.calls) == 6, "at once when it runs nowhere"
+    cleanup.step(failed_start_state(300.0))
+    assert len(pacemaker.calls) == 6, "the backoff ends when no node runs the resource"
 
 
-def test_a_failed_copy_is_forgotten_though_a_third_node_is_dead(tmp_path: Path) -> None:
+def test_failed_resource_is_cleaned_up_although_a_third_node_is_lost(tmp_path: Path) -> None:
     pacemaker = FakeCrmResource()
-    clean_up = build_failure_cleanup(tmp_path, pacemaker.run)
-    clean_up.record_failure("eip", 1.0)
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 1.0)
     view = with_view(resources__failed_here=frozenset({"eip"}), membership__lost=frozenset({"n3"}))
-    words = {"eip": LastAction("started", 0.0)}
+    last_actions = {"eip": LastAction("started", 0.0)}
     for now in (10.0, 12.0):
-        clean_up.step(
+        cleanup.step(
             failed_start_state(
-                now, pacemaker=view, last_actions=words, history__last_roles={"eip": "failed"}
+                now,
+                pacemaker=view,
+                last_actions=last_actions,
+                history__last_roles={"eip": "failed"},
             )
         )
     assert pacemaker.calls == ["--cleanup --resource eip --node n1"]

@@ -1,4 +1,4 @@
-"""The attribute by which a node that was refused the third vote stops everything."""
+"""Tests the node attribute that stops all resources when the quorum device refuses its vote."""
 
 from __future__ import annotations
 
@@ -9,81 +9,87 @@ from eip_agent.pacemaker.actions import NodeAttribute
 from eip_agent.state import ArbiterView, CallErrors, ClusterView, Membership, NodeState, QuorumVote
 from eip_contract.vote import REFUSED
 
-Look = tuple[float, dict[str, Any]]
+Step = tuple[float, dict[str, Any]]
 
 
-def written(*looks: Look) -> list[str]:
-    """The values that a node writes, which looks at these times and is heard unless said.
+def run_steps(*steps: Step) -> list[str]:
+    """Run the steps, each a time and a dictionary of overrides, and return the values written.
 
-    The fake Pacemaker shows the last one, unless a look says what it `shows`.
+    By default, reports reach the arbiter, and Pacemaker shows the last value that was written.
     """
-    values, facts = ["i-1@earlier"], dict[str, Any]()
+    values, overrides = ["i-1@earlier"], dict[str, Any]()
 
     def attrd_updater(arguments: list[str]) -> str:
-        assert arguments[:3] == ["--name", "eip-arbiter-instance", "--update"], "there is only one"
-        values.extend([] if "trouble" in facts else arguments[3:])
-        return str(facts.get("trouble", ""))
+        assert arguments[:3] == ["--name", "eip-arbiter-instance", "--update"], (
+            "unexpected attribute"
+        )
+        values.extend([] if "error" in overrides else arguments[3:])
+        return str(overrides.get("error", ""))
 
     def cibadmin(arguments: list[str]) -> str:
         assert "//transient_attributes[not(@id)]" in arguments
         values.insert(1, "repair")
         return ""
 
-    introduction = NodeAttribute(Settings(), attrd_updater, cibadmin)
-    for now, facts in looks:
-        shown = facts.get("shows", values[-1])
+    attribute = NodeAttribute(Settings(), attrd_updater, cibadmin)
+    for now, overrides in steps:
+        shown = overrides.get("shows", values[-1])
         view = ClusterView(
-            facts.get("state", "online"),
+            overrides.get("state", "online"),
             membership=Membership(
                 instance_ids=("i-1",) if shown.startswith("i-1") else (),
                 reporting=frozenset(["n1"] if shown and not shown.endswith("-unheard") else []),
             ),
         )
-        heard = {"i-1": facts.get("heard_at", now)}
+        report_seen_at = {"i-1": overrides.get("report_seen_at", now)}
         snapshot = NodeState(
             "n1",
             "i-1",
             now,
             view,
-            arbiter=ArbiterView(report_seen_at=heard),
-            quorum_vote=QuorumVote(state=facts.get("vote", "")),
-            errors=CallErrors(cluster_poll=facts.get("cluster_error", "")),
+            arbiter=ArbiterView(report_seen_at=report_seen_at),
+            quorum_vote=QuorumVote(state=overrides.get("vote", "")),
+            errors=CallErrors(cluster_poll=overrides.get("cluster_error", "")),
         )
-        introduction.step(snapshot)
+        attribute.step(snapshot)
     return values[1:]
 
 
-def test_without_the_third_vote_nothing_more_is_written() -> None:
-    assert written((0, {}), (100, {})) == []
+def test_attribute_is_not_rewritten_without_a_quorum_device() -> None:
+    assert run_steps((0, {}), (100, {})) == []
 
 
-def test_the_ban_is_lifted_at_the_heal_and_once_more_after_the_join() -> None:
-    cut: list[Look] = [(0, {"vote": REFUSED}), (40, {"vote": REFUSED}), (41, {"state": "pending"})]
-    heal: list[Look] = [(55, {}), (56, {}), (66, {"state": "pending"}), (68, {}), (199, {})]
-    assert written(*cut, *heal) == ["outvoted", "i-1@55", "i-1@68"]
+def test_instance_id_is_restored_when_partition_ends_and_again_after_the_join() -> None:
+    partition: list[Step] = [
+        (0, {"vote": REFUSED}),
+        (40, {"vote": REFUSED}),
+        (41, {"state": "pending"}),
+    ]
+    recovery: list[Step] = [(55, {}), (56, {}), (66, {"state": "pending"}), (68, {}), (199, {})]
+    assert run_steps(*partition, *recovery) == ["outvoted", "i-1@55", "i-1@68"]
 
 
-def test_a_ban_that_could_not_be_written_is_tried_at_the_next_look() -> None:
-    assert written((0, {"vote": REFUSED, "trouble": "busy"}), (1, {"vote": REFUSED})) == [
+def test_failed_write_of_outvoted_is_retried_in_the_next_step() -> None:
+    assert run_steps((0, {"vote": REFUSED, "error": "busy"}), (1, {"vote": REFUSED})) == [
         "outvoted"
     ]
 
 
-def test_a_refusal_ends_when_the_arbiter_no_longer_hears_the_node() -> None:
-    unheard = {"vote": REFUSED, "heard_at": 0}
-    assert written((0, {"vote": REFUSED}), (20, unheard)) == ["outvoted", "i-1@20-unheard"]
+def test_outvoted_is_cleared_when_reports_stop_reaching_the_arbiter() -> None:
+    disconnected = {"vote": REFUSED, "report_seen_at": 0}
+    assert run_steps((0, {"vote": REFUSED}), (20, disconnected)) == ["outvoted", "i-1@20-unheard"]
 
 
-def test_a_ban_that_an_earlier_agent_left_is_lifted() -> None:
-    assert written((0, {"shows": "outvoted"}), (1, {})) == ["i-1@0"]
+def test_outvoted_value_from_previous_agent_run_is_cleared() -> None:
+    assert run_steps((0, {"shows": "outvoted"}), (1, {})) == ["i-1@0"]
 
 
-def test_the_cib_is_repaired_only_where_pacemaker_was_hidden_and_then_shows_no_attribute() -> None:
-    hidden: Look = (0, {"cluster_error": "denied"})
-    assert written(hidden, (1, {"shows": ""}), (2, {"shows": ""})) == ["repair", "i-1@1"]
-    assert written(hidden, (1, {})) == []
-    assert written((1, {"shows": ""})) == ["i-1@1"]
+def test_cib_is_repaired_only_if_attribute_is_missing_after_a_failed_poll() -> None:
+    denied: Step = (0, {"cluster_error": "denied"})
+    assert run_steps(denied, (1, {"shows": ""}), (2, {"shows": ""})) == ["repair", "i-1@1"]
+    assert run_steps(denied, (1, {})) == []
+    assert run_steps((1, {"shows": ""})) == ["i-1@1"]
 
 
-def test_nothing_is_written_to_a_pacemaker_that_cannot_be_read() -> None:
-    assert written((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["outvoted"]
+def test_attribute_is_not_written_while_pacemaker_is_unreadable() -> None:
+    assert run_steps((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["outvoted"]

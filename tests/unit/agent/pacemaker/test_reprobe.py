@@ -1,4 +1,4 @@
-"""When the agent tells Pacemaker that a copy here lost its address."""
+"""Tests when the agent requests a probe of a local resource that lost its floating IP."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from support.agent.records import with_fields
 from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 
-def lost(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
-    """n1 runs what was granted to n2, which is behind a cut."""
+def lost_grant_state(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
+    """Return a state in which n1 runs the resource, but the unreachable n2 has the grant."""
     started = {"eip": LastAction("started", 1.0, term=2, public_ip="203.0.113.7")}
     changes = {"corosync__links": {2: False}, **changes}
     return failed_start_state(
@@ -22,80 +22,93 @@ def lost(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:
     )
 
 
-def losses() -> tuple[FakeCrmResource, Reprobe]:
+def build_reprobe() -> tuple[FakeCrmResource, Reprobe]:
     pacemaker = FakeCrmResource()
     return pacemaker, Reprobe(pacemaker.run)
 
 
-def test_behind_a_cut_the_copys_monitor_has_time_to_tell_that_it_lost_its_address() -> None:
-    pacemaker, watch = losses()
+def test_probe_waits_for_the_recurring_monitor_during_a_partition() -> None:
+    pacemaker, reprobe = build_reprobe()
     for now in range(20, 51):
         assert bool(pacemaker.calls) == (now > 40)
-        watch.step(with_fields(lost(), now=float(now), arbiter__read_at=float(now)))
+        reprobe.step(with_fields(lost_grant_state(), now=float(now), arbiter__read_at=float(now)))
     assert pacemaker.calls == ["--refresh --resource eip --node n1"] * 2
 
 
-TWICE = with_view(
+MULTIPLE_ACTIVE = with_view(
     resources__roles={"eip": "started"}, resources__running_on={"eip": frozenset({"n1", "n2"})}
 )
 FAILED = with_view(
     resources__roles={"eip": "failed"}, resources__running_on={"eip": frozenset({"n2"})}
 )
-"""A start that took too long, which was granted all the same: Pacemaker finds two copies."""
+"""The start on n1 timed out but was granted, so Pacemaker finds two instances."""
 
 
-@pytest.mark.parametrize("view", [TWICE, FAILED], ids=["a good copy", "a failed one"])
-def test_pacemaker_is_asked_to_look_at_a_lost_copy_until_it_has_seen_it(
+@pytest.mark.parametrize(
+    "view", [MULTIPLE_ACTIVE, FAILED], ids=["started locally", "failed locally"]
+)
+def test_probe_is_repeated_while_resource_is_active_on_multiple_nodes(
     view: ClusterView,
 ) -> None:
-    pacemaker, watch = losses()
-    s = lost(corosync__links={2: True}, pacemaker=view)
+    pacemaker, reprobe = build_reprobe()
+    snapshot = lost_grant_state(corosync__links={2: True}, pacemaker=view)
     for now in range(20, 32):
         assert bool(pacemaker.calls) == (now > 21), "one read of the state is not enough"
-        watch.step(with_fields(s, now=float(now), arbiter__read_at=float(now)))
+        reprobe.step(with_fields(snapshot, now=float(now), arbiter__read_at=float(now)))
     assert pacemaker.calls == ["--refresh --resource eip --node n1"] * 2
     pacemaker.calls.clear()
     for change in ({"arbiter__status": status(ME, term=3)}, {"pacemaker": with_view()}):
         for now in range(40, 60):
-            alone = with_fields(s, now=float(now), arbiter__read_at=float(now), **change)
-            watch.step(alone)
+            resolved = with_fields(snapshot, now=float(now), arbiter__read_at=float(now), **change)
+            reprobe.step(resolved)
     assert not pacemaker.calls
 
 
 @pytest.mark.parametrize(
-    "s",
+    "snapshot",
     [
-        lost(term=2),
-        lost(holder=ME),
-        lost(corosync__links={2: True}),
-        lost(pacemaker=with_view(state="unknown")),
-        with_fields(lost(), arbiter__status=status(None, term=3)),
-        with_fields(lost(), arbiter__read_at=1.0),
-        dataclasses.replace(lost(), last_actions={"eip": LastAction("started", 1.0)}),
-        dataclasses.replace(lost(), last_actions={"eip": LastAction("stopped", 1.0, term=2)}),
+        lost_grant_state(term=2),
+        lost_grant_state(holder=ME),
+        lost_grant_state(corosync__links={2: True}),
+        lost_grant_state(pacemaker=with_view(state="unknown")),
+        with_fields(lost_grant_state(), arbiter__status=status(None, term=3)),
+        with_fields(lost_grant_state(), arbiter__read_at=1.0),
+        dataclasses.replace(lost_grant_state(), last_actions={"eip": LastAction("started", 1.0)}),
+        dataclasses.replace(
+            lost_grant_state(), last_actions={"eip": LastAction("stopped", 1.0, term=2)}
+        ),
     ],
     ids=[
-        "the term of our grant",
-        "we hold it",
-        "Pacemaker sees both copies",
-        "no Pacemaker to tell",
-        "nobody holds it",
+        "same term as the local grant",
+        "this node is the holder",
+        "holder is reachable",
+        "Pacemaker is unreadable",
+        "no holder",
         "a read from before the start",
-        "a grant that nobody remembers",
-        "it is stopped already",
+        "no recorded grant",
+        "already stopped",
     ],
 )
-def test_nothing_less_than_a_later_grant_to_another_node_is_a_loss(s: NodeState) -> None:
-    pacemaker, watch = losses()
-    watch.step(s)
-    watch.step(
-        with_fields(s, arbiter__read_at=s.arbiter.read_at + 30.0 * (s.arbiter.read_at > 1.0))
+def test_no_probe_is_requested_without_a_newer_grant_to_an_unreachable_node(
+    snapshot: NodeState,
+) -> None:
+    pacemaker, reprobe = build_reprobe()
+    reprobe.step(snapshot)
+    reprobe.step(
+        with_fields(
+            snapshot,
+            arbiter__read_at=snapshot.arbiter.read_at + 30.0 * (snapshot.arbiter.read_at > 1.0),
+        )
     )
     assert not pacemaker.calls
 
 
-def test_an_address_that_came_back_between_two_reads_was_not_lost() -> None:
-    pacemaker, watch = losses()
-    for read_at, s in ((20.0, lost()), (41.0, lost(holder=ME, term=4)), (42.0, lost(term=5))):
-        watch.step(with_fields(s, arbiter__read_at=read_at))
+def test_no_probe_is_requested_if_address_returned_between_reads() -> None:
+    pacemaker, reprobe = build_reprobe()
+    for read_at, snapshot in (
+        (20.0, lost_grant_state()),
+        (41.0, lost_grant_state(holder=ME, term=4)),
+        (42.0, lost_grant_state(term=5)),
+    ):
+        reprobe.step(with_fields(snapshot, arbiter__read_at=read_at))
     assert not pacemaker.calls

@@ -1,4 +1,4 @@
-"""When the device registers, with a fake library. The real one is in tests/cluster/test_vote.py."""
+"""Tests quorum device registration. tests/cluster/test_vote.py uses the real library."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ OK, NOT_REGISTERED = 1, 12
 
 
 class FakeLibrary:
-    """A Corosync that has no device until one registers."""
+    """A fake libvotequorum that rejects polls until the device registers."""
 
     def __init__(self) -> None:
         self.registered = False
@@ -32,15 +32,15 @@ class FakeLibrary:
 @pytest.mark.parametrize(
     ("seconds", "cast_vote", "registers"), [(1, True, False), (4, False, False), (4, True, True)]
 )
-def test_it_registers_only_to_cast_a_vote_and_not_during_a_join(
+def test_device_registers_only_to_cast_a_vote_in_a_stable_membership(
     monkeypatch: pytest.MonkeyPatch, seconds: int, cast_vote: bool, registers: bool
 ) -> None:
-    """A registration that crossed the first join aborted the other node's Corosync."""
-    library, began = FakeLibrary(), time.monotonic()
+    """Registering during the first join crashes Corosync on the other node."""
+    library, started_at = FakeLibrary(), time.monotonic()
     with monkeypatch.context() as patch:
         patch.setattr(ctypes, "CDLL", lambda _: library)
-        patch.setattr(time, "monotonic", lambda: began)
+        patch.setattr(time, "monotonic", lambda: started_at)
         device = Votequorum("eip_arbiter")
-        patch.setattr(time, "monotonic", lambda: began + seconds)
+        patch.setattr(time, "monotonic", lambda: started_at + seconds)
         device.poll(cast_vote=cast_vote)
     assert library.registered == registers
