@@ -106,7 +106,7 @@ def offline_goes_on_to_stand() -> list[Patch]:
 
     def stands(self: ClusterMonitor, before: Any, now: float) -> bool:
         offline = before.pacemaker.state == "offline" and not before.corosync.is_stopped
-        stands = offline and now - before.poll.read_at < self._stands_seconds
+        stands = offline and now - before.poll.read_at < self._grace_seconds
         return stands or bool(original(self, before, now))
 
     def know(self: StateStore, **facts: Any) -> None:

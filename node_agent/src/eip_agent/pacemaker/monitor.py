@@ -204,6 +204,8 @@ class ClusterMonitor:
         """
         if previous.corosync.is_stopped:
             return False
+        # The period starts at the last successful poll, but not before the daemon's first failed
+        # poll. A daemon that has never read a view therefore gets a grace period too.
         if self._first_failure_at is None:
             self._first_failure_at = now
         grace_started_at = max(previous.poll.read_at, self._first_failure_at)
@@ -251,9 +253,11 @@ class ClusterMonitor:
             for name, since in partially_started_since.items()
             if polled_at - since > SETTLING_SECONDS
         }
+        # Remove duplicates. Current members come first, so that truncation drops former members.
         instance_ids = dict.fromkeys(
             (*view.membership.instance_ids, *previous.history.peer_instance_ids)
         )
+        peer_ids = tuple(peer for peer in instance_ids if peer != previous.instance_id)
         fully_started_at = {
             name: polled_at
             for name, top_level in view.resources.top_level.items()
@@ -268,9 +272,7 @@ class ClusterMonitor:
                 for name, role in {**view.resources.roles, **settled_roles}.items()
             },
             partially_started_since=partially_started_since,
-            peer_instance_ids=tuple(peer for peer in instance_ids if peer != previous.instance_id)[
-                :MAX_NODES
-            ],
+            peer_instance_ids=peer_ids[:MAX_NODES],
             seen_nodes=previous.history.seen_nodes | set(view.membership.members),
             shown_stopped_since={
                 name: previous.history.shown_stopped_since.get(name, polled_at)
