@@ -88,15 +88,18 @@ def copy_cib(settings: Settings) -> CibCopy:
 
 
 def _remove_directory(path: str) -> None:
-    """Remove a directory that contains only files. Ignore errors, and never follow a symlink.
+    """Remove a directory and its contents. Ignore errors, and never follow a symlink.
 
     `shutil.rmtree` is not used, because importing `shutil` adds about 0.5 MB to the daemon.
     """
     if os.path.islink(path):
         return
     with contextlib.suppress(OSError):
-        for name in os.listdir(path):
-            os.unlink(os.path.join(path, name))
+        for entry in list(os.scandir(path)):
+            if entry.is_dir(follow_symlinks=False):
+                _remove_directory(entry.path)
+            else:
+                os.unlink(entry.path)
         os.rmdir(path)
 
 

@@ -240,3 +240,19 @@ def test_forecast_of_oversized_cluster_is_retried_only_every_minute(harness: Har
     harness.run_for(10)
     assert len(harness.run_for(125)) == 2
     assert harness.store.snapshot().readiness.placements["eip"].reason == harness.error_message
+
+
+def test_copy_cib_removes_subdirectories_without_following_symlinks(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    result = CommandResult("cibadmin", 0, "<cib/>")
+    monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", lambda *_: result)
+    folder, unrelated_file = tmp_path / "scheduler", tmp_path / "unrelated"
+    unrelated_file.touch()
+    (folder / "leftover").mkdir(parents=True)
+    (folder / "leftover/link").symlink_to(tmp_path)
+
+    copy_cib(Settings(socket=str(tmp_path / "agent.sock")))
+
+    assert [path.name for path in folder.iterdir()] == ["cib.xml"]
+    assert unrelated_file.exists()
