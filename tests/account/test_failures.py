@@ -9,7 +9,7 @@ import pytest
 from acceptance.measures.failovers import failures_in, moment_in
 from acceptance.waiting import AcceptanceError
 
-SAMPLES = Path(__file__).parents[1] / "agent/samples"
+SAMPLES = Path(__file__).parents[1] / "support/agent/samples"
 
 
 @pytest.mark.parametrize(
