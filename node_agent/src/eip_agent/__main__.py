@@ -61,6 +61,7 @@ def build_parser() -> argparse.ArgumentParser:
         description="Run and manage the EIP Arbiter node agent. EIP Arbiter keeps a floating IP\n"
         "on the active node of a Pacemaker cluster on AWS.",
         epilog="Run 'eip-agent COMMAND --help' for a command's options. See also eip-agent(8).",
+        allow_abbrev=False,
         formatter_class=_HELP_FORMATTER,
     )
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
@@ -289,6 +290,7 @@ def _add_command(
         help=summary,
         description=description,
         epilog="examples:\n" + "\n".join(f"  {example}" for example in examples),
+        allow_abbrev=False,  # Otherwise, `setup --q --y` would rewrite corosync.conf.
         formatter_class=_HELP_FORMATTER,
     )
     parser.add_argument(

@@ -75,6 +75,8 @@ def test_every_subcommand_accepts_a_configuration_file(command: str) -> None:
         "break-glass --leave",
         "break-glass --json --moved",
         "setup --json",
+        "setup --q --y",
+        "--ver",
         "setup --leave --quorum-device",
         "setup --leave unknown",
         "setup --quorum-device ignore",
