@@ -57,7 +57,7 @@ def main() -> int:
     directory.parent.mkdir(parents=True, exist_ok=True)
     # Build in a sibling directory, and keep the previous repository until the new one is complete.
     with tempfile.TemporaryDirectory(prefix=".repository-", dir=directory.parent) as work_dir:
-        staging_dir = Path(work_dir) / "made"
+        staging_dir = Path(work_dir) / "new"
         staging_dir.mkdir()
         _build_repository(staging_dir, arguments.sign)
         if directory.exists():

@@ -12,7 +12,7 @@ from unittest import mock
 
 import pytest
 from eip_agent.__main__ import build_parser, main
-from eip_agent.config import DEFAULT_PATH
+from eip_agent.config import DEFAULT_PATH, Settings
 
 # Read from the help, so that the tests cover a new subcommand automatically.
 COMMANDS = re.findall(r"^ {4}([a-z-]+)", build_parser().format_help(), re.MULTILINE)
@@ -143,6 +143,15 @@ def test_missing_configuration_file_exits_with_78(
 ) -> None:
     assert main([command, "--config", str(tmp_path / "missing.conf")]) == 78
     assert "missing.conf" in capfd.readouterr().err
+
+
+def test_status_without_an_agent_suggests_a_command(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    settings = Settings(socket=str(tmp_path / "missing.sock"))
+    with mock.patch("eip_agent.__main__.load_settings", return_value=settings):
+        assert main(["status"]) == 69
+    assert capsys.readouterr().err.endswith("Run: systemctl status eip-agent\n")
 
 
 def test_run_does_not_import_the_tools() -> None:

@@ -73,7 +73,8 @@ def run_status(socket_path: str, *, as_json: bool) -> int:
             else:
                 output = format_status(response, time.time() * 1000)
     except AgentUnavailableError as error:
-        print_error(str(error))
+        command = "sudo eip-agent status" if error.refused else "systemctl status eip-agent"
+        print_error(f"{error}. Run: {command}")
         return os.EX_UNAVAILABLE
     sys.stdout.write(f"{output}\n")
     return os.EX_OK

@@ -47,7 +47,7 @@ _VERSION_REQUIREMENTS = {
 _SOCKET_MODE = 0o660
 _STATE_REMEDIATIONS = {
     "standby": "Clean up any failure with on-fail=standby. Then run: pcs node unstandby",
-    "maintenance": "Run: pcs node unmaintenance",
+    "maintenance": "Unless the whole cluster is in maintenance mode, run: pcs node unmaintenance",
 }
 
 _AGENT_USER = "eip-agent"

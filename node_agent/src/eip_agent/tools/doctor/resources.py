@@ -128,8 +128,8 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
     if top_level is None:
         message = f"the `resources` setting lists {resource}, but Pacemaker has no such resource"
         remediation = (
-            f"Run: pcs resource create {resource} {RESOURCE_AGENT} op start timeout=60s monitor"
-            " interval=10s meta multiple-active=block"
+            f"If the name is correct, run: pcs resource create {resource} {RESOURCE_AGENT}"
+            " op start timeout=60s monitor interval=10s meta multiple-active=block"
         )
         yield failure(check, message, remediation)
         return
