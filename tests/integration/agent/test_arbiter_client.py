@@ -8,8 +8,8 @@ from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, ImdsClient
 from integration.agent.aws.test_client import KEYS, settings
+from support.agent.builders import report
 from support.agent.fake_node import ME, FakeNode
-from unit.agent.test_report_fields import report
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,9 @@ import pytest
 from eip_agent.arbiter import CachedStatus
 from eip_agent.tools.break_glass import plan_failover
 from eip_contract.state import NO_PRIVATE_IP
+from support.agent.builders import ME, PEER, status, with_view
 from support.agent.fake_node import PUBLIC_IP, FakeNode, wait_until
 from support.agent.ocf_actions import start_in_background
-from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 pytestmark = pytest.mark.long
 

@@ -30,9 +30,9 @@ from eip_agent.tools.status import AgentUnavailableError, query_agent
 from eip_contract.validation import parse_json_object
 from integration.agent.aws.test_client import KEYS, settings
 from needs import needed
+from support.agent.builders import report
 from support.agent.fake_node import ME, FakeNode, wait_until
 from support.agent.hostile import MUTATIONS, Fuzzer, build_response, endless_response, slow_response
-from unit.agent.test_report_fields import report
 
 pytestmark = pytest.mark.long
 

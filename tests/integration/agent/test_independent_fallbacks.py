@@ -13,9 +13,9 @@ from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient
 from eip_agent.config import Settings
 from eip_agent.tools.doctor import aws
+from support.agent.builders import report
 from support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, _Handler, wait_until
 from support.agent.ocf_actions import start_in_background
-from unit.agent.test_report_fields import report
 
 ROLES, ROLE = "security-credentials/", "security-credentials/node"
 BROKEN_ROLES: dict[str, dict[str, tuple[int, str] | None]] = {

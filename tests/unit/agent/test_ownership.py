@@ -15,14 +15,14 @@ from eip_agent.ownership import (
 )
 from eip_agent.state import NEVER, ImdsObservation, LastAction, NodeState
 from eip_contract.reply import Reply
+from support.agent.builders import ME, PEER, build_node_state, status, with_reports, with_view
 from support.agent.records import with_fields
-from unit.agent.test_report_fields import ME, PEER, sight, status, with_reports, with_view
 
 LAG_SECONDS = 10.0
 
 
 def build_starting_state(**changes: Any) -> NodeState:
-    base = sight(
+    base = build_node_state(
         last_actions={"eip": LastAction("starting", 90.0, claim=(1, 9))},
         arbiter__status=status(ME),
         arbiter__read_at=95.0,
@@ -156,7 +156,7 @@ def test_start_follows_only_the_reply_to_its_own_claim(
 
 
 def build_started_state(**changes: Any) -> NodeState:
-    base = sight(
+    base = build_node_state(
         last_actions={"eip": LastAction("started", 80.0, term=3, public_ip="203.0.113.7")},
         arbiter__status=status(ME),
         arbiter__read_at=99.0,
@@ -289,10 +289,10 @@ def test_refused_start_is_retried_only_when_the_arbiter_unblocks_it() -> None:
 
 
 def test_failure_is_cleared_once_pacemaker_no_longer_shows_it() -> None:
-    assert is_failure_cleared(sight(), "eip", since=80.0)
-    assert not is_failure_cleared(sight(), "eip", since=90.0)
+    assert is_failure_cleared(build_node_state(), "eip", since=80.0)
+    assert not is_failure_cleared(build_node_state(), "eip", since=90.0)
     shown = with_view(resources__failed_here=frozenset({"eip"}))
-    assert not is_failure_cleared(sight(pacemaker=shown), "eip", since=80.0)
+    assert not is_failure_cleared(build_node_state(pacemaker=shown), "eip", since=80.0)
 
 
 def test_start_without_the_ip_requires_a_fresh_reply() -> None:

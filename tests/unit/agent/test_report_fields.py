@@ -18,91 +18,48 @@ from eip_agent.report import (
     list_pending_claims,
 )
 from eip_agent.state import (
-    ClusterHistory,
-    ClusterPoll,
     ClusterView,
-    CorosyncStatus,
     LastAction,
-    Membership,
-    NodeState,
-    ResourceStatus,
 )
 from eip_contract.reply import Reply
-from eip_contract.report import NodeReport, PacemakerStatus, RequestProgress, ResourceState, Suspect
-from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
+from eip_contract.report import PacemakerStatus, RequestProgress, ResourceState, Suspect
+from support.agent.builders import (
+    ME,
+    PEER,
+    build_node_state,
+    report,
+    status,
+    with_reports,
+    with_view,
+)
 from support.agent.records import with_fields
 
-ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
-WHOLE = ClusterView(
-    state="online",
-    membership=Membership(members=("n1", "n2"), node_ids={"n1": 1, "n2": 2}),
-    resources=ResourceStatus(roles={"eip": "stopped"}),
-)
 SETTINGS = Settings()
 
 
-def status(holder: str | None = PEER, **changes: Any) -> ClusterStatus:
-    address = AddressStatus(
-        resource="eip",
-        ip="203.0.113.7",
-        holder=holder,
-        term=3,
-        phase="settled",
-        request_id=None,
-        request_target=None,
-        request_until_ms=0,
-    )
-    return ClusterStatus(
-        version=1,
-        addresses={"eip": dataclasses.replace(address, **changes)},
-        nodes={ME: NodeStatus("n1", (1, 9)), PEER: NodeStatus("n2", (1, 5))},
-    )
-
-
-def with_reports(state: ClusterStatus, reports: dict[str, tuple[int, int]]) -> ClusterStatus:
-    """Return the state with only these nodes, each with the given `(incarnation, seq)`."""
-    nodes = {i: state.node(i)._replace(last_report=report) for i, report in reports.items()}
-    return dataclasses.replace(state, nodes=nodes)
-
-
-def sight(**changes: Any) -> NodeState:
-    base = NodeState(
-        "n1",
-        ME,
-        100.0,
-        pacemaker=WHOLE,
-        poll=ClusterPoll(read_at=99.0),
-        corosync=CorosyncStatus(links={2: True}),
-        history=ClusterHistory(seen_nodes=frozenset({"n1", "n2"}), last_roles={"eip": "stopped"}),
-    )
-    return with_fields(base, **changes)
-
-
-def with_view(**changes: Any) -> ClusterView:
-    return with_fields(WHOLE, **changes)
-
-
 def test_healthy_cluster_has_no_suspects() -> None:
-    assert find_lost_peers(sight()) == frozenset()
+    assert find_lost_peers(build_node_state()) == frozenset()
 
 
 def test_peer_with_a_down_link_is_suspected_before_pacemaker_notices() -> None:
-    assert find_lost_peers(sight(corosync__links={2: False})) == {"n2"}
+    assert find_lost_peers(build_node_state(corosync__links={2: False})) == {"n2"}
 
 
 def test_lost_member_is_suspected_regardless_of_link_state() -> None:
     view = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
-    assert find_lost_peers(sight(pacemaker=view)) == {"n2"}
-    assert find_lost_peers(sight(pacemaker=view, corosync__links=None)) == {"n2"}
+    assert find_lost_peers(build_node_state(pacemaker=view)) == {"n2"}
+    assert find_lost_peers(build_node_state(pacemaker=view, corosync__links=None)) == {"n2"}
 
 
 def test_peer_that_shut_down_cleanly_is_not_suspected() -> None:
     view = with_view(membership__members=("n1",), membership__shut_down=frozenset({"n2"}))
-    assert find_lost_peers(sight(pacemaker=view, corosync__links={2: False})) == frozenset()
+    assert (
+        find_lost_peers(build_node_state(pacemaker=view, corosync__links={2: False})) == frozenset()
+    )
 
 
 def test_peer_never_seen_is_suspected_only_if_pacemaker_expects_it_up() -> None:
-    never = sight(history__seen_nodes=frozenset({"n1"}), corosync__links={2: False})
+    never = build_node_state(history__seen_nodes=frozenset({"n1"}), corosync__links={2: False})
     assert find_lost_peers(never) == frozenset()
     expected = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
     assert find_lost_peers(dataclasses.replace(never, pacemaker=expected)) == {"n2"}
@@ -134,7 +91,7 @@ def test_last_action_takes_precedence_over_the_pacemaker_role(
 ) -> None:
     actions = {} if action is None else {"eip": LastAction(action, 98.0)}
     roles = {} if role is None else {"eip": role}
-    snapshot = sight(
+    snapshot = build_node_state(
         last_actions=actions, pacemaker=with_view(state=pacemaker), history__last_roles=roles
     )
     assert get_resource_state(snapshot, "eip") == expected
@@ -144,42 +101,57 @@ def test_failure_from_before_the_last_start_is_ignored() -> None:
     """A poll from before the start contains no information about that start."""
     actions, roles = {"eip": LastAction("started", 99.0)}, {"eip": "failed"}
     for read_at, state in ((98.9, "started"), (99.1, "failed")):
-        snapshot = sight(last_actions=actions, history__last_roles=roles, poll__read_at=read_at)
+        snapshot = build_node_state(
+            last_actions=actions, history__last_roles=roles, poll__read_at=read_at
+        )
         assert get_resource_state(snapshot, "eip") == state
 
 
 def test_started_resource_is_stopped_only_if_pacemaker_keeps_showing_it_stopped() -> None:
     actions = {"eip": LastAction("started", 50.0)}
-    assert get_resource_state(sight(last_actions=actions), "eip") == "started"
+    assert get_resource_state(build_node_state(last_actions=actions), "eip") == "started"
     for since, state in ((83.0, "stopped"), (90.0, "started")):
-        snapshot = sight(last_actions=actions, history__shown_stopped_since={"eip": since})
+        snapshot = build_node_state(
+            last_actions=actions, history__shown_stopped_since={"eip": since}
+        )
         assert get_resource_state(snapshot, "eip") == state
 
 
 def test_resource_stays_started_while_the_node_rejoins() -> None:
     joining = with_view(state="pending", resources__roles={"eip": "stopped"})
-    managed = sight(last_actions={"eip": LastAction("started", 50.0)}, pacemaker=joining)
-    observed = sight(pacemaker=joining, history__last_roles={"eip": "started"})
+    managed = build_node_state(last_actions={"eip": LastAction("started", 50.0)}, pacemaker=joining)
+    observed = build_node_state(pacemaker=joining, history__last_roles={"eip": "started"})
     assert get_resource_state(managed, "eip") == get_resource_state(observed, "eip") == "started"
 
 
 def test_started_resource_is_unknown_when_pacemaker_goes_offline() -> None:
-    offline = sight(pacemaker=with_view(state="offline"), history__last_roles={"eip": "started"})
+    offline = build_node_state(
+        pacemaker=with_view(state="offline"), history__last_roles={"eip": "started"}
+    )
     assert get_resource_state(offline, "eip") == "unknown"
 
 
 def test_claim_is_pending_until_this_node_is_the_holder() -> None:
-    assert list_pending_claims(sight(), {"eip": "starting"}) == ("eip",)
-    assert list_pending_claims(sight(), {"eip": "started"}) == ("eip",)
-    assert list_pending_claims(sight(arbiter__status=status(PEER)), {"eip": "started"}) == ("eip",)
-    assert list_pending_claims(sight(arbiter__status=status(None)), {"eip": "started"}) == ("eip",)
-    assert list_pending_claims(sight(arbiter__status=status(ME)), {"eip": "started"}) == ()
-    assert list_pending_claims(sight(arbiter__status=status(PEER)), {"eip": "stopped"}) == ()
+    assert list_pending_claims(build_node_state(), {"eip": "starting"}) == ("eip",)
+    assert list_pending_claims(build_node_state(), {"eip": "started"}) == ("eip",)
+    assert list_pending_claims(
+        build_node_state(arbiter__status=status(PEER)), {"eip": "started"}
+    ) == ("eip",)
+    assert list_pending_claims(
+        build_node_state(arbiter__status=status(None)), {"eip": "started"}
+    ) == ("eip",)
+    assert (
+        list_pending_claims(build_node_state(arbiter__status=status(ME)), {"eip": "started"}) == ()
+    )
+    assert (
+        list_pending_claims(build_node_state(arbiter__status=status(PEER)), {"eip": "stopped"})
+        == ()
+    )
 
 
 def test_observed_clone_makes_no_claim_while_a_reachable_holder_runs_it() -> None:
     both = with_view(resources__running_on={"eip": frozenset({"n1", "n2"})})
-    clone = sight(arbiter__status=status(PEER), pacemaker=both)
+    clone = build_node_state(arbiter__status=status(PEER), pacemaker=both)
     assert list_pending_claims(clone, {"eip": "started"}) == ()
     for change in (
         {"corosync__links": {2: False}},
@@ -191,7 +163,9 @@ def test_observed_clone_makes_no_claim_while_a_reachable_holder_runs_it() -> Non
 
 
 def test_starting_resource_is_claimed_when_pacemaker_state_is_unknown() -> None:
-    snapshot = sight(last_actions={"eip": LastAction("starting", 99.0)}, pacemaker=ClusterView())
+    snapshot = build_node_state(
+        last_actions={"eip": LastAction("starting", 99.0)}, pacemaker=ClusterView()
+    )
     assert get_resource_state(snapshot, "eip") == "starting"
     assert list_pending_claims(snapshot, {"eip": "starting"}) == ("eip",)
 
@@ -209,7 +183,9 @@ def test_starting_resource_is_claimed_when_pacemaker_state_is_unknown() -> None:
 def test_report_interval_grows_with_the_age_of_a_claim(
     claim_age: float, suspects: tuple[str, ...], seconds: float
 ) -> None:
-    interval = choose_report_interval(sight(), SETTINGS, frozenset(suspects), ("eip",), claim_age)
+    interval = choose_report_interval(
+        build_node_state(), SETTINGS, frozenset(suspects), ("eip",), claim_age
+    )
     assert interval == seconds
 
 
@@ -225,19 +201,19 @@ def test_report_interval_grows_with_the_age_of_a_claim(
 def test_refused_start_causes_fast_reporting_while_the_resource_runs_nowhere(
     changes: dict[str, Any], seconds: float
 ) -> None:
-    snapshot = with_fields(sight(pending_cleanups=frozenset({"eip"})), **changes)
+    snapshot = with_fields(build_node_state(pending_cleanups=frozenset({"eip"})), **changes)
     assert choose_report_interval(snapshot, SETTINGS, frozenset(), ()) == seconds
 
 
 def test_health_failures_are_omitted_after_a_failed_poll() -> None:
-    red = sight(pacemaker=with_view(health_failures=("Pacemaker node health is red",)))
+    red = build_node_state(pacemaker=with_view(health_failures=("Pacemaker node health is red",)))
     assert list_health_failures(red) == ("Pacemaker node health is red",)
     assert list_health_failures(with_fields(red, errors__cluster_poll="no response")) == ()
 
 
 def test_health_failures_are_omitted_while_pacemaker_tolerates_them() -> None:
     failures = ("Pacemaker node health is red",)
-    tolerated = sight(
+    tolerated = build_node_state(
         pacemaker=with_view(health_failures=failures),
         readiness__checked_at=99.0,
         readiness__ignored_health_failures=failures,
@@ -270,25 +246,10 @@ def test_health_failures_are_omitted_while_pacemaker_tolerates_them() -> None:
 def test_report_interval_depends_on_the_node_state(
     changes: dict[str, Any], suspects: tuple[str, ...], pending: tuple[str, ...], seconds: float
 ) -> None:
-    interval = choose_report_interval(sight(**changes), SETTINGS, frozenset(suspects), pending)
-    assert interval == seconds
-
-
-def report(**changes: Any) -> NodeReport:
-    base = NodeReport(
-        cluster_id="classic",
-        node_name="n1",
-        instance_id=ME,
-        availability_zone="eu-central-1a",
-        incarnation=1,
-        seq=5,
-        observed_at_ms=1,
-        next_report_within_ms=10_000,
-        cause="heartbeat",
-        pacemaker=PacemakerStatus("online", "n1", True, "two_node", ("n1", "n2")),
-        resources={"eip": ResourceState("started", 5)},
+    interval = choose_report_interval(
+        build_node_state(**changes), SETTINGS, frozenset(suspects), pending
     )
-    return with_fields(base, **changes)
+    assert interval == seconds
 
 
 @pytest.mark.parametrize(
@@ -334,14 +295,19 @@ def test_report_is_undelivered_if_a_later_status_lacks_it(
     known: tuple[int, int] | None, read_at: float, *, is_undelivered: bool
 ) -> None:
     last = {PEER: (1, 1)} if known is None else {ME: known}
-    snapshot = sight(arbiter__status=with_reports(status(), last), arbiter__read_at=read_at)
+    snapshot = build_node_state(
+        arbiter__status=with_reports(status(), last), arbiter__read_at=read_at
+    )
     assert is_report_undelivered(snapshot, report(), accepted_at=100.0) is is_undelivered
 
 
 def test_stopped_resource_is_unknown_after_a_failed_poll() -> None:
     """Pacemaker may have started the resource since, and `stopped` would release its IP."""
-    assert get_resource_state(sight(), "eip") == "stopped"
-    assert get_resource_state(sight(errors__cluster_poll="crm_mon hangs"), "eip") == "unknown"
+    assert get_resource_state(build_node_state(), "eip") == "stopped"
+    assert (
+        get_resource_state(build_node_state(errors__cluster_poll="crm_mon hangs"), "eip")
+        == "unknown"
+    )
 
 
 def test_resource_is_failed_when_its_group_fails_during_a_partition() -> None:
@@ -350,7 +316,7 @@ def test_resource_is_failed_when_its_group_fails_during_a_partition() -> None:
         resources__failed_groups=frozenset({"web"}),
         membership__lost=frozenset({"n2"}),
     )
-    down = sight(
+    down = build_node_state(
         pacemaker=view,
         last_actions={"eip": LastAction("started", 10.0)},
         history__fully_started_at={"eip": 20.0},

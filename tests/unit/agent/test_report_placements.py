@@ -8,7 +8,7 @@ import pytest
 from eip_agent.report import PLACEMENT_MAX_AGE_SECONDS, with_placement
 from eip_agent.state import Placement
 from eip_contract.report import ResourceState
-from unit.agent.test_report_fields import sight, with_view
+from support.agent.builders import build_node_state, with_view
 
 STOPPED = ResourceState("stopped", 5)
 PLACEMENTS = {"eip": Placement(could_run=True, next_node="n1")}
@@ -16,7 +16,9 @@ PLACEMENTS = {"eip": Placement(could_run=True, next_node="n1")}
 
 def build_entry(**changes: Any) -> ResourceState:
     return with_placement(
-        sight(**{"readiness__placements": PLACEMENTS, "readiness__checked_at": 99.0, **changes}),
+        build_node_state(
+            **{"readiness__placements": PLACEMENTS, "readiness__checked_at": 99.0, **changes}
+        ),
         "eip",
         STOPPED,
     )

@@ -10,8 +10,8 @@ from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from eip_contract.report import MAX_NODES, MAX_PUBLIC_IPS, NodeReport, parse_report
+from support.agent.builders import ME, PEER, status, with_view
 from support.agent.records import update_store
-from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 if TYPE_CHECKING:
     from pathlib import Path

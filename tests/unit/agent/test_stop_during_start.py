@@ -10,9 +10,8 @@ import pytest
 from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
-from support.agent.builders import build_failure_cleanup, build_request_handler
+from support.agent.builders import ME, build_failure_cleanup, build_request_handler, status
 from support.agent.records import update_store
-from unit.agent.test_report_fields import ME, status
 
 
 class StopAfterDecision(ResourceStateMachine):

@@ -20,6 +20,7 @@ from eip_agent.tools.doctor import node as node_checks
 from eip_agent.tools.doctor.aws import RouteFacts, check_function_url, check_route
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus, NodeStatus
 from integration.agent.aws.test_client import KEYS
+from support.agent.builders import report
 from support.agent.doctor_samples import (
     SAMPLES,
     SETTINGS,
@@ -28,7 +29,6 @@ from support.agent.doctor_samples import (
     replace_once,
 )
 from support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode
-from unit.agent.test_report_fields import report
 
 
 def test_version_check_reports_old_and_unknown_versions() -> None:

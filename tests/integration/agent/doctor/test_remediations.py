@@ -30,10 +30,10 @@ from eip_agent.tools.doctor.findings import (
 )
 from integration.agent.aws.test_client import KEYS
 from integration.agent.doctor.test_node import build_agent_status
+from support.agent.builders import report
 from support.agent.doctor_samples import SETTINGS, list_problems
 from support.agent.fake_node import FakeNode
 from support.agent.hostile import build_response
-from unit.agent.test_report_fields import report
 
 COMMON_ERRORS = {
     "AccessDeniedException": "NodePolicy",

@@ -17,9 +17,9 @@ from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError, is_corosync_stopped
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, StateStore
 from eip_agent.system import CommandResult
+from support.agent.builders import ME, PEER, status, with_view
 from support.agent.fake_sources import FakeCommands, build_cluster_monitor
 from support.agent.records import with_fields
-from unit.agent.test_report_fields import ME, PEER, status, with_view
 
 HUNG, DISCONNECTED = ClusterView(), ClusterView(state="offline")
 RUNS_HERE = with_view(

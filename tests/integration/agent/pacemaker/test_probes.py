@@ -13,13 +13,17 @@ from eip_agent.pacemaker.monitor import PROBE_TIMEOUT_SECONDS, CrmMonCommand, Pr
 from eip_agent.state import ClusterView, LastAction, NodeState
 from eip_agent.system import System
 from needs import needed
+from support.agent.builders import build_node_state
 from support.agent.cibs import cib, group, primitive, ran
 from support.agent.fake_commands import FakeCommands
 from support.agent.offline_cluster import EIP, TOOLS
-from unit.agent.test_report_fields import sight
 
-SHOWN_STARTED = sight(last_actions={}, history__last_roles={"eip": "started", "web": "started"})
-RECORDED_STARTED = sight(last_actions={"eip": LastAction("started", 10.0)}, history__last_roles={})
+SHOWN_STARTED = build_node_state(
+    last_actions={}, history__last_roles={"eip": "started", "web": "started"}
+)
+RECORDED_STARTED = build_node_state(
+    last_actions={"eip": LastAction("started", 10.0)}, history__last_roles={}
+)
 SETTINGS = replace(Settings(), node_name="n1", resources=("eip",))
 
 
@@ -119,7 +123,7 @@ def test_restarted_agent_waits_for_probe_only_for_other_resource_agents(
     cluster: Cluster,
 ) -> None:
     """The agent restarted with Pacemaker, and has records only from our resource agent."""
-    nothing_known = sight(last_actions={}, history__last_roles={})
+    nothing_known = build_node_state(last_actions={}, history__last_roles={})
     cluster.set_history("")
     assert cluster.poll_role(nothing_known) == "unknown"
     cluster.set_history("", OUR_RESOURCE)
@@ -129,8 +133,8 @@ def test_restarted_agent_waits_for_probe_only_for_other_resource_agents(
 @pytest.mark.parametrize(
     "before",
     [
-        sight(last_actions={}, history__last_roles={"eip": "stopped"}),
-        sight(
+        build_node_state(last_actions={}, history__last_roles={"eip": "stopped"}),
+        build_node_state(
             last_actions={"eip": LastAction("stopped", 10.0)},
             history__last_roles={"eip": "started"},
         ),
@@ -164,5 +168,5 @@ def test_wait_for_probe_times_out_and_restarts_after_the_next_crash(
     for later, role in ((0.0, "unknown"), (timeout_seconds - 1, "unknown"), (1.0, "stopped")):
         now[0] += later
         assert cluster.poll_role(probes=probes) == role
-    assert cluster.poll_role(sight(last_actions={}), probes=probes) == "stopped"
+    assert cluster.poll_role(build_node_state(last_actions={}), probes=probes) == "stopped"
     assert cluster.poll_role(probes=probes) == "unknown"

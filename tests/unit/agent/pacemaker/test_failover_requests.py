@@ -14,9 +14,8 @@ import pytest
 from eip_agent.pacemaker.actions import FailoverRequests
 from eip_agent.state import NodeState, Placement
 from needs import needed
-from support.agent.builders import FakeCrmResource
+from support.agent.builders import ME, PEER, FakeCrmResource, build_node_state, status, with_view
 from support.agent.records import with_fields
-from unit.agent.test_report_fields import ME, PEER, sight, status, with_view
 
 CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"
  num_updates="0" have-quorum="1"><configuration><crm_config/><nodes>
@@ -51,7 +50,7 @@ def state_with_request(now: float = 0.0, *, force: bool = False, **changes: Any)
     times = dict.fromkeys(
         ("now", "arbiter__read_at", "poll__read_at", "readiness__checked_at"), now
     )
-    base = sight(
+    base = build_node_state(
         arbiter__status=request,
         pacemaker=RUNNING_ON_PEER,
         readiness__placements={"eip": Placement(True)},

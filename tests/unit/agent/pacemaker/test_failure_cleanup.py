@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from eip_agent.state import LastAction, NodeState
+from support.agent.builders import PEER, status, with_view
 from support.agent.records import with_fields
-from unit.agent.test_report_fields import PEER, status, with_view
 
 if TYPE_CHECKING:
     from pathlib import Path
