@@ -241,7 +241,7 @@ class ReadinessCheck:
             cib_xml = ET.tostring(cib.root, "unicode")
             placements = cib.forecast(self._holders)
         except (CommandError, OSError) as error:
-            self._call_status.record_failure("no answer", str(error))
+            self._call_status.record_failure("command_failed", str(error))
             placements = build_unknown_placements(self._settings.resources, error)
             self._should_retry = not isinstance(error, ClusterTooLargeError)
         else:
