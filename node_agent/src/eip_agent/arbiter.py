@@ -298,7 +298,7 @@ class StatusTracker:
                 and last_report >= action.claim
             )
             has_ip_arrived = (
-                address.phase == SETTLED and not action.public_ip and address.metadata_ip
+                address.phase == SETTLED and not action.public_ip and address.elastic_ip
             )
             is_new_grant = (action.term, action.table_id) != (address.term, table_id)
             if is_status_after_start and (action.unconfirmed or has_ip_arrived or is_new_grant):
@@ -306,7 +306,7 @@ class StatusTracker:
                     action,
                     term=address.term,
                     table_id=table_id,
-                    public_ip=address.metadata_ip if address.phase == SETTLED else action.public_ip,
+                    public_ip=address.elastic_ip if address.phase == SETTLED else action.public_ip,
                     granted_at=snapshot.arbiter.read_at,
                     unconfirmed=False,
                 )

@@ -167,7 +167,7 @@ def _collect_address(snapshot: NodeState, resource: str) -> Iterator[Sample]:
     if _has_current_status(snapshot):
         yield "address_held", labels, address.holder == snapshot.instance_id
         yield "address_term", {"resource": resource}, address.term
-    if snapshot.imds.public_ips is not None and address.metadata_ip:
+    if snapshot.imds.public_ips is not None and address.elastic_ip:
         yield "address_associated", labels, address.ip in snapshot.imds.public_ips
 
 

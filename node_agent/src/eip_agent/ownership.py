@@ -78,7 +78,7 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
     if address and (evidence := find_imds_evidence(snapshot, resource, address, lag_seconds)):
         reason = f"{address.ip} {evidence}"
         return Decision(
-            "granted", reason, address.term, address.metadata_ip, table_id, unconfirmed=True
+            "granted", reason, address.term, address.elastic_ip, table_id, unconfirmed=True
         )
     is_yielding = should_yield(snapshot, resource)
     if is_yielding or address is None or reply is None:
@@ -86,7 +86,7 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
         return Decision(outcome, explain_missing_reply(snapshot, resource))
     reason = snapshot.format_reply(address, reply)
     if reply.reason == ASSOCIATED:
-        return Decision("granted", reason, address.term, address.metadata_ip, table_id)
+        return Decision("granted", reason, address.term, address.elastic_ip, table_id)
     # The arbiter allows a start before EC2 has moved the IP. That reply must be fresh, because
     # IMDS cannot reveal a newer grant to a node that never had the IP.
     if reply.verdict == ACCEPT and snapshot.now - snapshot.arbiter.read_at < FRESH_STATUS_SECONDS:
@@ -254,7 +254,7 @@ def update_imds_observation(
     observation = snapshot.imds.observations.get(resource)
     # If the start was granted before EC2 moved the IP, IMDS is not expected to show the IP yet.
     expected_ip = action.public_ip or (
-        address.metadata_ip if address and action.term is None else ""
+        address.elastic_ip if address and action.term is None else ""
     )
     if ips is None or read_at <= action.recorded_at or not expected_ip or action.state == "stopped":
         return observation

@@ -174,7 +174,7 @@ class ResourceStateMachine:
         with self._store.changed:
             snapshot = self._store.snapshot()
             imds_ips = {
-                name: address.metadata_ip
+                name: address.elastic_ip
                 for name in snapshot.last_actions
                 if (address := snapshot.get_address(name))
             }
@@ -373,6 +373,6 @@ def _is_granted_ip_missing(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
     """Return True if an IP that is granted to this instance is missing from `ips`."""
     addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
     granted_ips = (
-        address.metadata_ip for address in addresses if address.holder == snapshot.instance_id
+        address.elastic_ip for address in addresses if address.holder == snapshot.instance_id
     )
     return any(ip and ip not in ips for ip in granted_ips)

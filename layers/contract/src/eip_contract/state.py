@@ -138,7 +138,7 @@ class AddressStatus:
         return any(node_reply.is_split_brain for node_reply in self.replies.values())
 
     @property
-    def metadata_ip(self) -> str:
+    def elastic_ip(self) -> str:
         """Return the IP to expect in the holder's instance metadata, or "" for an overlay IP."""
         return "" if self.private_ip_index == NO_PRIVATE_IP else self.ip
 

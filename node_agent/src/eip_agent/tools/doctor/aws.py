@@ -469,7 +469,7 @@ def check_addresses(
 
     has_overlay_ip = False
     for resource, address in status.addresses.items():
-        is_overlay = not address.metadata_ip  # Only Elastic IPs appear in instance metadata.
+        is_overlay = not address.elastic_ip  # Only Elastic IPs appear in instance metadata.
         has_overlay_ip = has_overlay_ip or is_overlay
         holder_name = status.node(address.holder).name or address.holder or "no node"
         if resource in settings.resources:
@@ -589,7 +589,7 @@ def find_source_ip(endpoint_ips: Iterable[str]) -> str:
 def _add_elastic_ips(route: RouteFacts, status: ClusterStatus, instance_id: str) -> RouteFacts:
     """Return a copy of `route` that includes the Elastic IPs from the arbiter's state."""
     cluster_eips = frozenset(
-        address.metadata_ip for address in status.addresses.values() if address.metadata_ip
+        address.elastic_ip for address in status.addresses.values() if address.elastic_ip
     )
     node = status.node(instance_id)
     return dataclasses.replace(
