@@ -4,6 +4,10 @@ An operator uses this tool when the arbiter is unavailable. It prints the comman
 them. It needs neither AWS nor a running agent, because it takes the EC2 IDs from the agent's cache
 of the arbiter's state on disk.
 
+The arbiter is the service on AWS that normally moves the floating IPs. A floating IP is an Elastic
+IP, or an overlay IP (a private IP that moves through VPC route tables). In the cache, the `holder`
+of a floating IP is the ID of the instance that had the IP, or None if no instance had it.
+
 The agent's unprivileged user writes that cache, and the operator pastes the output into a root
 shell. Every cached value is therefore validated before it is printed.
 """
@@ -55,7 +59,7 @@ class FailoverPlan:
     Attributes:
         resource: The name of the Pacemaker resource.
         address: The floating IP, or "" if the cache has none for the resource.
-        message: Where the IP is or was last seen, and why there are no steps if there are none.
+        message: Where the IP is or was last seen. For a plan without commands, also the reason.
         details: Facts that the operator should consider before running the commands.
         pacemaker_command: Makes Pacemaker start the resource on this node.
         ec2_command: Moves the IP in EC2 while that start is waiting.
@@ -113,13 +117,14 @@ def confirm_routes_moved(settings: Settings) -> int:
     """Notify the running agent that the routes of the overlay IPs now point to this node.
 
     This implements `--moved`. A node can detect an Elastic IP in its instance metadata, but it
-    cannot detect a route change, so the start of an overlay IP waits for this confirmation.
+    cannot detect a route change, so the resource's start action waits for this confirmation.
 
     Returns:
         Exit status 0, or 69 if the agent is unavailable or no start is waiting.
     """
     try:
         with query_agent("moved", settings.socket) as response:
+            # The agent responds with the resources whose start was waiting for the confirmation.
             confirmed = [name for name in settings.resources if name in response["resources"]]
     except AgentUnavailableError as error:
         print_error(str(error))
@@ -144,6 +149,7 @@ def _is_well_formed(cache: CachedStatus) -> bool:
     """
     this_node = cache.status.node(cache.instance_id)
     addresses = cache.status.addresses.values()
+    # A node's name comes from its last report, so a node that never reported has no name.
     node_names = [node.name for node in cache.status.nodes.values() if node.last_report]
     active_instance_ids = [address.holder for address in addresses if address.holder]
     values_by_pattern = {
@@ -225,6 +231,8 @@ def plan_failover(
     last_active_node = _get_active_node_name(cache, address)
     message = f"last seen on {last_active_node}" if last_active_node else "not assigned to a node"
     this_node = cache.status.node(cache.instance_id)
+    # If this node's network interface cannot take the IP, `problem` gives the reason as a phrase
+    # that continues "the instance ...".
     problem = cache.status.interface_problem(cache.instance_id, resource)
     if not problem and not this_node.interface_id:
         problem = "is not registered with the arbiter"
@@ -234,6 +242,7 @@ def plan_failover(
 
     is_overlay = _is_overlay_ip(address)
     private_ips = this_node.private_ips or ()
+    # An Elastic IP is associated with one of the interface's private IPs, selected by index.
     private_ip = "" if is_overlay else private_ips[address.private_ip_index]
     pacemaker_command, clear_command = _build_pacemaker_commands(view, resource)
     return FailoverPlan(
@@ -253,7 +262,10 @@ def plan_failover(
 def _describe_cluster(
     cache: CachedStatus, view: ClusterView, links: Mapping[int, bool], resource: str
 ) -> str:
-    """Describe what would block a start on this node, and whether another node may be serving."""
+    """Describe what would block a start on this node, and whether another node may be serving.
+
+    `links` says whether Corosync can reach each node, by Corosync node ID.
+    """
     address = cache.status.addresses[resource]
     if _is_overlay_ip(address) and view.resources.roles.get(resource) == "started":
         return f"{resource} runs on this node. If you changed the routes, there is nothing to do."
@@ -269,8 +281,10 @@ def _describe_cluster(
     if peer := _find_running_peer(view, resource):
         notes.append(f"{peer} is running {resource} now. Make sure that a failover is necessary.")
     elif address.holder not in (None, cache.instance_id):
+        # According to the cache, another instance had the IP.
         name = _get_active_node_name(cache, address)
-        node_id = view.membership.node_ids.get(name, 0)  # Corosync never assigns the ID 0.
+        # Corosync never assigns the ID 0, so `is_reachable` is None for an unknown node.
+        node_id = view.membership.node_ids.get(name, 0)
         notes.append(_describe_last_active_node(name, is_reachable=links.get(node_id)))
     return " ".join(notes)
 
@@ -285,18 +299,24 @@ def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
 
 
 def _build_pacemaker_commands(view: ClusterView, resource: str) -> tuple[str, str]:
-    """Return the `pacemaker_command` and the `clear_command` of a `FailoverPlan`."""
+    """Return a command that starts the resource on this node, and one that cleans up afterward.
+
+    The second command removes the ban that the first one puts on another node. A command is "" if
+    it is not needed.
+    """
     if view.resources.roles.get(resource) in ("starting", "started"):
         return "", ""
     peer = _find_running_peer(view, resource)
     if not peer:
-        # Cleaning up the failed start makes Pacemaker try again.
+        # No node runs the resource, typically because its start failed without the arbiter.
+        # Cleaning up that failure makes Pacemaker try again.
         cleanup = ["crm_resource", "--cleanup", "--resource", resource, "--node", view.node_name]
         return shlex.join(cleanup), ""
-    # Move the outermost group or clone that contains the resource. `--force` bans it from the peer
-    # for ten minutes, or until the operator clears the constraint.
+    # `top_level` maps a resource to the outermost group or clone that contains it. That parent
+    # must move as a whole.
     top_level = view.resources.top_level.get(resource, resource)
     move = ["crm_resource", "--move", "--resource", top_level, "--node", view.node_name]
+    # `--force` also bans the resource from the peer, for ten minutes or until `clear` is run.
     move += ["--lifetime", "PT10M", "--force"]
     clear = ["crm_resource", "--clear", "--resource", top_level, "--node", peer]
     return shlex.join(move), shlex.join(clear)

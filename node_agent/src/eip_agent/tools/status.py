@@ -5,6 +5,8 @@ floating IPs in the arbiter's state. In this module, `response` is the agent's s
 which `eip_agent.control` builds and `eip-agent status --json` prints. `report` is the latest node
 report in that response, in the JSON format of `eip_contract.report`.
 
+The arbiter is the service on AWS that receives each node's reports and moves the floating IPs.
+
 The tools run as root, but the agent's unprivileged user owns the socket. The client therefore
 trusts neither the socket's path nor the response.
 """
@@ -105,6 +107,7 @@ def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
     malformed = AgentUnavailableError(f"the agent on {socket_path} returned a malformed response")
     try:
         report = response.get("report")
+        # Reject a report whose number or timestamp is out of range.
         if report and not all(0 <= report[name] <= MAX_COUNTER for name in _REPORT_COUNTERS):
             raise malformed
         yield response
@@ -189,7 +192,11 @@ def _describe_report(report: Mapping[str, Any]) -> str:
 
 
 def _format_report_number(report: Mapping[str, Any]) -> str:
-    """Return the incarnation, which increases when the agent restarts, and the sequence number."""
+    """Return a report's number, such as "4.9".
+
+    The first part (`incarnation`) increases when the agent restarts. The second part (`seq`)
+    increases with each report.
+    """
     return f"{report['incarnation']}.{report['seq']}"
 
 
@@ -200,6 +207,7 @@ def _format_arbiter_state(response: Mapping[str, Any]) -> list[str]:
     for resource, address in response["addresses"].items():
         instance_id = address["active_node"]
         node = response["node_names"].get(instance_id, instance_id) or "no node"
+        # The phase is SETTLED when no move of the IP is in progress.
         location = f"on {node}" if address["phase"] == SETTLED else f"moving to {node}"
         lines.append(f"{resource}: {address['address']} is {location}")
     return lines
@@ -208,7 +216,8 @@ def _format_arbiter_state(response: Mapping[str, Any]) -> list[str]:
 def list_problems(response: Mapping[str, Any]) -> list[str]:
     """Return a message for each problem in the response, the most serious first.
 
-    Problems in reaching the arbiter come first, because they hide all the others from the arbiter.
+    Communication problems come first, because the arbiter cannot learn of any other problem while
+    it receives no reports from this node.
     """
     if is_outdated(response):
         return ["the running agent is too old to report errors. Run: systemctl restart eip-agent"]
@@ -221,13 +230,15 @@ def list_problems(response: Mapping[str, Any]) -> list[str]:
 def _find_arbiter_problems(response: Mapping[str, Any]) -> Iterator[str]:
     """Yield problems in the communication between the agent and the arbiter."""
     unregistered_seconds = response.get("duration_seconds", {}).get("unregistered") or 0
+    # A new instance is briefly unregistered, so this is a problem only after a grace period.
     if unregistered_seconds >= REGISTRATION_GRACE_SECONDS:
         duration = _format_duration_suffix(response, "unregistered")
         yield (
             f"this instance is not registered with the arbiter{duration}, so its reports are "
             "ignored. Check the instance's eip-arbiter:cluster tag."
         )
-    # Reports have two transports. "publishing" only fails if the function URL does not work either.
+    # The agent can send reports via EventBridge or via the arbiter's Lambda function URL. An error
+    # for "publishing" means that neither works, so without that error the function URL works.
     if has_error(response, "eventbridge") and not has_error(response, "publishing"):
         error = response["transports"]["eventbridge"]
         yield f"cannot send reports to EventBridge: {error}; using the function URL instead"
@@ -248,7 +259,7 @@ def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
         yield f"this node is unhealthy{_format_duration_suffix(response, 'health')}: {check}"
     if state == "online" and not report["pacemaker"]["quorate"]:
         yield f"this node's partition has no quorum{_format_duration_suffix(response, 'quorum')}"
-    for peer in report["suspects"]:
+    for peer in report["suspects"]:  # The nodes that this node cannot reach.
         duration = _format_duration_suffix(response, f"peer {peer['node_name']}")
         yield f"this node cannot reach {peer['node_name']}{duration}"
 
@@ -262,7 +273,8 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name} has failed on this node{duration}"
     for name, resource in resources.items():
         reason = resource.get("reason", "")
-        # For both keys, None means that there is no prediction, which is not a problem.
+        # The scheduler predicts whether this node could run the resource (`could_run`) and which
+        # node would take over (`next_node`, "" for no node). None means there is no prediction.
         if resource.get("could_run") is False:
             yield f"Pacemaker would not run {name} on this node in a failover: {reason}"
         elif resource.get("next_node") == "":
@@ -273,6 +285,8 @@ def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
     """Yield problems with this EC2 instance and with the agent itself."""
     for resource, problem in response.get("interface_problems", {}).items():
         yield f"the floating IP of {resource} cannot move to this node: the instance {problem}"
+    # "endangered_ip" is this node's own Elastic IP, if a failover to this node would disassociate
+    # it. The other three keys are agent operations that can fail.
     yield from describe_problems(
         response, "endangered_ip", "metadata", "credentials", "cache_writes"
     )
@@ -280,18 +294,20 @@ def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
     reported_checks = set(response["report"]["health"]["failing"])
     for check in sorted(set(response["failing_checks"]) - reported_checks):
         yield f"health check is failing: {check}"
+    # Pacemaker records a start that the agent refused as a failure, until the agent cleans it up.
     for resource in response["refused_starts"]:
         yield f"a start of {resource} was refused; the agent will clean up the failure"
     if has_error(response, "function_url"):
         yield f"cannot send reports to the function URL: {response['transports']['function_url']}"
+    # This key is set if the arbiter had a higher report number for this node than the agent sent.
     yield from describe_problems(response, "conflicting_report")
 
 
 def describe_problems(response: Mapping[str, Any], *keys: str) -> list[str]:
     """Return a message for each of these response keys that indicates a problem.
 
-    Each key must be in `_FAILURE_MESSAGES` or `_CONDITION_MESSAGES`. The doctor also calls this
-    function, so that both tools print the same message for a problem.
+    Each key must be in `_FAILURE_MESSAGES` or `_CONDITION_MESSAGES`. `eip-agent doctor` also calls
+    this function, so that both tools print the same message for a problem.
     """
     messages = []
     for key in keys:

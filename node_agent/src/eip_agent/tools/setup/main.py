@@ -101,7 +101,13 @@ def run_setup(settings: Settings, arguments: argparse.Namespace) -> int:
 
 
 class Setup:
-    """One run of `eip-agent setup` or `eip-agent setup --leave`."""
+    """One run of `eip-agent setup` or `eip-agent setup --leave`.
+
+    Args:
+        settings: The agent's settings.
+        arguments: The parsed command line; see `run_setup`.
+        temp_dir: A private directory for copies of the CIB and drafts of configuration files.
+    """
 
     def __init__(self, settings: Settings, arguments: argparse.Namespace, temp_dir: str) -> None:
         self._settings = settings
@@ -109,7 +115,8 @@ class Setup:
         self._temp_dir = temp_dir
         self._shell = arguments.shell or ("pcs" if shutil.which("pcs") else "crm")
         self._is_leaving = arguments.leave is not None
-        # The time is part of a planned command. It is read once so that plans can be compared.
+        # One planned command records the start time in the CIB. `run` creates the plan twice and
+        # compares the results, so both plans must use the same time.
         self._started_at = int(time.time())
 
     def run(self) -> int:
@@ -127,13 +134,16 @@ class Setup:
         if not plan.commands:
             _print("Nothing to change.")
             return 0
+        # If the plan will enable maintenance mode, first wait for the cluster to be stable.
         if plan.maintenance_commands and not is_in_maintenance_mode(self._read_cib().root):
             _retry(lambda: self._check_no_disruption(plan.running_resources))
         if not self._confirm(plan):
             _print("Nothing was changed. To run these commands without a prompt, pass --yes.")
             return EXIT_NOT_CONFIRMED
+        # With `--leave`, test each resource agent that will take over from the arbiter.
         for primitive in plan.replacements:
             _check_replacement_agent(primitive.get("type", ""), get_parameters(primitive))
+        # Plan again, because the cluster may have changed while the prompt was waiting.
         if _retry(self._create_plan) != plan:
             raise SetupError(
                 "The cluster changed after the commands were planned.\nRun this command again."
@@ -162,6 +172,7 @@ class Setup:
         if not self._is_leaving:
             self._check_agents_ready(cib, status)
             return planner.plan_join()
+        # The node count is 0 unless corosync.conf has the quorum device.
         if read_qdevice_node_count() or _is_qdevice_loaded():
             raise SetupError(
                 "Cannot leave while the quorum device is enabled.\n"
@@ -191,6 +202,8 @@ class Setup:
         the arbiter in order to start.
         """
         nodes = list_cluster_nodes(cib.crm_mon)
+        # Only `membership.reporting` is needed: the nodes whose reports reach the arbiter. That set
+        # is the same from the perspective of any node, so the first node is used.
         view = parse_crm_mon(cib.crm_mon, nodes[0], ())
         addresses = status.get("addresses", {})
         if unknown := [name for name in self._settings.resources if name not in addresses]:
@@ -211,6 +224,7 @@ class Setup:
         if is_agent_running or _is_agent_enabled():
             commands.append(["systemctl", "disable", "--now", "eip-agent"])
         if settings.health_targets:
+            # With health checks configured, the agent publishes their result in this attribute.
             commands.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
         for name in settings.resources:
             state_file = f"/run/resource-agents/eip-arbiter-{name}.state"
@@ -232,6 +246,7 @@ class Setup:
         for nvpair in root.iterfind(MAINTENANCE_MODE_XPATH):
             nvpair.set("value", "false")
         managed_cib = Cib(self._settings, self._temp_dir, "managed", root)
+        # The graph of the first simulated transition lists the actions that Pacemaker would take.
         graph = next(managed_cib.simulate()).read_graph()
         for action in graph.iterfind("synapse/action_set/rsc_op"):
             operation = action.get("operation", "")
@@ -267,6 +282,7 @@ class Setup:
                 result = run_command(command, _STEP_TIMEOUT_SECONDS, pass_fds=[lock_fd])
                 self._handle_result(command, result)
                 if number == len(plan.maintenance_commands):
+                    # All resource changes are done, and the next command ends maintenance mode.
                     _print("Waiting for Pacemaker to probe the resources")
                     running = plan.running_resources
                     _retry(partial(self._check_no_disruption, running), _STEP_TIMEOUT_SECONDS)
@@ -356,6 +372,9 @@ rely on this quorum device to protect data. For other causes, see QUORUM DEVICE 
 class QuorumDeviceSetup(Setup):
     """One run of `eip-agent setup --quorum-device`, which the operator runs on both nodes.
 
+    The quorum device gives the arbiter a tie-breaking vote in a two-node Corosync cluster. The
+    option's value is "off", or the `no-quorum-policy` to use while the device is enabled.
+
     An agent starts to cast the quorum device's vote when its node's corosync.conf has the device.
     Setup reloads Corosync only after both agents cast the vote. Until then, Corosync keeps its
     previous configuration, so a delay between the two runs that enable the device is harmless.
@@ -371,7 +390,13 @@ class QuorumDeviceSetup(Setup):
         return self._plan_enable(cib, old_conf, quorum_status)
 
     def _plan_enable(self, cib: Cib, old_conf: str, quorum_status: str) -> Plan:
-        """Return the plan that adds the device to Corosync and then configures Pacemaker."""
+        """Return the plan that adds the device to Corosync and then configures Pacemaker.
+
+        Args:
+            cib: A copy of the live CIB.
+            old_conf: The current text of corosync.conf.
+            quorum_status: The output of `corosync-quorumtool -s`.
+        """
         new_conf = _replace_quorum_options(old_conf, _DEVICE_SECTION)
         node_count = count_qdevice_nodes(new_conf)
         if node_count != TWO_NODES:
@@ -388,6 +413,7 @@ class QuorumDeviceSetup(Setup):
         if cib.root.find(_OUTVOTED_RULE_XPATH) is None:
             constraint = _build_outvoted_constraint(options["no-quorum-policy"])
             cib_commands.append([*_EDIT_CONSTRAINTS, "--create", "-X", constraint])
+        # The value of `--quorum-device` is the requested no-quorum-policy.
         if options["no-quorum-policy"] != self._arguments.quorum_device:
             cib_commands.append([*_SET_NO_QUORUM_POLICY, self._arguments.quorum_device])
         is_configured = new_conf == old_conf and not cib_commands
@@ -396,7 +422,8 @@ class QuorumDeviceSetup(Setup):
 
         unit_draft = Path(self._temp_dir, "unit")
         unit_draft.write_text(PLACEHOLDER_UNIT)
-        # corosync.conf is not copied to the other node, because each node needs the unit first.
+        # Once corosync.conf has a device, pcs needs the placeholder systemd unit to start the
+        # cluster. The other node may lack that unit, so corosync.conf is not copied there.
         commands = [["install", "-m", "644", str(unit_draft), QDEVICE_UNIT_PATH]]
         commands += self._plan_conf_update(old_conf, new_conf) + _RELOAD_COMMANDS + cib_commands
         preamble = _format_diff(old_conf, new_conf)
@@ -415,6 +442,7 @@ class QuorumDeviceSetup(Setup):
         rule = cib.root.find(_OUTVOTED_RULE_XPATH)
         if rule is not None:
             current_policy = get_cluster_options(cib.status)["no-quorum-policy"]
+            # When setup enabled the device, it saved the policy in the rule's ID: "...-was-POLICY".
             original_policy = rule.get("id", "").partition("-was-")[2]
             if original_policy and original_policy != current_policy:
                 commands.append([*_SET_NO_QUORUM_POLICY, original_policy])
@@ -446,13 +474,18 @@ class QuorumDeviceSetup(Setup):
         ]
 
     def _handle_result(self, command: Command, result: CommandResult) -> None:
-        """Raise `SetupError` if a command failed, except for the file copy and `daemon-reload`."""
+        """Raise `SetupError` if a planned command failed, with two exceptions.
+
+        A failure to copy corosync.conf to the other node is only printed. The result of
+        `systemctl daemon-reload` is ignored.
+        """
         if command == build_shell_command(self._shell, "sync_corosync_conf"):
             if result.status != 0:
                 _print(f"Could not copy corosync.conf to the other node: {result.describe_error()}")
             _print("Run this command on the other node now, unless you have already done so.")
         elif command == _DAEMON_RELOAD:
-            # The next command reloads Corosync, after which quorum depends on the device.
+            # The next command reloads Corosync, which applies the new corosync.conf. If that
+            # enables the device, first wait until both agents cast the device's vote.
             if self._arguments.quorum_device != "off":
                 _retry(_check_both_nodes_vote)
         else:
@@ -477,7 +510,10 @@ def _replace_quorum_options(conf: str, lines: list[str]) -> str:
 
 
 def _build_outvoted_constraint(original_policy: str) -> str:
-    """Return the XML constraint that bans all resources from a node that was refused the vote.
+    """Return the XML constraint that bans all resources from an outvoted node.
+
+    A node is outvoted when its partition has lost the quorum device's vote. Its agent then sets the
+    node attribute that this constraint tests.
 
     The ID of the rule stores the original `no-quorum-policy`, which `--quorum-device off` restores.
     """
@@ -499,7 +535,7 @@ def _check_both_nodes_vote() -> None:
     """Check that the agents on both nodes cast the quorum device's vote.
 
     Raises:
-        OtherNodeError: Only the other node's agent does not cast the vote.
+        OtherNodeError: This node's agent casts the vote, but the other node's agent does not.
         CommandError: This node's agent does not cast the vote, or the other node is unreachable.
     """
     nodes = find_nodes_without_device_vote(_read_quorum_status())

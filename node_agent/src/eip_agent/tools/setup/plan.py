@@ -5,8 +5,8 @@ interrupted setup continues when the operator runs it again.
 
 Resources are changed in maintenance mode, so that Pacemaker neither stops nor moves them. A node
 attribute, the `SetupMarker`, distinguishes this maintenance mode from one that an operator enabled.
-Each node sets up only the floating IPs that it has, because starting their resources on another
-node would move them.
+Each node sets up only the floating IPs that it has, because starting a resource on another node
+would move the IP there.
 
 `Planner` decides which resources this node changes, and in which order. `CommandBuilder` builds
 the commands for those resources. Both use these terms:
@@ -16,6 +16,10 @@ the commands for those resources. Both use these terms:
 - Stock agent: `awseip` or `aws-vpc-move-ip` from the resource-agents package.
 - Local resource: the `IPaddr2` resource that adds an overlay IP to the node's network interface.
 - Service: the resource, group or clone that needs the floating IP.
+- Floating IP: an Elastic IP, or an overlay IP (a private IP that moves through VPC route tables).
+- Convert: change a resource from a stock agent to the arbiter's resource agent, keeping its ID.
+- New resource: an IP resource that setup creates, or created earlier, instead of converting it.
+- Place: add the group membership or the constraints that keep resources on the same node.
 """
 
 from __future__ import annotations
@@ -108,8 +112,9 @@ class SetupMarker(NamedTuple):
     Attributes:
         node: The node on which the setup started, and which has the attribute.
         started_at: The start time in seconds since the epoch, or 0 if the value is invalid.
-        service: The ID of the service, `_NO_SERVICE` or `_MARKER_LEAVE`.
-        running_resources: The `Plan.running_resources` of the first run.
+        service: The ID of the service, `_NO_SERVICE` if there is none, `_MARKER_LEAVE` if the
+            unfinished run used `--leave`, or "" if the field is missing.
+        running_resources: The IP resources that must be running when maintenance mode ends.
     """
 
     node: str
@@ -128,7 +133,8 @@ class Planner:
         agent_status: The agent's status response. It can be empty with `--leave`.
         local_node: The Pacemaker name of this node.
         now: The time in seconds since the epoch.
-        arguments: The parsed command line. The planner reads `service`, `leave` and `yes`.
+        arguments: The parsed command line. The planner reads `service` (the value of `--with`),
+            `leave` and `yes`.
     """
 
     builder: CommandBuilder
@@ -153,10 +159,13 @@ class Planner:
         if not pending and not marker:
             return Plan(final_commands=[*builder.create_alert(), *self._delete_markers()])
 
-        # A resumed setup takes its node and its resources from the marker instead.
+        # Find the node of each pending resource. A resumed setup skips this step, because its
+        # marker already records the node and the resources.
         nodes = {} if marker else {name: self._find_active_node(name, service) for name in pending}
-        # The marker lists no resources if none was running when the setup started.
+        # The selection is empty only when resuming a setup that started with no resource running.
+        # In that case, set up all IP resources.
         selected = self._select_resources(marker, nodes) or list(builder.resources)
+        # `running` lists the IP resources that must be running before maintenance mode ends.
         if marker:
             running = marker.running_resources
         elif service != _NO_SERVICE or any(map(self._is_ip_in_use, selected)):
@@ -166,6 +175,7 @@ class Planner:
 
         # Start the resources outside of Pacemaker, so that its probes find them running.
         to_start = running + [_get_local_id(n) for n in running if builder.needs_local_resource(n)]
+        # `dataclasses.replace` returns a copy of the builder for only the selected resources.
         changes = list(replace(builder, resources=selected).add_resources(service))
         changes += [["crm_resource", "--force-start", "--resource", name] for name in to_start]
         plan = self._wrap_in_maintenance_mode(marker, service, running, changes, to_probe=to_start)
@@ -197,15 +207,18 @@ class Planner:
                 final_commands=[*builder.delete_alerts(), *self._delete_markers(), *node_cleanup]
             )
 
-        # Any node can change a stopped resource.
+        # A running resource must be changed on the node that runs it. A stopped resource can be
+        # changed from any node, so it is assigned to this node.
         nodes = {name: min(self._find_nodes(name), default=self.local_node) for name in pending}
         selected = self._select_resources(marker, nodes)
         running = marker.running_resources if marker else list(filter(self._find_nodes, selected))
 
+        # The resource agent to switch to. With "", each resource gets its original agent back.
         target_agent = self.arguments.leave or ""
+        # If the unfinished run was adding resources rather than leaving, this run rolls it back.
         is_rollback = marker is not None and marker.service != _MARKER_LEAVE
         if not target_agent and is_rollback and all(map(builder.is_new, selected)):
-            # These resources did not exist before the unfinished setup that is being rolled back.
+            # Setup created these resources, so there is no original agent to restore. Delete them.
             target_agent = _NO_AGENT
 
         # Also refresh deleted resources that still have an operation history. Otherwise,
@@ -213,6 +226,7 @@ class Planner:
         with_history = {get_base_name(entry) for entry in builder.cib.iter("lrm_resource")}
         affected = [*selected, *map(_get_local_id, selected)]
         to_probe = [name for name in affected if name in with_history or builder.exists(name)]
+        # `dataclasses.replace` returns a copy of the builder for only the selected resources.
         changes = list(replace(builder, resources=selected).remove_resources(target_agent))
         plan = self._wrap_in_maintenance_mode(marker, _MARKER_LEAVE, running, changes, to_probe)
 
@@ -244,6 +258,7 @@ class Planner:
         """Return the service from `--with`, from the unfinished setup, or else from the CIB."""
         if self.arguments.service:
             return str(self.arguments.service)
+        # A marker names no service if it is incomplete or was written by `--leave`.
         if marker and marker.service not in ("", _MARKER_LEAVE):
             return marker.service
         if all(map(self.builder.exists, self.builder.resources)):
@@ -254,15 +269,18 @@ class Planner:
         """Return True if an IP resource must be created, converted or placed with the service."""
         resource_type = self.builder.get_type(name)
         if resource_type == _ARBITER_AGENT:
+            # `dataclasses.replace` returns a copy of the builder for only this resource.
             builder = replace(self.builder, resources=[name])
             return service != _NO_SERVICE and builder.needs_placement(service)
+        # An empty type means that the resource does not exist yet.
         return not resource_type or resource_type in _STOCK_AGENTS
 
     def _find_active_node(self, name: str, service: str) -> str:
         """Return the node on which an IP resource can be set up without moving anything.
 
-        This is the node that runs the resource and, for a new resource, the service. If neither
-        determines a node, it is the node that has the floating IP, or else this node.
+        An existing resource must be set up where it runs, and a new resource where the service
+        runs. If neither rule applies, the result is the node that has the floating IP. If no node
+        has the IP, the result is this node.
 
         Raises:
             SetupError: The resource or the service is stopped, or they run on several nodes.
@@ -300,7 +318,8 @@ class Planner:
             nodes: The active node of each resource that needs a change.
 
         Raises:
-            OtherNodeError: The unfinished setup, or else every resource, is on another node.
+            OtherNodeError: The setup to resume was started on another node. Or there is no setup
+                to resume, and all resources that need a change are on other nodes.
         """
         selected = {name for name, node in nodes.items() if node == self.local_node}
         if marker:
@@ -315,7 +334,7 @@ class Planner:
         return [name for name in self.builder.resources if name in selected]
 
     def _is_ip_in_use(self, name: str) -> bool:
-        """Return True if a node has the resource's floating IP, or another agent managed it."""
+        """Return True if a node has the floating IP, or if the resource existed before setup."""
         return bool(self.builder.addresses[name]["active_node"]) or not self.builder.is_new(name)
 
     def _wrap_in_maintenance_mode(
@@ -396,8 +415,10 @@ class CommandBuilder:
     Attributes:
         cib: The root element of the CIB.
         resources: The IDs of the IP resources.
-        addresses: The floating IP of each resource, from the agent's status response. The builder
-            and the planner read `address`, `allocation_id`, `private_ip_index` and `active_node`.
+        addresses: The floating IP of each resource, from the agent's status response. Each entry
+            has `address` (the IP), `allocation_id` (see `_get_route_tables`), `private_ip_index`
+            (0 if an Elastic IP uses the primary private IP) and `active_node` (the ID of the
+            instance that has the IP, if any).
         cluster_shell: `pcs` or `crm`.
         default_nic: The network interface of this node's default route, or "" if there is none.
         options: The parameters from `--option`, for local resources or for stock agents.
@@ -438,9 +459,8 @@ class CommandBuilder:
     def check_stock_agents(self) -> None:
         """Check that the resources that use stock agents match the arbiter's configuration.
 
-        Setup converts such a resource only if it has the ID of an IP resource. Under another ID,
-        it would remain and compete with the arbiter for the floating IP. A resource that is
-        converted must keep its floating IP and all of its route tables.
+        Setup finds the `awseip` and `aws-vpc-move-ip` resources to convert by name: it converts
+        those that are listed in `self.resources`, and leaves the others unchanged.
 
         Raises:
             SetupError: A resource does not match, or several resources manage one floating IP.
@@ -450,6 +470,7 @@ class CommandBuilder:
             for primitive in self.cib.iterfind("configuration/resources//primitive")
             if primitive.get("type") in _STOCK_AGENTS
         }
+        # awseip has the IP in `elastic_ip`, and aws-vpc-move-ip in `ip` or `address`.
         stock_ips = {
             name: parameters.get("elastic_ip") or parameters.get("ip") or parameters.get("address")
             for name, parameters in stock_resources.items()
@@ -467,8 +488,12 @@ class CommandBuilder:
                         "Merge them into one resource, then run this command again."
                     )
                 if stock_id == name:
+                    # Setup will convert this resource, so the arbiter must manage the same IP and
+                    # every route table that the resource updates today.
                     is_conflict = stock_ip != ip or not set(stock_tables) <= set(tables)
                 else:
+                    # This is a different resource from `name`. If it manages the same IP, it would
+                    # compete with the arbiter for that IP.
                     is_conflict = stock_ip == ip
                 if is_conflict:
                     table_options = "".join(f" --route-table {table}" for table in stock_tables)
@@ -505,7 +530,11 @@ class CommandBuilder:
             yield self._build("create_alert", path=ALERT_AGENT)
 
     def needs_local_resource(self, name: str) -> bool:
-        """Return True for an overlay IP, unless the operator has an `IPaddr2` resource for it."""
+        """Return True if setup must provide the `IPaddr2` resource for an overlay IP.
+
+        The result stays True after setup has created that resource. It is False for an Elastic IP,
+        and if the operator has configured their own `IPaddr2` resource for the IP.
+        """
         address = self.addresses[name]
         primitives = self.cib.iterfind("configuration/resources//primitive[@type='IPaddr2']")
         configured_ips = {
@@ -513,6 +542,7 @@ class CommandBuilder:
             for primitive in primitives
             if primitive.get("id") != _get_local_id(name)
         }
+        # Setup creates a missing resource (type "") and converts an aws-vpc-move-ip resource.
         will_use_arbiter = self.get_type(name) in ("", _ARBITER_AGENT, _AWS_VPC_MOVE_IP)
         is_overlay = bool(_get_route_tables(address))
         return will_use_arbiter and is_overlay and address["address"] not in configured_ips
@@ -534,6 +564,7 @@ class CommandBuilder:
             "iflabel": stock.get("iflabel", ""),
             **self.options,
         }
+        # A route's destination can be the ID of a VPC prefix list, but IPaddr2 needs an IP.
         is_prefix_list = parameters["ip"].startswith("pl-")
         if is_prefix_list or not parameters["nic"]:
             raise SetupError(
@@ -562,7 +593,7 @@ class CommandBuilder:
             # A resource that is already in a group is placed by placing the whole group.
             for name in dict.fromkeys(groups[resource] or resource for resource in new_resources):
                 if name == service or service in self._get_members(name):
-                    continue
+                    continue  # This group is the service, or already contains the service.
                 if service_element.tag == "group" and name in ungrouped:
                     position = ["before", self._get_members(service)[0]]
                     commands.append(self._add_to_group(service, name, position))
@@ -570,6 +601,7 @@ class CommandBuilder:
                 else:
                     commands.extend(self._constrain_to_service(name, service_element))
         elif len(ungrouped) > 1 or any(map(self.needs_local_resource, ungrouped)):
+            # There is no service, so a new group keeps the IP and local resources together.
             commands.append(self._build("create_group", id=_DEFAULT_GROUP, members=ungrouped))
             groups.update(dict.fromkeys(ungrouped, _DEFAULT_GROUP))
         for name in filter(self.needs_local_resource, self.resources):
@@ -588,29 +620,47 @@ class CommandBuilder:
             yield from self._create_constraint("colocate", name, service_id)
 
     def _place_local_resource(self, name: str, group: str) -> Iterator[Command]:
-        """Yield the commands that keep a local resource with the IP resource `name` in `group`."""
+        """Yield the commands that keep an IP resource and its `IPaddr2` resource on one node.
+
+        The two can start in either order, but both must start before the resources that use the IP.
+
+        Args:
+            name: The ID of the IP resource.
+            group: The group of the IP resource, or "" if it is not in a group.
+        """
         local_id = _get_local_id(name)
         if not group:
-            # The local resource starts first, so that any resource that is ordered after the IP
-            # resource starts after both.
+            # Without a group, other resources' order constraints wait only for the IP resource.
+            # Starting the local resource before the IP resource makes them wait for both.
             yield from self._create_constraint("colocate", local_id, name)
             yield from self._create_constraint("start_before", local_id, name)
         elif not self._get_group(local_id):
+            # A group starts its members in order. With the local resource directly after the IP
+            # resource, all later members wait for both.
             yield self._add_to_group(group, local_id, ["after", name])
 
     def _add_to_group(self, group: str, name: str, position: list[str]) -> Command:
-        """Return the command that inserts a resource at `["before" or "after", member]`."""
+        """Return the command that adds a resource to a group, next to an existing member.
+
+        `position` is `["before", member_id]` or `["after", member_id]`.
+        """
         return self._build("add_to_group", group=group, id=name, position=position)
 
     def _create_constraint(self, action: str, first: str, second: str) -> Iterator[Command]:
-        """Yield the command that creates a constraint between two resources, unless it exists."""
+        """Yield the command that creates a constraint between two resources, unless it exists.
+
+        `action` is "start_before", "colocate" or "colocate_with_promoted". The resource `first`
+        starts before `second`, or is colocated with `second`.
+        """
         relation = "then" if action == "start_before" else "with"
         constraint_id = f"{first}-{relation}-{second}"
         if not self.exists(constraint_id):
             yield self._build(action, id=constraint_id, first=first, second=second)
 
     def _set_stop_unexpected(self, groups: Mapping[str, str]) -> Iterator[Command]:
-        """Yield commands that set `multiple-active` on the resources that accompany the IPs.
+        """Yield commands that set `multiple-active=stop_unexpected` on related resources.
+
+        These are the local resources, and the other members of the IP resources' groups.
 
         With `stop_unexpected`, Pacemaker stops only the extra instance after a split-brain. That
         value requires Pacemaker 2.1.3. An existing setting or resource default is not overridden.
@@ -627,13 +677,20 @@ class CommandBuilder:
         names += [_get_local_id(name) for name in self.resources if self.needs_local_resource(name)]
         for name in dict.fromkeys(names):
             primitive = self.find(name)
+            # `primitive` is None for a local resource that this plan has yet to create.
             if primitive is None or primitive.find(setting_xpath) is None:
                 yield self._build("set_stop_unexpected", id=name)
 
     # Removing arbiter resources
 
     def remove_resources(self, target_agent: str) -> Iterator[Command]:
-        """Yield the commands that replace or delete the resources; see `build_replacement`."""
+        """Yield the commands that replace or delete the arbiter resources.
+
+        Args:
+            target_agent: The value of `--leave`. `_NO_AGENT` deletes the resources. Otherwise,
+                converted resources get their original definitions back, and this value names the
+                stock agent for the rest ("" if the operator named none).
+        """
         for name in self.resources:
             resource_type = self.get_type(name)
             replacement = self.build_replacement(name, target_agent)
@@ -681,7 +738,10 @@ class CommandBuilder:
         return primitive
 
     def _check_target_agent(self, name: str, target_agent: str) -> None:
-        """Raise `SetupError` unless a new stock agent definition can be built for a resource."""
+        """Raise `SetupError` unless a new stock agent definition can be built for a resource.
+
+        `target_agent` is the resource agent that the operator passed to `--leave`, or "" if none.
+        """
         if not target_agent:
             raise SetupError(
                 f"Resource {name} has no previous resource agent to restore.\n"
@@ -698,6 +758,7 @@ class CommandBuilder:
                 f"eip-agent reports no floating IP for {name} that {target_agent} can move.\n"
                 "Run: eip-agent status"
             )
+        # An Elastic IP has no route tables. Its index is 0 if it uses the primary private IP.
         is_secondary = not _get_route_tables(address) and address["private_ip_index"]
         if is_secondary and "private_ip_address" not in self.options:
             raise SetupError(
@@ -729,7 +790,7 @@ class CommandBuilder:
         return element.get("type", element.tag)
 
     def is_new(self, name: str) -> bool:
-        """Return True if an IP resource is missing, or is an arbiter resource with no predecessor.
+        """Return True if an IP resource does not exist yet, or was created rather than converted.
 
         Such a resource inherits no group or constraints, so setup must place it with the service.
         """
