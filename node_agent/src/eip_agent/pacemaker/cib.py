@@ -63,7 +63,7 @@ class Cib:
 
     Attributes:
         settings: The agent's settings, which name this node and the resources that it watches.
-        path: The file, `<folder>/<name>.xml`.
+        path: The file, `<folder>/<name>.xml`. The constructor writes `root` to it, if given.
     """
 
     def __init__(
@@ -113,7 +113,10 @@ class Cib:
         return self._query("crm_attribute", "--type=crm_config", "--query", "--quiet", "-n", name)
 
     def get_parameter(self, resource: str, name: str, *options: str) -> str:
-        """Return the effective value of a resource parameter, or "" if it is not set."""
+        """Return the effective value of a resource parameter, or "" if it is not set.
+
+        `options` are additional arguments for `crm_resource`.
+        """
         arguments = "--resource", resource, *options, "--get-parameter", name
         return self._query("crm_resource", *arguments)
 
@@ -129,9 +132,10 @@ class Cib:
         return Cib(self.settings, self._folder, name, root)
 
     def simulate(self, failed_nodes: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
-        """Simulate node failures, and yield the CIB after each of the following transitions.
+        """Simulate node failures, and yield the CIB after each resulting transition.
 
-        The files are reused, so read each result before requesting the next.
+        `quorate` is whether the remaining nodes have quorum. The results alternate between two
+        files, so read each result before requesting the next.
 
         Raises:
             ClusterTooLargeError: The simulation would take too long.
@@ -154,10 +158,11 @@ class Cib:
             failure_options = []  # The nodes fail only in the first transition.
 
     def read_graph(self) -> ET.Element:
-        """Return the transition graph that produced this copy, which must come from `simulate`."""
+        """Return the transition graph that led to this copy. Only `simulate` results have one."""
         return _read_simulation_output(f"{self.path}.graph")
 
     def _query(self, program: str, *arguments: str) -> str:
+        """Return the value that a tool prints, or "" if the requested value is not set."""
         result = self.run(program, *arguments, success_statuses=(0, *_EXIT_VALUE_NOT_SET))
         return result.output.strip() if result.status == 0 else ""
 
@@ -219,11 +224,14 @@ class Simulation:
         return self._results[scenario]
 
     def _run_uncached(self, scenario: Scenario) -> SimulationResult:
+        """Apply a scenario's standby nodes and bans as node attributes, then simulate it."""
         attributes = {node: {"standby": "on"} for node in scenario.standby_nodes}
         for name, node in scenario.banned:
+            # An infinite fail count for the start bans the resource from the node.
             attributes.setdefault(node, {})[f"fail-count-{name}#start_0"] = "INFINITY"
             # Use the current time, so that `failure-timeout` does not expire the failure.
             attributes[node][f"last-failure-{name}#start_0"] = str(int(time.time()))
+        # "supposed" is only the file name of the modified copy.
         initial = self.cib.with_attributes("supposed", attributes) if attributes else self.cib
         final, fenced = self._run_until_stable(initial, scenario)
         promoted = self._promote_new_instances(final, scenario)
@@ -255,19 +263,24 @@ class Simulation:
         Return `cib` unchanged if there are no such instances, or if all resources already run.
         """
         scores: dict[str, dict[str, str]] = {}
+        # An instance that has become unpromoted was either newly started or demoted. For a
+        # promotable clone, `find_running_nodes` returns the nodes where it is promoted.
         for name, node in find_unpromoted(cib.status) - find_unpromoted(self.initial_status):
             was_demoted = node in find_running_nodes(self.initial_status, name)
             if not was_demoted:
+                # The node attribute `master-<resource>` holds the promotion score.
                 scores.setdefault(node, {})[f"master-{name}"] = "1"
         if not scores or all(find_running_nodes(cib.status, name) for name in self._resources):
             return cib
         no_new_failures = Scenario(failed=frozenset(), quorate=scenario.quorate)
+        # "hoped" is only the file name of the modified copy.
         final, _ = self._run_until_stable(cib.with_attributes("hoped", scores), no_new_failures)
         return final
 
     def _locate_resources(
         self, status: ET.Element, scenario: Scenario
     ) -> dict[str, frozenset[str]]:
+        """Map each simulated resource to the nodes that run it in `status` (`crm_mon` output)."""
         # Exclude failed nodes: Pacemaker shows their resources as running until they are fenced.
         return {
             name: find_running_nodes(status, name) - scenario.failed for name in self._resources
@@ -328,6 +341,7 @@ def find_failed_starts(crm_mon: ET.Element) -> frozenset[tuple[str, str]]:
 
 
 def _has_last_attempt_failed(history: ET.Element, task: str) -> bool:
+    """Return True if the latest `task` operation in a `<resource_history>` element failed."""
     attempts = history.findall(f"operation_history[@task='{task}']")
     last = max(attempts, key=lambda attempt: int(attempt.get("call", "0")), default=None)
     return last is not None and last.get("rc", _RC_OK) not in (_RC_OK, _RC_PENDING)
@@ -346,7 +360,7 @@ def _find_fencing_devices(crm_mon: ET.Element) -> dict[str, frozenset[str]]:
 
 
 def _find_fenced_nodes(graph: ET.Element) -> set[str]:
-    """Return the nodes that a transition fences. The action `on` unfences a joining node."""
+    """Return the nodes that a transition fences, ignoring unfencing (the action `on`)."""
     return {
         event.get("on_node", "")
         for event in graph.iter("crm_event")
@@ -384,6 +398,7 @@ def _prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
             kept_ids |= candidates.pop(entry)
 
     for section in sections:
+        # The remaining candidates are unrelated. Remove them, and later their operation history.
         section[:] = [entry for entry in section if entry not in candidates]
     removed_ids = set[str]().union(*candidates.values())
     for history in cib.iter("lrm_resources"):

@@ -66,8 +66,8 @@ _PARTIAL_GROUP = "partial_group"
 _PARTIAL_REPLICA = "partial_replica"
 """The state of a bundle replica that is running only in part, such as an empty container."""
 _FINAL_STATE_BY_PARTIAL_STATE = {_PARTIAL_GROUP: "started", _PARTIAL_REPLICA: "stopped"}
-"""The state to assume if the remaining members never start. The first members may be all that
-Pacemaker can run of a group, whereas a replica without its service is useless."""
+"""The state to assume if the remaining members never start. A group counts as started, because
+Pacemaker may be unable to run its later members. A replica without its service is useless."""
 _STATES_BEST_FIRST = ("started", "starting", _PARTIAL_GROUP, _PARTIAL_REPLICA, "failed", "stopped")
 
 
@@ -169,10 +169,13 @@ def is_true(element: ET.Element, attribute: str) -> bool:
 def _parse_membership(
     root: ET.Element, local_name: str, valid_nodes: Mapping[str, ET.Element]
 ) -> Membership:
+    """Return the nodes and quorum. `valid_nodes` omits names that the arbiter would reject."""
     dc = root.find("summary/current_dc")
     members = sorted(name for name, node in valid_nodes.items() if is_true(node, "online"))
     offline_peers = frozenset(valid_nodes) - {*members, local_name}
+    # `expected_up` stays true for a node that dropped out without a clean shutdown.
     lost = frozenset(name for name in offline_peers if is_true(valid_nodes[name], "expected_up"))
+    # Each member's agent publishes `<EC2 instance ID>@<timestamp>` in a node attribute.
     attribute_values = {
         name: value
         for name in members
@@ -184,6 +187,8 @@ def _parse_membership(
         dc=dc.get("name") if dc is not None and dc.get("name") in valid_nodes else None,
         quorate=dc is not None and is_true(dc, "with_quorum"),
         members=tuple(members),
+        # Pass no cluster options, so that cluster-wide maintenance mode does not exclude every
+        # node.
         online=frozenset(
             name
             for name, node in valid_nodes.items()
@@ -198,6 +203,7 @@ def _parse_membership(
         },
         invalid_names=tuple(sorted(_find_cluster_nodes(root).keys() - valid_nodes.keys())),
         instance_ids=tuple(filter(INSTANCE_ID_PATTERN.match, instance_ids)),
+        # The members whose reports reach the arbiter, according to their node attribute.
         reporting=frozenset(
             name
             for name, value in attribute_values.items()
@@ -236,6 +242,7 @@ def _explain_missing_node(node_name: str, root: ET.Element, nodes: Collection[st
 
 
 def _get_node_state(node: ET.Element, cluster_options: Mapping[str, str]) -> str:
+    """Return `online`, `standby`, `maintenance`, or `pending` if the node is down or joining."""
     if not is_true(node, "online") or is_true(node, "pending"):
         return "pending"
     if cluster_options.get("maintenance-mode") == "true" or is_true(node, "maintenance"):
@@ -249,10 +256,15 @@ def _get_node_state(node: ET.Element, cluster_options: Mapping[str, str]) -> str
 def _parse_resources(
     root: ET.Element, local_name: str, nodes: Collection[str], watched: Iterable[str]
 ) -> ResourceStatus:
+    """Return the status of the watched resources as seen from this node, `local_name`."""
+    # By watched resource: its state on this node, the nodes where it is started, and its outermost
+    # parent (or the resource itself if it has no parent).
     roles: dict[str, str] = {}
     running_on: dict[str, frozenset[str]] = {}
     top_level: dict[str, str] = {}
+    # By resource that runs only in part here, the state to assume if the rest never starts.
     partially_started: dict[str, str] = {}
+    # By outermost parent, the parts that a constraint bans from this node.
     banned_here: dict[str, frozenset[str]] = {}
     bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{local_name}']")}
     for name in watched:
@@ -270,6 +282,7 @@ def _parse_resources(
             partially_started[name] = final_state
 
     failed_here = _find_failed_resources(root, local_name)
+    # The groups that are or contain a watched resource, and are not fully started on this node.
     incomplete_groups = frozenset(
         name
         for group in root.iterfind("resources/group")
@@ -292,6 +305,7 @@ def _parse_resources(
         incomplete_groups=incomplete_groups,
         failed_groups=groups_with_failed_member & incomplete_groups,
         promotable=frozenset(clone.get("id", "") for clone in promotable_clones),
+        # The watched resources whose IP is moved by a third-party resource agent.
         externally_managed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
         banned_here=banned_here,
     )
@@ -327,7 +341,8 @@ def _get_set_state(node: str, instance_set: InstanceSet, root: ET.Element) -> st
         if any(instance.get("target_role", "").lower() == "stopped" for instance in instances):
             enabled_states = all_states[:index]
             break
-    # A resource that is entirely disabled may not have stopped yet, so all its members count.
+    # If the first member is disabled, `enabled_states` is empty. The resource may not have stopped
+    # yet, so use the states of all members.
     relevant_states = enabled_states or all_states
     if "failed" in relevant_states:
         return "failed"
@@ -343,6 +358,7 @@ def _get_set_state(node: str, instance_set: InstanceSet, root: ET.Element) -> st
 def _get_member_state(
     node: str, instance_set: InstanceSet, instances: Iterable[ET.Element], root: ET.Element
 ) -> str:
+    """Return one primitive's state on a node: `started`, `starting`, `failed` or `stopped`."""
     for instance in instances:
         active_nodes = instance_set.get_nodes(instance)
         if node not in active_nodes:
@@ -436,6 +452,7 @@ def find_instance_sets(root: ET.Element, name: str) -> list[InstanceSet]:
 def find_instance_sets_in(top_level: ET.Element, name: str) -> list[InstanceSet]:
     """Return the instance sets of a resource within one child element of `<resources>`."""
     replicas = top_level.findall("replica")
+    # Only a bundle has replicas.
     if not replicas:
         instances = find_primitives(top_level, name)
         return [InstanceSet(_group_by_name(instances))] if instances else []
@@ -444,6 +461,8 @@ def find_instance_sets_in(top_level: ET.Element, name: str) -> list[InstanceSet]
     for replica in replicas:
         parts = list(replica.iter("resource"))
         instances = [part for part in parts if is_whole_bundle or get_base_name(part) == name]
+        # A container's connection resource is named like the container's node, and runs on the
+        # host.
         hosts = {
             part.get("id", ""): node.get("name", "")
             for part in parts
@@ -500,6 +519,7 @@ def get_base_name(element: ET.Element) -> str:
 
 
 def _collect_names(element: ET.Element) -> set[str]:
+    """Return the names of a resource element and of all resources within it."""
     return {get_base_name(part) for part in element.iter() if part.tag != "node"}
 
 

@@ -10,7 +10,9 @@ A forecast is expensive, so it is repeated when one of these inputs changes:
 - The CIB's version. It reveals changes that `crm_mon` omits, such as a failure on a node where the
   resource has never run.
 
-The forecast also expires after a while. Until then, each step marks it as still valid.
+Each change causes one forecast immediately, and a *follow-up* forecast a few seconds later. Every
+forecast is followed by a *cooldown*, during which no forecast starts. A forecast also expires after
+at most an hour. Until then, each call of `ReadinessCheck.step` marks it as still valid.
 """
 
 from __future__ import annotations
@@ -113,6 +115,7 @@ class ReadinessCheck:
         self._settings = settings
         self._system = store.system
         self._copy_cib = copy
+        # Logs failed forecasts, and keeps the error until a forecast succeeds.
         self._call_status = CallStatus("query_scheduler", store.system.monotonic)
 
         # The inputs, as last observed.
@@ -120,16 +123,16 @@ class ReadinessCheck:
         self._xml_without_timestamps = ""
         self._holders: dict[str, str] = {}
         self._votes: tuple[object, ...] = ()
-        self._has_device_vote = False
+        self._has_device_vote = False  # Whether the quorum device votes for this partition.
         self._votes_polled_at = NEVER
         self._version_polled_at = NEVER
-        self._changed_at = NEVER
+        self._changed_at = NEVER  # When any input last changed.
         self._has_hidden_changes = False  # The CIB changed, but the output of crm_mon did not.
 
         # The last forecast.
         self._forecast_at = NEVER
-        self._forecast_node_state = ""
-        self._forecast_cib_version: list[str] = []
+        self._forecast_node_state = ""  # This node's Pacemaker state, such as "standby".
+        self._forecast_cib_version: list[str] = []  # Empty if no CIB was copied.
         self._max_age_seconds = _DEFAULT_MAX_AGE_SECONDS
         self._cooldown_until = NEVER
         self._should_retry = False
@@ -144,10 +147,12 @@ class ReadinessCheck:
             if self._is_forecast_due(now):
                 self._update_forecast()
             elif self._forecast_at > self._changed_at and not self._call_status.error:
+                # The last forecast succeeded and no input has changed, so mark it as still valid.
                 self._store.update_record("readiness", checked_at=now)
         return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
 
     def _detect_changes(self, snapshot: NodeState, now: float) -> None:
+        """Set `_changed_at` if the output of `crm_mon` or the holder of an IP has changed."""
         # The identity test avoids processing the output of the same poll twice.
         if snapshot.poll.crm_mon_xml is not self._crm_mon_xml:
             self._crm_mon_xml = snapshot.poll.crm_mon_xml
@@ -162,13 +167,16 @@ class ReadinessCheck:
             self._changed_at = now
 
     def _has_recent_change(self, now: float) -> bool:
+        """Return True if an input changed so recently that Pacemaker may still be reacting."""
         return now - self._changed_at < SETTLING_SECONDS
 
     def _should_postpone(self, snapshot: NodeState, now: float) -> bool:
+        """Return True if a forecast now would delay a start or use an unreliable cluster state."""
         view = snapshot.pacemaker
-        # The agent reports this often only while it requests an IP from the arbiter, and for at
-        # most 30 s. That request has priority for the CPU.
+        # The report interval is below `fast_report_seconds` only while the agent requests an IP
+        # from the arbiter, and for at most 30 s. That request has priority for the CPU.
         is_requesting_ip = self._store.report_interval_seconds < self._settings.fast_report_seconds
+        # Outside `SETTLED_STATES`, Pacemaker is stopped, is still joining, or cannot be polled.
         if is_requesting_ip or view.state not in SETTLED_STATES:
             return True
         # A forecast made in standby mode states that this node can run nothing. Replace it even
@@ -196,11 +204,14 @@ class ReadinessCheck:
     def _poll_cib_version(self, now: float) -> None:
         """Check whether the CIB has changed since the last forecast.
 
-        This check runs periodically. It also verifies each follow-up forecast once, because that
-        forecast may reflect a transient state between two polls of `crm_mon`. Verification stops
-        after a hidden change, so that a constantly changing CIB cannot cause endless forecasts.
+        This check runs periodically. It runs one extra time after each follow-up forecast, because
+        that forecast may have used a short-lived state that no poll of `crm_mon` saw. The extra
+        check is skipped after a hidden change (a CIB change that `crm_mon` does not show).
+        Otherwise, a constantly changing CIB would cause endless forecasts.
         """
         is_follow_up_done = self._forecast_at >= self._changed_at + _FOLLOW_UP_SECONDS
+        # True if `crm_mon` has been polled (`poll.read_at`) since the cooldown ended, but the CIB's
+        # version has not.
         is_first_poll_after_cooldown = (
             self._version_polled_at < self._cooldown_until <= self._store.peek().poll.read_at
         )
@@ -216,11 +227,14 @@ class ReadinessCheck:
         self._version_polled_at = now
         command = ["cibadmin", "--query", "--no-children"]
         version = _parse_cib_version(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
+        # If `_changed_at` equals `now`, this step already found a change in another input, so the
+        # new version does not count as a hidden change.
         if version and version != self._forecast_cib_version and self._changed_at < now:
             self._changed_at = now
             self._has_hidden_changes = True
 
     def _is_forecast_due(self, now: float) -> bool:
+        """Return True if the cooldown is over and a change, follow-up, expiry or retry is due."""
         expires_at = self._forecast_at + self._max_age_seconds
         due_times = [self._changed_at, self._changed_at + _FOLLOW_UP_SECONDS, expires_at]
         if self._should_retry:
@@ -229,6 +243,7 @@ class ReadinessCheck:
         return is_due and now >= self._cooldown_until
 
     def _update_forecast(self) -> None:
+        """Run the scheduler and store its forecast, or unknown results if a tool fails."""
         started_at = self._system.monotonic()
         health_failures = self._store.peek().pacemaker.health_failures
         self._forecast_node_state = self._store.peek().pacemaker.state
@@ -253,7 +268,8 @@ class ReadinessCheck:
         self._forecast_at = started_at
         self._forecast_cib_version = _parse_cib_version(cib_xml)
         self._max_age_seconds = _choose_max_age_seconds(placements.values(), cib_xml)
-        # If Pacemaker would run a resource here despite bad node health, the agent ignores it too.
+        # `health_failures` lists why Pacemaker considers this node unhealthy. If Pacemaker would
+        # run a resource here anyway, the agent omits those failures from its reports.
         could_run_any = any(placement.could_run for placement in placements.values())
         self._store.update_record(
             "readiness",
@@ -264,6 +280,8 @@ class ReadinessCheck:
 
 
 def _choose_max_age_seconds(placements: Iterable[Placement], cib_xml: str) -> float:
+    """Return how long a forecast stays valid if none of its inputs changes."""
+    # None means that a prediction is unknown.
     if any(None in (placement.could_run, placement.next_node) for placement in placements):
         return _UNKNOWN_MAX_AGE_SECONDS
     if _TIME_DEPENDENT_CONFIG.search(cib_xml):
@@ -272,7 +290,7 @@ def _choose_max_age_seconds(placements: Iterable[Placement], cib_xml: str) -> fl
 
 
 def _get_cluster_name(cib: ET.Element) -> str:
-    """Return the name of the Corosync cluster, which Pacemaker copies into the CIB."""
+    """Return the name of the Corosync cluster from the CIB, or "unnamed" if none is valid."""
     pairs = cib.iterfind("configuration/crm_config//nvpair[@name='cluster-name']")
     return next(filter(NAME_PATTERN.match, (pair.get("value", "") for pair in pairs)), "unnamed")
 
@@ -284,6 +302,6 @@ def _parse_cib_version(cib_xml: str) -> list[str]:
 
 
 def _get_holders(snapshot: NodeState, resources: Iterable[str]) -> dict[str, str]:
-    """Map each resource that has a floating IP to the name of the IP's holder."""
+    """Map each resource that has a floating IP to its holder's name, or "" if it has no holder."""
     addresses = {name: snapshot.get_address(name) for name in resources}
     return {name: snapshot.get_holder_name(ip) for name, ip in addresses.items() if ip}

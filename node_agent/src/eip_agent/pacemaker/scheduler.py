@@ -1,8 +1,24 @@
 """Predicts where Pacemaker would run a resource after a node failure.
 
 For each resource that the agent watches, `predict_placements` determines whether the resource could
-run on this node, and which node would take over from the *holder*, the node that has the resource's
-floating IP. The agent reports both predictions to the arbiter, the service on AWS that moves IPs.
+run on this node (`could_run`), and which node would take over (`next_node`) from the *holder*, the
+node that has the resource's floating IP. The agent reports both predictions to the arbiter, the
+service on AWS that moves IPs.
+
+A `could_run` of False does not make a node ineligible for automatic failover. The arbiter's rules
+assign the IP to a node on which Pacemaker really starts the resource, and ignore predictions. To
+exclude a node, use a Pacemaker constraint or the `nofailover` tag (see the arbiter's
+`RuleContext.ineligible_reason`). The arbiter uses a `could_run` of False to:
+
+- Show the node as not ready or degraded in status and alerts, detect outages, and choose the advice
+  for operators. It also skips its EC2 dry runs for a standby node that is not ready.
+- Predict the outcome of a node failure for an operator, if `next_node` names no node.
+- Refuse an operator's failover request to the node, unless the request is forced or would lift a
+  ban that the arbiter caused by refusing a start.
+- Decide whether another node could serve after EC2 has denied a move. Only then does the arbiter
+  fail the start on the move's target, so that Pacemaker tries another node.
+- Decide whether to recall its vote from the node, when the arbiter is the quorum device of a
+  partitioned two-node cluster.
 
 Pacemaker's own scheduler evaluates the rules, scores, fail counts and constraints on a copy of the
 CIB. Its simulation assumes that all starts and fencing actions succeed, so this module checks those
@@ -112,7 +128,7 @@ def predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placem
 
     Args:
         cib: A copy of the live CIB.
-        holders: By resource, the node that has its floating IP, if that node is known.
+        holders: By resource, the node that has its floating IP. Missing or "" if there is none.
 
     Raises:
         CommandError: A tool failed, or the CIB is incomplete or too large.
@@ -131,7 +147,14 @@ def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict
 
 
 class _PlacementForecast:
-    """Predicts the placement of resources from one copy of the CIB."""
+    """Predicts the placement of resources from one copy of the CIB.
+
+    Attributes:
+        _holders: By resource, the node that has its floating IP. Missing or "" if there is none.
+        _status: The parsed output of `crm_mon` before any simulated failure.
+        _membership: The current quorum and nodes. Its `members` are the nodes in this partition.
+        _required: By watched resource, all resources that must run on a node to serve there.
+    """
 
     def __init__(self, cib: Cib, holders: Mapping[str, str]) -> None:
         settings = cib.settings
@@ -176,12 +199,13 @@ class _PlacementForecast:
     def _predict_could_run(self, name: str) -> tuple[bool | None, Reason | None]:
         """Predict whether this node would run a resource if all peers, or just the holder, failed.
 
-        This tests only whether the node is eligible, so it assumes quorum and successful fencing.
-        `_predict_next_node` checks those two.
+        Return (True, None), (False, reason), or (None, reason) if the result is unknown. This
+        method assumes quorum and successful fencing, which `_predict_next_node` checks.
         """
         node = self._cib.settings.node_name
         required = self._required[name]
         peers = frozenset(self._membership.members) - {node}
+        # Remote and guest nodes are put in standby mode, so that they cannot take the resource.
         peers_fail = Scenario(peers, quorate=True, standby_nodes=find_remote_nodes(self._status))
         nodes_to_fail, _ = self._select_nodes_to_fail(name)
         holder_fails = dataclasses.replace(peers_fail, failed=nodes_to_fail - {node})
@@ -190,6 +214,7 @@ class _PlacementForecast:
                 reason = self._check_failed_starts(required, scenario, node)
                 return (None, reason) if reason else (True, None)
 
+        # Neither scenario runs all required resources on this node. Find out why.
         result = self._simulation.run(peers_fail)
         if all(node in result.running_if_promoted[resource] for resource in required):
             return None, _PROMOTION_UNKNOWN
@@ -199,6 +224,7 @@ class _PlacementForecast:
         cause = min(stopped, key=lambda resource: reasons[resource].code is ReasonCode.LEFT_STOPPED)
         if cause in (name, find_group_or_self(self._status, name)):
             return False, reasons[cause]
+        # The cause is a colocated resource outside the group, so the reason names that resource.
         code, message = reasons[cause]
         if code is ReasonCode.BANNED_BY_COMMAND:
             code = ReasonCode.DEPENDENCY_BANNED_BY_COMMAND
@@ -230,13 +256,14 @@ class _PlacementForecast:
         return next_node, reason
 
     def _select_nodes_to_fail(self, name: str) -> tuple[frozenset[str], Reason | None]:
-        """Return the node whose failure to simulate, as a set that is empty if it is already down.
+        """Select the holder or, if the holder is unknown, the node where the resource is active.
 
-        That node is the holder or, if the holder is unknown, the node that has the resource. If
-        several nodes have the resource, return an empty set and a reason.
+        Return ({node}, None), or (empty set, None) if there is no such node or it is already down.
+        Return (empty set, reason) if there are several candidates.
         """
         members = frozenset(self._membership.members)
         holder = self._holders.get(name, "")
+        # `node_ids` has an entry for every configured node, even one that is down.
         if holder in self._membership.node_ids:
             return members & {holder}, None
         nodes = find_running_nodes(self._status, name) or find_assigned_nodes(self._status, name)
@@ -248,13 +275,18 @@ class _PlacementForecast:
         return nodes, None
 
     def _simulate_failover(self, name: str, scenario: Scenario) -> tuple[str | None, Reason | None]:
-        """Return the result of `_predict_next_node` for a single scenario."""
+        """Predict which node would run a resource in one scenario.
+
+        Return (node, None), (`_NO_NODE`, reason), or (None, reason) if the node is unknown.
+        """
         result = self._simulation.run(scenario)
         if not result.running[name]:
             if result.running_if_promoted[name]:
                 return None, _PROMOTION_UNKNOWN
             return _NO_NODE, _LEFT_STOPPED
+        # A clone can run on several nodes. Report the first by name.
         node = min(result.running[name])
+        # A report to the arbiter can contain only names that match this pattern.
         if not NAME_PATTERN.match(node):
             message = "the resource would run on a node whose name is not supported"
             return None, Reason(ReasonCode.NODE_NAME_UNSUPPORTED, message)
@@ -276,7 +308,7 @@ class _PlacementForecast:
             with_bans = dataclasses.replace(scenario, banned=frozenset(failures))
             return not self._would_all_run(resources, with_bans, node)
 
-        # Each failure is a (resource, node) pair. Failures on the target node sort first.
+        # Each failure is a (resource, node) pair. Failures on `node` sort first.
         failures = sorted(
             find_failed_starts(self._status), key=lambda pair: (pair[1] != node, pair)
         )
@@ -287,6 +319,7 @@ class _PlacementForecast:
         return _explain_failed_start(self._status, *cause)
 
     def _would_all_run(self, resources: Iterable[str], scenario: Scenario, node: str) -> bool:
+        """Return True if all the resources would run on `node` at the end of the scenario."""
         result = self._simulation.run(scenario)
         return all(node in result.running[name] for name in resources)
 
@@ -317,6 +350,7 @@ class FencingForecast:
             (name, node) for name, node in find_failed_starts(status) if name in result.devices
         )
         if can_fence and targets and failures:
+            # A simulated retry always succeeds. Check again with these failures made permanent.
             with_bans = self._simulation.run(dataclasses.replace(scenario, banned=failures))
             can_still_fence, _ = self._check_targets(targets, with_bans)
             if not can_still_fence:
@@ -325,6 +359,7 @@ class FencingForecast:
 
     def _check_targets(self, targets: Iterable[str], result: SimulationResult) -> FenceResult:
         """Return the worst result of all targets. A failure is worse than an unknown result."""
+        # Map each fencing device to the surviving nodes on which it would run.
         devices = {name: nodes - result.fenced for name, nodes in result.devices.items()}
         results = [self._check_target(target, devices) for target in sorted(targets)]
         for worst in (False, None):
@@ -335,8 +370,11 @@ class FencingForecast:
 
     def _check_target(self, target: str, devices: Mapping[str, frozenset[str]]) -> FenceResult:
         """Predict whether one node could be fenced. `devices` lists where each device would run."""
+        # A device counts only if it would run on a node other than the one to be fenced.
         running = {name: nodes - {target} for name, nodes in devices.items() if nodes - {target}}
+        # The devices that this node's fencer lists for the target, or None if the query failed.
         local_devices = self._query_fencer(target) if running else frozenset()
+        # By device, whether it can fence the target. None means unknown.
         can_fence: dict[str, bool | None] = {}
         for name, nodes in sorted(running.items())[:_MAX_FENCING_DEVICES]:
             if local_devices and name in local_devices:
@@ -366,7 +404,11 @@ class FencingForecast:
         return False, Reason(ReasonCode.NO_FENCING, message)
 
     def _has_enough_devices(self, target: str, usable: set[str]) -> bool:
-        """Return True if all devices of one fencing level are usable, or any without a topology."""
+        """Return True if the `usable` fencing devices are enough to fence the node `target`.
+
+        If the node has fencing levels, all devices of one level must be usable. Otherwise, one
+        usable device is enough.
+        """
         levels: dict[str, set[str]] = {}
         for level in self._find_fencing_levels(target):
             devices = _LIST_SEPARATOR.split(level.get("devices", "").strip())
@@ -392,7 +434,10 @@ class FencingForecast:
         ]
 
     def _query_fencer(self, target: str) -> frozenset[str] | None:
-        """Return the local fencer's devices for a node, or None with `_fencer_error` set."""
+        """Ask the local fencer which devices can fence a node. Results are cached.
+
+        Return None if the fencer cannot be queried. `_fencer_error` then has the error message.
+        """
         # After one failure, skip further queries to avoid waiting for another timeout.
         if target not in self._devices_by_target and not self._fencer_error:
             query = "--list", target, f"--timeout={_FENCER_TIMEOUT_SECONDS}", "--output-as=xml"
@@ -408,8 +453,12 @@ class FencingForecast:
         return self._devices_by_target.get(target)
 
     def _is_configured_for(self, device: str, target: str) -> bool | None:
-        """Return whether a device's parameters cover a node, or None if its targets are dynamic."""
+        """Return whether a fencing device's parameters allow it to fence the node `target`.
+
+        Return None if there is no static host list, so that only the device itself can tell.
+        """
         host_check = self._cib.get_parameter(device, "pcmk_host_check")
+        # With `none`, Pacemaker assumes that the device can fence every node.
         if host_check == "none":
             return True
         hosts = _LIST_SEPARATOR.split(self._cib.get_parameter(device, "pcmk_host_list"))
@@ -434,6 +483,7 @@ class FencingForecast:
 
 
 def _matches_target_pattern(pattern: str, node: str) -> bool:
+    """Return True if a fencing level's `target-pattern` ("" if it has none) selects a node."""
     try:
         return bool(pattern) and re.search(pattern, node) is not None
     except re.error:
@@ -471,6 +521,7 @@ def _find_colocated(names: Collection[str], stack: ET.Element) -> frozenset[str]
 
 
 def _explain_failed_start(status: ET.Element, name: str, node: str) -> Reason:
+    """Return a reason stating that Pacemaker is retrying a failed start or promotion on a node."""
     histories = status.iterfind(f"node_history/node[@name='{node}']/resource_history")
     counts = (entry.get("fail-count", "") for entry in histories if get_base_name(entry) == name)
     count_text = next((f" (fail count {count})" for count in counts if count), "")
