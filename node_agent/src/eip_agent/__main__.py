@@ -178,9 +178,10 @@ def _run_setup(arguments: argparse.Namespace) -> int:
 
     settings = load_settings(arguments.config, os.environ)
     exit_status = run_setup(settings, arguments)
+    # `leave` is None only if `--leave` was not given; `--leave` without a value yields "".
     is_removal = arguments.leave is not None or arguments.quorum_device == "off"
     if exit_status == os.EX_OK and not is_removal:
-        # The findings are informational. The exit status only shows whether setup succeeded.
+        # Run `eip-agent doctor` for information only. Its result does not affect the exit status.
         run_doctor(arguments.config, read_environment_credentials(), as_json=False, verbose=False)
     return exit_status
 
@@ -290,7 +291,9 @@ def _add_command(
         help=summary,
         description=description,
         epilog="examples:\n" + "\n".join(f"  {example}" for example in examples),
-        allow_abbrev=False,  # Otherwise, `setup --q --y` would rewrite corosync.conf.
+        # With abbreviations, `setup --q --y` would mean `setup --quorum-device --yes`, which
+        # rewrites corosync.conf without confirmation.
+        allow_abbrev=False,
         formatter_class=_HELP_FORMATTER,
     )
     parser.add_argument(

@@ -12,6 +12,8 @@ Terms:
     grant: The assignment of a floating IP to a node.
     term: A counter that increases with each grant of a floating IP.
     last_report: The number of a node's newest report, as a pair that sorts in sending order.
+    table_id: A random ID that changes if the cluster's DynamoDB item is recreated. Terms and status
+        versions then start over, so they are comparable only within one table ID.
 """
 
 from __future__ import annotations
@@ -68,7 +70,7 @@ _OUTAGE_POLL_SECONDS = 5.0
 _OUTAGE_RETRY_SECONDS = 15.0
 """The delay before a failed `unreachable_command` runs again."""
 _OUTAGE_STARTUP_SECONDS = 15.0
-"""How long after startup a report in the status does not yet count as the end of an outage."""
+"""For this long after startup, a report in the status may be old and cannot end an outage."""
 _OUTAGE_FLAG = "away", "arbiter"
 """The kind and name of the flag file that remembers an announced outage across agent restarts."""
 _URGENT_POLL_SECONDS = 0.1
@@ -89,10 +91,13 @@ class ArbiterClient(Protocol):
         """Send a report to the function URL, and return the status in the response, if any."""
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
-        """Read the cluster status. Return None if the arbiter does not know the cluster."""
+        """Read the cluster status. Return None if the arbiter does not know the cluster.
+
+        `consistent` requests a strongly consistent DynamoDB read.
+        """
 
     def close_ipv4_connections(self) -> None:
-        """Stop reusing the open IPv4 connections."""
+        """Stop reusing the open IPv4 connections, which break when the node's public IP changes."""
 
 
 class AwsArbiterClient:
@@ -106,6 +111,7 @@ class AwsArbiterClient:
         self, settings: Settings, credentials: CredentialProvider, clock: AwsClock
     ) -> None:
         self._settings = settings
+        # The second argument is the version of AWS's JSON protocol, or "" for plain JSON.
         self._events = ServiceClient("events", "1.1", settings, credentials, clock)
         self._function = ServiceClient("lambda", "", settings, credentials, clock)
         self._table = ServiceClient("dynamodb", "1.0", settings, credentials, clock)
@@ -119,11 +125,13 @@ class AwsArbiterClient:
             "Detail": json.dumps(report.to_detail(), separators=(",", ":")),
         }
         response = self._events.call("AWSEvents.PutEvents", {"Entries": [entry]})
+        # EventBridge responds with HTTP 200 even if it rejects the event.
         if response.get("FailedEntryCount"):
             try:
                 failed = response["Entries"][0]
                 code, message = failed["ErrorCode"], failed.get("ErrorMessage", "")
             except (LookupError, TypeError, AttributeError):
+                # The response does not give the reason in the documented format.
                 code, message = "?", ""
             cause = classify_aws_error(HTTPStatus.OK, str(code), str(message))
             kind = "throttled" if cause is ErrorCode.THROTTLED else "refused"
@@ -133,6 +141,7 @@ class AwsArbiterClient:
     def call_function(self, report: NodeReport) -> ClusterStatus | None:
         """Send a report to the function URL, and return the status in the response, if any."""
         try:
+            # The operation name is empty because a function URL has only one operation.
             return parse_status_response(self._function.call("", report.to_detail()))
         except AwsError as error:
             # A newer report arrived first via EventBridge. The function URL itself works.
@@ -141,7 +150,10 @@ class AwsArbiterClient:
             raise
 
     def get_status(self, *, consistent: bool) -> ClusterStatus | None:
-        """Read the cluster status. Return None if the arbiter does not know the cluster."""
+        """Read the cluster status. Return None if the arbiter does not know the cluster.
+
+        `consistent` requests a strongly consistent DynamoDB read.
+        """
         return parse_status_response(self._get_item(STATE_SORT_KEY, consistent=consistent))
 
     def get_problems(self) -> list[dict[str, Any]]:
@@ -151,8 +163,11 @@ class AwsArbiterClient:
         caused by another problem are omitted.
         """
         try:
+            # The findings are JSON in a DynamoDB string ("S"), and are absent before the first
+            # check.
             attribute = self._get_item(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
             alerts = json.loads(attribute["S"]).get("alerts", {}).values()
+            # An alert is open until the arbiter sets its `cleared_at_ms`.
             problems = (alert["problem"] for alert in alerts if not alert["cleared_at_ms"])
             fields = ("severity", "message", "details", "command")
             return [
@@ -164,6 +179,7 @@ class AwsArbiterClient:
             raise AwsError("http", "the list of problems cannot be read") from error
 
     def _get_item(self, sort_key: str, *, consistent: bool = True) -> dict[str, Any]:
+        """Read one of this cluster's DynamoDB items, and return the whole GetItem response."""
         key = {"pk": {"S": cluster_partition_key(self._settings.cluster_id)}, "sk": {"S": sort_key}}
         request = {"TableName": self._settings.table, "Key": key, "ConsistentRead": consistent}
         return self._table.call("DynamoDB_20120810.GetItem", request)
@@ -203,14 +219,19 @@ class StatusTracker:
     def apply_response(self, status: ClusterStatus, requested_at: float) -> None:
         """Store a status from the function URL, unless the store already has a newer status.
 
-        A slow response can arrive after a later read of the table, so the versions are compared.
+        A slow response can arrive after the agent has read a newer status from DynamoDB, so the
+        versions are compared. `requested_at` is the monotonic time at which the call began.
         """
         with self._store.changed:
             current, read_at = self._store.peek().arbiter.status, self._store.peek().arbiter.read_at
+            # Versions start over when the table ID changes, so they cannot be compared in that
+            # case.
             is_same_table = current is not None and current.table_id == status.table_id
             if current is None or not is_same_table or status.version > current.version:
+                # Never move the stored read time backward.
                 self.apply_status(status, max(requested_at, read_at))
             elif status.version == current.version and requested_at > read_at:
+                # The status is unchanged, but is now known to be current at a later time.
                 self.apply_status(status, requested_at)
 
     def apply_status(self, status: ClusterStatus | None, requested_at: float) -> None:
@@ -221,9 +242,14 @@ class StatusTracker:
     def _apply_status(
         self, snapshot: NodeState, status: ClusterStatus | None, requested_at: float
     ) -> None:
+        """Store the status, log changed assignments, and wake the threads that are affected.
+
+        `snapshot` is the node's state before this update. The caller must hold the store's lock.
+        """
         for address in () if status is None else status.addresses.values():
             old = snapshot.get_address(address.resource)
             if old is None or (old.holder, old.term) != (address.holder, address.term):
+                # Check instance metadata now, because the IP may have arrived or left.
                 self._store.metadata_wake.set()
                 holder = address.holder or "none"
                 logger.info(
@@ -241,11 +267,14 @@ class StatusTracker:
                 unregistered_since=self._track_unregistered_since(snapshot, status, requested_at),
             )
         )
+        # `failover_requests` holds the operators' requests to move an IP to this node.
         have_requests_changed = (
             self._store.peek().failover_requests.keys() != snapshot.failover_requests.keys()
         )
         if have_requests_changed:
-            self._store.cluster_wake.set()
+            self._store.cluster_wake.set()  # Poll Pacemaker now.
+        # The action thread runs failover requests. It also clears the Pacemaker failures that the
+        # agent caused (`pending_cleanups`), which the new status may now allow.
         if have_requests_changed or snapshot.pending_cleanups:
             self._store.action_wake.set()
         self._refresh_grants()
@@ -277,8 +306,9 @@ class StatusTracker:
     def _refresh_grants(self) -> None:
         """Record the current grant for each started resource whose floating IP this node holds.
 
-        The grant can change while a resource runs. The table ID is recorded with the term, because
-        terms start over if the table is recreated.
+        The grant is stored in `last_actions`, the record of each resource's last start or stop.
+        That record needs updating because the arbiter can grant the IP again while the resource
+        runs.
         """
         snapshot = self._store.snapshot()
         for resource, action in snapshot.last_actions.items():
@@ -290,17 +320,22 @@ class StatusTracker:
             ):
                 continue
             table_id = snapshot.arbiter.status.table_id
-            last_report = snapshot.own_node.last_report or (0, 0)
-            # Reads are eventually consistent, so ignore a status from before the resource started.
+            last_report = snapshot.own_node.last_report or (0, 0)  # (0, 0) means no report.
+            # DynamoDB reads are eventually consistent, so a status can predate the start. Require
+            # that the arbiter has seen the first report about the start, whose number is
+            # `action.claim`.
             is_status_after_start = (
                 action.state == "started"
                 and snapshot.arbiter.read_at > action.recorded_at
                 and last_report >= action.claim
             )
+            # The move of an Elastic IP has finished (`SETTLED`), but the record lacks that IP.
             has_ip_arrived = (
                 address.phase == SETTLED and not action.public_ip and address.elastic_ip
             )
             is_new_grant = (action.term, action.table_id) != (address.term, table_id)
+            # `unconfirmed` means that the start was allowed because instance metadata showed the
+            # IP, and that no status has shown the grant until now.
             if is_status_after_start and (action.unconfirmed or has_ip_arrived or is_new_grant):
                 updated = dataclasses.replace(
                     action,
@@ -316,7 +351,11 @@ class StatusTracker:
 def _compute_report_seen_at(
     previous: ArbiterView, status: ClusterStatus | None, requested_at: float
 ) -> dict[str, float]:
-    """Return, by instance ID, when the status last showed a new report from each node."""
+    """Return, by instance ID, when the status last showed a new report from each node.
+
+    `previous` is the result of the previous read. `requested_at` is the monotonic time at which the
+    read of `status` began.
+    """
     if status is None:
         return {}
     old_status = previous.status
@@ -325,9 +364,11 @@ def _compute_report_seen_at(
     for instance_id, node in status.nodes.items():
         if not node.last_report:
             continue
+        # For a node without an earlier report, (0, 0) makes any report count as new.
         old_report = old_nodes.get(instance_id, UNKNOWN_NODE).last_report or (0, 0)
         if node.is_late:
-            # The report was delayed, for example by an outage, so its sender may have died since.
+            # The report was delayed, for example by an outage. It does not prove that its sender is
+            # still alive, so keep the previous time.
             seen_at[instance_id] = previous.report_seen_at.get(instance_id, NEVER)
         elif node.last_report > old_report:
             seen_at[instance_id] = requested_at
@@ -338,7 +379,7 @@ def _compute_report_seen_at(
 
 
 class StatusPoller:
-    """Polls the arbiter's table, and passes the cluster's status to a `StatusTracker`."""
+    """Polls the arbiter's DynamoDB table, and passes the cluster's status to a `StatusTracker`."""
 
     def __init__(
         self, store: StateStore, settings: Settings, arbiter: ArbiterClient, tracker: StatusTracker
@@ -364,6 +405,7 @@ class StatusPoller:
         # Poll faster during an operator's failover request, so that its Pacemaker constraint is
         # removed soon after the request ends.
         requests = self._store.peek().failover_requests
+        # Also poll faster whenever this node is sending reports faster than normal.
         is_steady = (
             not requests and self._store.report_interval_seconds >= self._settings.report_seconds
         )
@@ -418,8 +460,10 @@ class StatusCache:
     def __init__(
         self, store: StateStore, settings: Settings, now_ms: Callable[[], int], files: Files
     ) -> None:
+        """Create the cache. `now_ms` returns the current time in milliseconds since the epoch."""
         self._store, self._settings, self._now_ms = store, settings, now_ms
         self._files, self._path = files, get_cache_path(settings.state_dir)
+        # The addresses and nodes in the last written status, and when that status was read.
         self._written_content: object = None
         self._written_read_at = NEVER
 
@@ -432,8 +476,10 @@ class StatusCache:
     def step(self) -> float:
         """Update the cache file if needed, and return the seconds until the next check."""
         snapshot = self._store.snapshot()
+        # A status whose `read_at` is `NEVER` came from the cache file, so it needs no saving.
         if snapshot.arbiter.status is None or snapshot.arbiter.read_at == NEVER:
             return _CACHE_POLL_SECONDS
+        # Compare only the fields that a manual failover needs. Others change with every report.
         nodes = {
             instance_id: (node.name, node.interface_id, node.private_ips)
             for instance_id, node in snapshot.arbiter.status.nodes.items()
@@ -448,8 +494,9 @@ class StatusCache:
             "cluster_id": self._settings.cluster_id,
             "region": self._settings.region,
             "instance_id": snapshot.instance_id,
+            # Convert the monotonic read time to Unix time.
             "read_at": int(self._now_ms() / 1000 - (snapshot.now - snapshot.arbiter.read_at)),
-            "item": snapshot.arbiter.status.item,
+            "item": snapshot.arbiter.status.item,  # The unparsed DynamoDB item.
         }
         try:
             self._files.write_json(self._path, document)
@@ -470,17 +517,20 @@ class OutageHook:
     def __init__(self, store: StateStore, settings: Settings) -> None:
         self._store, self._settings = store, settings
         self._started_at = store.system.monotonic()
+        # True if the command has reported an outage but not yet its end, even before a restart.
         self._is_outage_announced = store.runtime_files.has_flag(*_OUTAGE_FLAG)
         self._threshold_seconds = max(OUTAGE_THRESHOLD_SECONDS, 3 * settings.report_seconds)
 
     def step(self) -> float:
         """Run the command if an outage began or ended; return the seconds until the next check."""
         snapshot, cluster = self._store.snapshot(), self._settings.cluster_id
+        # When the arbiter's status last showed a new report from this node.
         report_seen_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
         is_unreachable = (
             snapshot.now - max(report_seen_at, self._started_at) >= self._threshold_seconds
         )
-        # The first read after startup treats any stored report as new, however old it is.
+        # The first read after startup treats any stored report as new, however old it is. Only a
+        # report that is seen after the startup period therefore proves a recovery.
         has_recovered = (
             not is_unreachable and report_seen_at > self._started_at + _OUTAGE_STARTUP_SECONDS
         )

@@ -133,7 +133,7 @@ def run(settings: Settings) -> int:
 
 
 class Server(Protocol):
-    """The agent's Unix socket."""
+    """The Unix socket server that the OCF resource agent and `eip-agent status` connect to."""
 
     def start(self) -> None:
         """Start serving requests."""
@@ -146,7 +146,7 @@ class Environment:
     Attributes:
         system: Clocks, threads and commands.
         files: The files in the runtime and state directories.
-        listen: Opens the Unix socket for a request handler.
+        listen: Creates the Unix socket server, given the function that handles its requests.
         metadata: The instance metadata service.
         credentials: Fixed credentials, or None to use the instance's role.
         connect: Creates the client for the arbiter.
@@ -181,6 +181,7 @@ class Agent:
     """The daemon's components and their life cycle."""
 
     def __init__(self, settings: Settings, identity: Identity, environment: Environment) -> None:
+        """Create and connect the components. This may call IMDS and AWS, but starts no thread."""
         self._settings = settings = _with_default_region(settings, identity)
         self._system = system = environment.system
         files, metadata = environment.files, environment.metadata
@@ -197,6 +198,7 @@ class Agent:
         except AwsError as error:
             logger.warning("AWS credentials are not available yet", reason=error)
         self._arbiter = arbiter = environment.connect(settings, credentials, self._clock)
+        # The incarnation identifies this run of the agent in its reports.
         incarnation = _choose_incarnation(self._clock, metadata, arbiter)
 
         runtime_files = RuntimeFiles(run_dir, files)
@@ -219,6 +221,7 @@ class Agent:
         self._status_tracker = StatusTracker(store, settings)
         self._status_poller = StatusPoller(store, settings, arbiter, self._status_tracker)
         self._imds_poller = ImdsPoller(store, settings, metadata, arbiter)
+        # The source polls Pacemaker for the state of the cluster, and runs Pacemaker commands.
         self._source: RoleSource = PacemakerSource(
             store, settings, environment.pacemaker, reporter=self._reporter, clock=self._clock
         )
@@ -237,7 +240,11 @@ class Agent:
         self._exporter = _build_exporter(store, settings, self._clock)
 
     def _build_publisher(self, identity: Identity) -> Publisher:
-        """Return the publisher for EventBridge, backed by one for the function URL if it is set."""
+        """Return the publisher that sends reports via EventBridge.
+
+        If the arbiter's Lambda function URL is configured, a second publisher sends reports to that
+        URL. It is available as the `alternate` attribute of the returned publisher.
+        """
         url_publisher = None
         if self._settings.function_url:
             url_publisher = Publisher(
@@ -262,6 +269,7 @@ class Agent:
         self._server.start()
         if self._exporter:
             self._exporter.start()
+        # A task without a wake event gets this one, and therefore always waits its full interval.
         never_set = self._system.new_event()
         for task in self._list_tasks():
             self._system.start_thread(partial(_run_task, task.step, task.wake or never_set))
@@ -291,8 +299,9 @@ class Agent:
         with self._store.changed:
             due_in_seconds = self._reporter.tick()
             snapshot = self._store.peek()
-            # If Pacemaker keeps showing a started resource as stopped, the reported state changes
-            # after a timeout. No notification announces that change, so poll for it.
+            # `shown_stopped_since` lists the resources that were started here but that Pacemaker
+            # shows as stopped. If that mismatch outlasts a timeout, the state to report changes. No
+            # thread notifies this loop when the timeout expires, so wake up more often.
             max_wait_seconds = (
                 _MISMATCH_WAIT_SECONDS
                 if snapshot.history.shown_stopped_since
@@ -307,10 +316,10 @@ class Agent:
             self._exporter.stop()
 
     def _refresh_credentials(self) -> float:
-        """Renew the role's credentials if they are missing or expire soon.
+        """Renew the IAM role's credentials if needed; return the seconds until the next check.
 
-        This step has its own thread: a credentials endpoint that fails or hangs must not delay
-        the IMDS poll, which is the only evidence that a node has while it cannot call AWS.
+        This step has its own thread, so that a slow credentials endpoint cannot delay the IMDS
+        poll. While a node cannot call AWS, only that poll shows whether it has its Elastic IP.
         """
         try:
             self._credentials.refresh()
@@ -329,6 +338,7 @@ class Agent:
 
 
 def _build_event_source(identity: Identity) -> str:
+    """Return the EventBridge `source` value that identifies this instance as the sender."""
     return build_event_source(
         identity.partition, identity.region, identity.account, identity.instance_id
     )
@@ -398,8 +408,8 @@ class _Watchdog:
     """Sends keep-alive pings to systemd's watchdog while the main thread makes progress."""
 
     def __init__(self, stopping: threading.Event) -> None:
-        self._stopping = stopping
-        self._is_enabled = "WATCHDOG_USEC" in os.environ
+        self._stopping = stopping  # Set by SIGTERM or SIGINT.
+        self._is_enabled = "WATCHDOG_USEC" in os.environ  # systemd sets this for `WatchdogSec`.
         self._pinged_at = time.monotonic()
 
     def ping(self) -> None:
@@ -426,6 +436,7 @@ class _Watchdog:
             if self._stopping.is_set():
                 _notify_systemd("STOPPING=1")
                 raise SystemExit(0)
+        # A result exists, because an exception in `step` would have ended the whole process.
         return results[0]
 
 
@@ -454,5 +465,6 @@ def _notify_systemd(state: str) -> None:
     if not path:
         return
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
+        # A leading "@" denotes a Linux abstract socket, whose address starts with a null byte.
         connection.connect("\0" + path[1:] if path.startswith("@") else path)
         connection.sendall(state.encode())

@@ -7,7 +7,7 @@ interval has passed. Every report takes these steps:
     3. The publisher's thread sends it to AWS, so the main loop never waits for the network.
 
 There are two transports, each with its own `Publisher`. EventBridge is the default. The arbiter's
-optional Lambda function URL carries urgent reports. It also carries every other heartbeat, so that
+optional Lambda function URL carries urgent reports. It also carries half of the heartbeats, so that
 a broken transport is noticed before a failover needs it. Each transport is the fallback for the
 other, and the arbiter ignores duplicates.
 
@@ -15,7 +15,8 @@ Terms:
     report number: The pair `(incarnation, seq)`, which orders a node's reports. The incarnation is
         the agent's start time in Unix seconds by AWS's clock, and `seq` counts from 0.
     holder: The node to which the arbiter has assigned a floating IP.
-    claim: This node's request for the floating IP of a resource that it starts or runs.
+    claim: This node's request for the floating IP of a resource that it starts or runs. The claim
+        is pending while the node waits for the IP.
     suspect: A peer with which this node has lost contact.
 """
 
@@ -57,7 +58,10 @@ _URGENT_HEAD_START_SECONDS = 0.15
 A duplicate causes extra Lambda invocations and write conflicts just when the IP needs to move.
 """
 _HEARTBEAT_HEAD_START_SECONDS = 1.5
-"""The head start for a heartbeat. It is limited because a call can last as long as an IP move."""
+"""How long the function URL has to deliver a heartbeat before EventBridge sends it too.
+
+The wait is limited because the arbiter may move an IP before it responds to the call.
+"""
 _SHUTDOWN_TIMEOUT_SECONDS = 1.0
 """How long the agent waits for its final report to be sent."""
 
@@ -67,8 +71,8 @@ class Reporter:
 
     Attributes:
         last_report: The last report that was passed to the publisher.
-        conflicting_report: Normally empty. If the arbiter had a newer report for this node than
-            this agent had sent, the number of that report as "incarnation.seq".
+        conflicting_report: Normally empty. If the arbiter has stored a higher report number for
+            this node than this agent has used, this is that number, as "incarnation.seq".
     """
 
     def __init__(
@@ -81,13 +85,25 @@ class Reporter:
         publisher: Publisher,
         get_request_progress: Callable[[], RequestProgress | None],
     ) -> None:
+        """Create a reporter. Nothing is sent until `tick` is called.
+
+        Args:
+            store: The node's state. Its lock, `store.changed`, also guards this object.
+            settings: The resources to report on, and the report intervals.
+            identity: The EC2 instance's identity, which provides the Availability Zone.
+            incarnation: The agent's start time, which is the first part of each report number.
+            publisher: Sends the reports in the background.
+            get_request_progress: Returns the progress of an operator's request to fail over to this
+                node, or None if there is no request.
+        """
         self._store, self._settings = store, settings
         self._system = store.system
         self._identity, self._incarnation = identity, incarnation
         self._publisher, self._get_request_progress = publisher, get_request_progress
         self._next_seq = 0
-        self._sent_at = NEVER
-        # For each key of `_track_age_ms`: the current value, and when it was first seen.
+        self._sent_at = NEVER  # The monotonic time at which the publisher got `last_report`.
+        # Maps a key, such as "quorum", to its current value and the monotonic time at which that
+        # value was first seen. Reports use these times to state how long a condition has lasted.
         self._tracked_values: dict[str, tuple[str, float]] = {}
         self.last_report: NodeReport | None = None
         self.conflicting_report = ""
@@ -166,12 +182,16 @@ class Reporter:
         agent after a clock error, a quick restart, or a report from another process.
         """
         tombstones = snapshot.arbiter.status.tombstones if snapshot.arbiter.status else {}
+        # `own_node` is the arbiter's record of this node. (0, 0) means that no number is stored.
         stored = snapshot.own_node.last_report or tombstones.get(snapshot.instance_id, (0, 0))
         stored_incarnation, stored_seq = stored
+        # Keep the incarnation if the next number is already high enough, or if a higher incarnation
+        # would exceed the maximum that a report allows.
         if stored < (self._incarnation, self._next_seq) or stored_incarnation >= MAX_COUNTER:
             return False
-        # An agent that restarts within a second finds the last report of its previous run before
-        # it has sent anything. That case is expected, and needs no warning.
+        # After a restart within one second, the previous run's number can be slightly ahead, which
+        # is harmless. Warn only if this run has already sent a report, or if the stored incarnation
+        # is more than 1 ahead.
         if self._next_seq or stored_incarnation > self._incarnation + 1:
             self.conflicting_report = f"{stored_incarnation}.{stored_seq}"
             logger.warning(
@@ -192,6 +212,11 @@ class Reporter:
         return self._sent_at + interval_seconds
 
     def _send(self, report: NodeReport, *, urgent: bool, repeated: bool = False) -> None:
+        """Pass a report to the publisher, advance the sequence number, and log the report.
+
+        `urgent` means that a failover may depend on the report. `repeated` means that nothing has
+        changed since the last report. The publisher uses both to choose the transport.
+        """
         self._next_seq += 1
         self.last_report, self._sent_at = report, self._system.monotonic()
         self._store.report_interval_seconds = report.next_report_within_ms / 1000
@@ -217,9 +242,11 @@ class Reporter:
             name: ownership.get_resource_state(snapshot, name) for name in self._settings.resources
         }
         suspects = ownership.find_lost_peers(snapshot)
+        # Track every configured node, so that its age restarts when contact is lost or restored.
         for name in snapshot.membership.node_ids:
             self._track_age_ms(f"peer {name}", "lost" if name in suspects else "seen", snapshot.now)
         pacemaker_age_ms = self._track_age_ms("pacemaker", snapshot.pacemaker.state, snapshot.now)
+        # The ages of quorum and health are tracked only for `get_state_ages_seconds`.
         self._track_age_ms("quorum", str(snapshot.membership.quorate), snapshot.now)
         self._track_age_ms(
             "health", ",".join(report_rules.list_health_failures(snapshot)), snapshot.now
@@ -238,7 +265,7 @@ class Reporter:
             seq=self._next_seq,
             observed_at_ms=int(self._system.time() * 1000),
             next_report_within_ms=int(interval_seconds * 1000),
-            cause="heartbeat",
+            cause="heartbeat",  # A placeholder; the actual cause is determined below.
             pacemaker=PacemakerStatus(
                 state=snapshot.pacemaker.state,
                 dc=snapshot.membership.dc,
@@ -260,7 +287,9 @@ class Reporter:
             request=self._get_request_progress(),
             peers=tuple(sorted(snapshot.history.peer_instance_ids)),
             corosync_cluster=snapshot.readiness.cluster_name,
+            # The resources whose IP is moved by another resource agent, such as `awseip`.
             followed=snapshot.resources.externally_managed,
+            # This node's request for the arbiter's vote, if the arbiter is the quorum device.
             ballot=report_rules.get_current_ballot(snapshot),
         )
         return dataclasses.replace(
@@ -270,18 +299,27 @@ class Reporter:
     def _build_resource_state(
         self, snapshot: NodeState, name: str, state: str, pacemaker_age_ms: int
     ) -> ResourceState:
-        """Build a resource's report entry. Its `claim` is the `seq` at which the claim began."""
+        """Build the report's entry for the resource `name`.
+
+        The entry's `claim` tells the arbiter which start attempt to reply to. It is the `seq` of
+        the first report about that attempt, or None if no attempt needs a reply. `pacemaker_age_ms`
+        is the time since this node's Pacemaker state last changed.
+        """
         action, claim = snapshot.last_actions.get(name), None
+        # A pending cleanup means that the agent made an action fail, for example a refused start.
+        # The claim stays in the report, so that the arbiter can reply when a start would succeed.
         if name in snapshot.pending_cleanups or (action and action.state == "starting"):
-            claim = 0  # A claim from an earlier incarnation counts from this one's first report.
+            # If the attempt began before the current incarnation, the first report about it is 0.
+            claim = 0
             if action:
-                incarnation, seq = action.claim
+                incarnation, seq = action.claim  # The number of the attempt's first report.
                 if incarnation == self._incarnation:
                     claim = seq
         for_ms = self._track_resource_age_ms(snapshot, name, state, pacemaker_age_ms)
         entry = ResourceState(
             state, for_ms, claim=claim, group=report_rules.find_shared_group(snapshot, name)
         )
+        # Add the Pacemaker scheduler's prediction of where the resource could run.
         return report_rules.with_placement(snapshot, name, entry)
 
     def _track_claim_age_seconds(
@@ -295,6 +333,7 @@ class Reporter:
         durations = []
         for name in self._settings.resources:
             address = snapshot.get_address(name)
+            # This text is only compared with its previous value: any change restarts the age.
             situation = f"{address and address.holder} without {','.join(sorted(suspects))}"
             age_ms = self._track_age_ms(
                 f"claim {name}", situation if name in pending_claims else "none", snapshot.now
@@ -308,9 +347,10 @@ class Reporter:
     ) -> int:
         """Return how long a resource has been in its current state.
 
-        If Pacemaker cannot be polled, the arbiter trusts the state "starting" only up to a certain
-        age. The age therefore restarts when Pacemaker's state becomes unknown. Otherwise, a start
-        that has waited for a long time would lose that trust immediately.
+        While Pacemaker cannot be polled, its state is "unknown", and `pacemaker_age_ms` is how long
+        that has lasted. The arbiter then trusts a resource's "starting" state only up to a certain
+        age. The age is therefore capped at `pacemaker_age_ms`. Otherwise, the arbiter would
+        immediately distrust a start that had already waited for a long time.
         """
         age_ms = self._track_age_ms(f"resource {name}", state, snapshot.now)
         is_unverified_start = state == "starting" and snapshot.pacemaker.state == "unknown"
@@ -334,7 +374,8 @@ class Publisher:
     Attributes:
         alternate: The publisher for the other transport, if any. The two publishers pass each other
             the reports that they fail to send.
-        sent_count: The number of reports that AWS has accepted via either transport.
+        sent_count: The number of reports that AWS has accepted via either transport. Only the
+            EventBridge publisher maintains this attribute and `last_sent`.
         last_sent: The newest report that AWS has accepted, and the monotonic time of acceptance.
     """
 
@@ -345,20 +386,30 @@ class Publisher:
         alternate: Publisher | None = None,
         system: System = REAL_SYSTEM,
     ) -> None:
+        """Create a publisher. Nothing is sent until `start` is called.
+
+        Args:
+            send: Sends one report via this transport, and raises `AwsError` on failure.
+            call_status: Records whether the calls to `send` succeed.
+            alternate: The other transport's publisher, which gets this publisher as its alternate.
+            system: Provides the clock, the lock and the thread.
+        """
         self._system = system
         self._send, self._call_status, self.alternate = send, call_status, alternate
         if alternate is not None:
             alternate.alternate = self
         self._changed = system.new_condition()
         self._queued: NodeReport | None = None
-        self._newest_number = (0, -1)  # Lower than the number of any real report.
+        # The highest report number queued so far. The initial value is below any real number.
+        self._newest_number = (0, -1)
         # The queued report waits until this monotonic time, while the alternate publisher tries to
         # send it. The value is 0 if the report does not have to wait.
         self._deferred_until = 0.0
+        # Both publishers record their sent reports in this object, so that each counts once.
         self._on_sent: Callable[[NodeReport], None] = self._record_sent
         if alternate is not None:
             alternate._on_sent = self._record_sent  # noqa: SLF001 - same class; shares the counters
-        self._sent_seq = -1
+        self._sent_seq = -1  # The `seq` of the report in `last_sent`, or -1 if there is none.
         self.sent_count = 0
         self.last_sent: tuple[NodeReport, float] | None = None
 
@@ -375,16 +426,20 @@ class Publisher:
         delay_seconds = 0.0
         if use_alternate and self.alternate is not None and self.alternate.is_healthy:
             delay_seconds = _URGENT_HEAD_START_SECONDS if urgent else _HEARTBEAT_HEAD_START_SECONDS
+        # Always queue the report here too. If the alternate sends the report during the delay, this
+        # publisher drops its copy.
         self._enqueue(report, delay_seconds)
         if use_alternate:
             self.offer_to_alternate(report)
 
     def _enqueue(self, report: NodeReport, delay_seconds: float = 0.0) -> None:
+        """Queue a report, to be sent after at most `delay_seconds`."""
         with self._changed:
             until = self._system.monotonic() + delay_seconds if delay_seconds else 0.0
             # Replacing a queued report never extends the delay.
             self._deferred_until = min(until, self._deferred_until) if self._queued else until
-            # A report that the alternate failed to send can arrive here after a newer report.
+            # Ignore a duplicate or outdated report. The alternate passes on each report that it
+            # fails to send, and this publisher may have queued a newer report by then.
             if _get_report_number(report) > self._newest_number:
                 self._queued, self._newest_number = report, _get_report_number(report)
             self._changed.notify_all()
@@ -404,15 +459,15 @@ class Publisher:
         return not self._call_status.error and self._call_status.succeeded_at > NEVER
 
     def offer_to_alternate(self, report: NodeReport) -> None:
-        """Queue a report on the other transport, unless it already got this or a newer report."""
+        """Pass a report to the alternate publisher, which ignores duplicates and older reports."""
         if self.alternate is not None:
             self.alternate._enqueue(report)  # noqa: SLF001 - same class
 
     def wait_sent(self, seq: int, timeout_seconds: float) -> bool:
         """Wait until report `seq` or a later report has been sent. Return False on timeout.
 
-        This cancels the function URL's head start, because EventBridge acknowledges a report sooner
-        than the function URL responds.
+        If the queued report is being delayed so that the function URL can send it first, the delay
+        ends now. EventBridge acknowledges a report sooner than the function URL responds.
         """
         with self._changed:
             self._deferred_until = 0.0
@@ -424,6 +479,7 @@ class Publisher:
         self._system.start_thread(self._run)
 
     def _run(self) -> None:
+        """Send each queued report after its delay, unless the alternate has sent it by then."""
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._queued is not None)

@@ -36,9 +36,10 @@ _PRIORITIES = {
     logging.ERROR: 3,
     logging.CRITICAL: 2,
 }
+# Matches a space, a double quote, a backslash, or any character that is not printable ASCII.
 _NEEDS_QUOTES = re.compile(r'[^!-~]|["\\]')
-# journald splits lines at 48 KiB (`LineMax` in journald.conf(5)). An escaped character takes up to
-# 12 bytes.
+# The limit for one value, in characters. An escaped character takes up to 12 bytes, so a value
+# stays below the 48 KiB at which journald splits a line (`LineMax` in journald.conf(5)).
 _MAX_VALUE_LENGTH = 2000
 _FAILURE_LOG_INTERVAL_SECONDS = 300.0
 
@@ -153,6 +154,7 @@ class CallStatus:
         self.code, self.error = "", ""
         self.failing_since, self.succeeded_at = 0.0, float("-inf")
         self.on_failure: Callable[[], None] = lambda: None
+        # The error code and the time of the last failure that was logged.
         self._logged_code, self._logged_at = "", float("-inf")
 
     @property
@@ -167,7 +169,7 @@ class CallStatus:
         every five minutes, because codes can alternate throughout a long outage.
         """
         now = self._clock()
-        is_first = not self.code
+        is_first = not self.code  # The code is empty unless the previous call failed.
         if is_first:
             self.failing_since = now
         is_due = now - self._logged_at >= _FAILURE_LOG_INTERVAL_SECONDS

@@ -104,7 +104,8 @@ def collect_calls(
 ) -> Iterator[Sample]:
     """Yield the last result and the last success time of each call that has been attempted.
 
-    `now` is the monotonic time in seconds, and `unix_time` is the same moment as a Unix timestamp.
+    `calls` maps the name of each recurring call, such as "dynamodb", to its status. `now` is the
+    monotonic time in seconds, and `unix_time` is the same moment as a Unix timestamp.
     """
     for name, call in calls.items():
         succeeded_at, labels = call.succeeded_at, {"call": name}
@@ -117,6 +118,7 @@ def collect_calls(
 def collect_cluster(snapshot: NodeState) -> Iterator[Sample]:
     """Yield the state of this node and its peers, as reported by Pacemaker and Corosync."""
     yield from _collect_enum("pacemaker_state", {}, snapshot.pacemaker.state, PACEMAKER_STATES)
+    # The other values are reliable only if this node is online, in standby or in maintenance.
     if snapshot.pacemaker.state not in ownership.SETTLED_STATES:
         return
     lost = ownership.find_lost_peers(snapshot)
@@ -133,11 +135,13 @@ def collect_cluster(snapshot: NodeState) -> Iterator[Sample]:
 def collect_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator[Sample]:
     """Yield the state, failover readiness and address metrics of each resource."""
     states = {name: ownership.get_resource_state(snapshot, name) for name in resources}
+    # The resources that start or run here and still wait for their floating IP.
     pending = report.list_pending_claims(snapshot, states)
     for name, state in states.items():
         labels = {"resource": name}
         yield from _collect_enum("resource_state", labels, state, RESOURCE_STATES)
         yield "address_pending", labels, None if state == "unknown" else name in pending
+        # Get the Pacemaker scheduler's predictions. The 0 is the state's age, which is unused here.
         placement = report.with_placement(snapshot, name, ResourceState(state, 0))
         yield "resource_could_run", labels, placement.could_run
         next_node = placement.next_node
@@ -153,7 +157,7 @@ def collect_registration(snapshot: NodeState) -> Iterator[Sample]:
     just started.
     """
     if _has_current_status(snapshot):
-        since = snapshot.arbiter.unregistered_since
+        since = snapshot.arbiter.unregistered_since  # None if the instance is registered.
         unregistered_seconds = 0.0 if since is None else snapshot.now - since
         yield "registered", {}, unregistered_seconds < REGISTRATION_GRACE_SECONDS
 
@@ -165,8 +169,11 @@ def _collect_address(snapshot: NodeState, resource: str) -> Iterator[Sample]:
         return
     labels = {"resource": resource, "address": address.ip}
     if _has_current_status(snapshot):
+        # `holder` is the instance to which the arbiter has assigned the address, and `term`
+        # increases with each assignment.
         yield "address_held", labels, address.holder == snapshot.instance_id
         yield "address_term", {"resource": resource}, address.term
+    # `public_ips` is None if IMDS could not be read. IMDS lists Elastic IPs, but not overlay IPs.
     if snapshot.imds.public_ips is not None and address.elastic_ip:
         yield "address_associated", labels, address.ip in snapshot.imds.public_ips
 
@@ -184,6 +191,7 @@ def _collect_enum(
 ) -> Iterator[Sample]:
     """Yield 1 for the current state and 0 for the others, or nothing if the state is unknown."""
     for candidate in all_states:
+        # "unknown" is one of `all_states`, but never gets a sample of its own.
         if "unknown" not in (state, candidate):
             yield metric, {**labels, "state": candidate}, candidate == state
 
@@ -208,13 +216,14 @@ def serve(port: int, render: Callable[[], bytes]) -> None:
             with contextlib.suppress(OSError), server.accept()[0] as connection:
                 reader = HttpHeadReader(connection, REQUEST_TIMEOUT_SECONDS, MAX_REQUEST_BYTES)
                 request_line = reader.read_line()
-                reader.skip_head()
+                reader.skip_head()  # Discard the request's headers.
                 connection.settimeout(REQUEST_TIMEOUT_SECONDS)
                 connection.sendall(_build_response(request_line, render))
             time.sleep(_PAUSE_SECONDS)
 
 
 def _build_response(request_line: str, render: Callable[[], bytes]) -> bytes:
+    # The empty strings stand in for the missing parts of a malformed request line.
     method, target, *_ = [*request_line.split(), "", ""]
     if method == "GET" and target.partition("?")[0] == "/metrics":
         status, body = "200 OK", render()
@@ -243,8 +252,9 @@ class Exporter:
     def start(self) -> None:
         """Start a thread for each configured output."""
         snapshot = self._store.peek()
-        # Until Pacemaker responds after a boot, use the node name in the arbiter's status. The
-        # configured name may differ, and Prometheus would see a second node that soon disappears.
+        # Until Pacemaker provides the node name after a boot, use the name that the arbiter has
+        # stored. The configured name may differ from Pacemaker's, and using it as a label would
+        # briefly create a second node in Prometheus.
         if snapshot.arbiter.status is not None and not snapshot.pacemaker.node_name:
             self._node_name = snapshot.own_node.name or snapshot.node_name
         if self._path:
@@ -288,6 +298,7 @@ class Exporter:
             "credentials": store.credential_refreshes,
         }
         info_labels = {"instance_id": snapshot.instance_id, "version": __version__}
+        # `unix_time` is AWS's time once an AWS response has synchronized the clock.
         clock_offset = time.time() - unix_time if self._clock.is_synchronized else None
         agent_samples: tuple[Sample, ...] = (
             ("info", info_labels, 1),
@@ -302,6 +313,7 @@ class Exporter:
             collect_cluster(snapshot),
             collect_resources(snapshot, self._settings.resources),
         )
+        # Keep the last known name while Pacemaker provides none, so that the label stays stable.
         self._node_name = snapshot.pacemaker.node_name or self._node_name
         common_labels = {"cluster_id": self._settings.cluster_id, "node_name": self._node_name}
         return format_metrics(common_labels, samples)

@@ -6,6 +6,8 @@ Terms:
     holder: The node to which the arbiter has assigned a floating IP.
     claim: A node's request for a floating IP. An IP is contested if a node other than its holder
         claims it.
+    observed resource: A resource that does not use this project's OCF resource agent. The agent
+        learns its state only by polling Pacemaker.
     suspect: A peer with which this node has lost contact.
     placement: A prediction by Pacemaker's scheduler of where a resource could run.
     ballot: The part of a report that concerns the arbiter's vote as a Corosync quorum device.
@@ -36,7 +38,10 @@ PLACEMENT_MAX_AGE_SECONDS = 600.0
 
 
 def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the resources that are starting here, or run here and still need their floating IP."""
+    """Return the resources that are starting here, or run here and still need their floating IP.
+
+    `states` maps each resource's name to its state on this node.
+    """
     return tuple(
         resource
         for resource, state in sorted(states.items())
@@ -46,15 +51,15 @@ def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple
 
 
 def _is_claim_unnecessary(snapshot: NodeState, resource: str) -> bool:
-    """Return True if this node is the holder, or the resource is a clone that the holder runs too.
-
-    The second case applies only if the agent observes the resource without handling its actions.
-    """
+    """Return True if a resource that runs on this node does not need to claim its floating IP."""
     address = snapshot.get_address(resource)
     if address is None or address.holder is None:
         return False
     if address.holder == snapshot.instance_id:
         return True
+    # Another node is the holder. That is fine for an observed clone that runs on both nodes. An
+    # observed resource has no entry in `last_actions`, which records the OCF resource agent's
+    # calls.
     return resource not in snapshot.last_actions and is_running_here_and_on_holder(
         snapshot, resource, address
     )
@@ -79,6 +84,8 @@ def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
     `node-health-base`. Pacemaker may then run the service here, and the service needs its IP.
     """
     failures = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_failures
+    # The periodic readiness check asks Pacemaker's scheduler which failures it tolerates. Use that
+    # result only if it is recent and covers exactly the current failures.
     is_tolerated = (
         snapshot.now - snapshot.readiness.checked_at <= PLACEMENT_MAX_AGE_SECONDS
         and failures == snapshot.readiness.ignored_health_failures
@@ -95,8 +102,11 @@ def choose_report_interval(
 ) -> float:
     """Return the number of seconds until the next report, assuming that nothing changes.
 
-    `claim_age_seconds` is the age of the newest claim in `pending_claims`.
+    From shortest to longest, the intervals are `claim_seconds`, `fast_report_seconds` and
+    `report_seconds`. `pending_claims` lists the resources that wait for their floating IP, and
+    `claim_age_seconds` is the age of the newest of those claims.
     """
+    # Report most often while Corosync or a new claim is waiting for the arbiter's decision.
     if snapshot.quorum_vote.state == VOTE_PENDING or (
         pending_claims and claim_age_seconds < NEW_CLAIM_SECONDS
     ):
@@ -109,8 +119,9 @@ def choose_report_interval(
     # expects a report every second as proof that the node is alive.
     has_poll_error = snapshot.errors.cluster_poll or snapshot.corosync.query_failed
     is_state_uncertain = snapshot.pacemaker.state in ("unknown", "pending") or has_poll_error
-    # A pending cleanup means that the agent failed an action, which may be all that keeps the
-    # resource down. The cause can end at any time, and the arbiter only acts when it gets a report.
+    # `pending_cleanups` lists the resources for which the agent made an action fail, such as a
+    # start that the arbiter refused. If such a resource runs nowhere, report often: the reason for
+    # the refusal can end at any time, and the arbiter only decides again when it gets a report.
     is_resource_down = any(
         _is_stopped_everywhere(snapshot, name) for name in snapshot.pending_cleanups
     )
@@ -122,9 +133,10 @@ def choose_report_interval(
 
 def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
     """Return True if this report can decide which node gets a floating IP or the quorum vote."""
+    # A release means that a resource has stopped here, so another node may take its IP.
     is_release = report.cause == "release"
     return (
-        report.opens_challenge
+        report.opens_challenge  # The report lists a suspect or a pending claim.
         or is_release
         or _has_contested_or_moving_ip(snapshot)
         or _needs_quorum_vote(snapshot)
@@ -132,13 +144,15 @@ def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
 
 
 def _has_contested_or_moving_ip(snapshot: NodeState) -> bool:
-    """Return True if an address of this node is contested, or its move needs a report to resume.
+    """Return True if a floating IP that this node holds is contested or is still being moved here.
 
-    A move to a stopped node can wait indefinitely, so it is not urgent until the resource starts.
+    The arbiter resumes an unfinished move when it gets a report. A move does not count while the
+    resource is stopped on this node, because that situation can last indefinitely.
     """
 
     def is_waiting_for_start(address: AddressStatus) -> bool:
         is_running = get_resource_state(snapshot, address.resource) in ("starting", "started")
+        # `target_stopped` means that the arbiter last saw the resource stopped on this node.
         return address.target_stopped and not is_running
 
     addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
@@ -162,12 +176,16 @@ def get_current_ballot(snapshot: NodeState) -> Ballot | None:
 
 
 def _needs_quorum_vote(snapshot: NodeState) -> bool:
+    """Return True if this node depends on its reports to get or keep the arbiter's quorum vote."""
     ballot = get_current_ballot(snapshot)
+    # `needs_vote` means that the node is alone in its partition. `keeps_vote` means that it may use
+    # the vote even while its reports do not reach the arbiter.
     return ballot is not None and ballot.needs_vote and not ballot.keeps_vote
 
 
 def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
     """Return True if the arbiter's status has recently shown a new report from this node."""
+    # Allow time for the next report to become due, for its delivery, and for the next status poll.
     round_trip_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
     return (
         snapshot.now - snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
@@ -181,7 +199,9 @@ def is_report_undelivered(snapshot: NodeState, report: NodeReport, accepted_at: 
     `accepted_at` is a monotonic time. The result is False for an instance that is not registered
     with the arbiter, because the arbiter never stores the reports of such an instance.
     """
+    # The `(incarnation, seq)` of the newest report that the arbiter has stored for this node.
     stored_number = snapshot.own_node.last_report
+    # Only a status that was read after the delivery deadline can show that the report is missing.
     is_delivery_due = snapshot.arbiter.read_at > accepted_at + DELIVERY_SECONDS
     return (
         stored_number is not None
@@ -199,11 +219,14 @@ def _is_stopped_everywhere(snapshot: NodeState, resource: str) -> bool:
 
 def find_shared_group(snapshot: NodeState, resource: str) -> str:
     """Return the resource's Pacemaker group if it contains another reported resource, or ""."""
+    # `top_level` maps each reported resource to its outermost group or clone. A resource without a
+    # parent maps to itself.
     top_level = snapshot.resources.top_level
     members = [name for name, group in top_level.items() if group == top_level.get(resource)]
     if len(members) <= 1:
         return ""
-    # Pacemaker allows names that are invalid in a report. Use a member name in that case.
+    # Pacemaker allows group names that are invalid in a report. Identify such a group by the member
+    # name that sorts first.
     return top_level[resource] if NAME_PATTERN.match(top_level[resource]) else min(members)
 
 
@@ -237,19 +260,23 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
             (name, dataclasses.replace(entry, for_ms=0, reason=""))
             for name, entry in sorted(report.resources.items())
         ),
-        report.awaiting,
+        report.awaiting,  # The resources that wait for their floating IP.
         bool(report.failing),
         report.public_ips,
         _get_request_state(report),
         report.peers,
-        report.followed,
+        report.followed,  # The resources whose IP is moved by another resource agent.
         report.ballot,
         report.next_report_within_ms,
     )
 
 
 def classify_cause(previous: NodeReport | None, report: NodeReport) -> str:
-    """Return the report's `cause`: the most important change since the previous report."""
+    """Return the report's `cause`: the most important change since the previous report.
+
+    `previous` is None for the agent's first report. The cause is "claim" if a resource has begun to
+    wait for its floating IP (it is new in `awaiting`), and "release" if a resource has stopped.
+    """
     if previous is None:
         return "claim" if report.awaiting else "membership"
     if set(report.awaiting) - set(previous.awaiting):
@@ -260,6 +287,7 @@ def classify_cause(previous: NodeReport | None, report: NodeReport) -> str:
         if earlier is not None and earlier.state in running and entry.state == "stopped":
             return "release"
     previous_suspects = {entry.node_name for entry in previous.suspects}
+    # The remaining causes, most important first, each with whether it applies.
     checks = (
         ("operator", _get_request_state(report) != _get_request_state(previous)),
         ("membership", report.pacemaker != previous.pacemaker),
@@ -272,6 +300,7 @@ def classify_cause(previous: NodeReport | None, report: NodeReport) -> str:
 
 
 def _get_request_state(report: NodeReport) -> tuple[str, str] | None:
+    """Return the ID and state of the operator's failover request, or None if there is none."""
     return (report.request.id, report.request.state) if report.request else None
 
 
