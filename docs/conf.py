@@ -42,7 +42,7 @@ PAGES = {
     ],
     "Explanation": [
         "docs/concepts",
-        "docs/peers",
+        "docs/alternatives",
         "docs/design",
         "docs/timing",
         "docs/security",
@@ -50,7 +50,7 @@ PAGES = {
         "docs/simulation",
         "docs/lab",
         "docs/found",
-        "docs/rooms",
+        "docs/code-map",
         "spec/README",
     ],
 }
