@@ -32,7 +32,8 @@ OVERLAY_IP = {
 ALERT = '<alerts><alert id="a" path="/usr/lib/eip-agent/eip-agent-alert"/></alerts>'
 
 
-def primitive(name: str, agent_type: str, **parameters: str) -> str:
+def make_resource(name: str, agent_type: str, **parameters: str) -> str:
+    """Return the XML of an OCF primitive with these parameters and no operations."""
     pairs = "".join(
         f'<nvpair id="{name}-{k}" name="{k}" value="{v}"/>' for k, v in parameters.items()
     )
@@ -61,14 +62,17 @@ def test_new_resources_form_one_group_when_there_is_no_service() -> None:
 
 
 def test_service_detection_ignores_fence_devices_and_plain_clones() -> None:
-    others = f'<primitive id="f" class="stonith"/><clone id="c">{primitive("ping", "ping")}</clone>'
+    others = (
+        f'<primitive id="f" class="stonith"/><clone id="c">{make_resource("ping", "ping")}</clone>'
+    )
     assert (
-        make_builder(others + primitive("app", "Dummy"), eip=ELASTIC_IP).detect_service() == "app"
+        make_builder(others + make_resource("app", "Dummy"), eip=ELASTIC_IP).detect_service()
+        == "app"
     )
 
 
 def test_local_resource_is_not_created_when_ipaddr2_already_has_the_ip() -> None:
-    group = f'<group id="web">{primitive("ip", "IPaddr2", ip="10.99.0.10")}</group>'
+    group = f'<group id="web">{make_resource("ip", "IPaddr2", ip="10.99.0.10")}</group>'
     assert not [
         command
         for command in summarize_commands(make_builder(group, vip=OVERLAY_IP))
@@ -80,15 +84,17 @@ def test_local_resource_is_not_created_when_ipaddr2_already_has_the_ip() -> None
     ("original", "message"),
     [
         (
-            primitive("res_ip", "aws-vpc-move-ip", ip="10.99.0.10", routing_table="rtb-1,rtb-2"),
+            make_resource(
+                "res_ip", "aws-vpc-move-ip", ip="10.99.0.10", routing_table="rtb-1,rtb-2"
+            ),
             "join web --address 10.99.0.10 --resource res_ip --route-table rtb-1",
         ),
         (
-            primitive("vip", "aws-vpc-move-ip", ip="10.99.0.10", routing_table="rtb-1,rtb-3"),
+            make_resource("vip", "aws-vpc-move-ip", ip="10.99.0.10", routing_table="rtb-1,rtb-3"),
             "--resource vip --route-table rtb-1 --route-table rtb-3",
         ),
-        (primitive("vip", "awseip", elastic_ip="203.0.113.9"), "--address 203.0.113.9"),
-        ("".join(primitive(n, "aws-vpc-move-ip", ip="10.99.0.10") for n in "ab"), "Merge them"),
+        (make_resource("vip", "awseip", elastic_ip="203.0.113.9"), "--address 203.0.113.9"),
+        ("".join(make_resource(n, "aws-vpc-move-ip", ip="10.99.0.10") for n in "ab"), "Merge them"),
     ],
     ids=["different ID", "unknown route table", "different IP", "duplicate resources"],
 )
@@ -98,13 +104,15 @@ def test_stock_agent_that_conflicts_with_arbiter_is_rejected(original: str, mess
 
 
 def test_stock_agent_for_unrelated_ip_is_not_changed() -> None:
-    builder = make_builder(primitive("other", "awseip", elastic_ip="203.0.113.9"), eip=ELASTIC_IP)
+    builder = make_builder(
+        make_resource("other", "awseip", elastic_ip="203.0.113.9"), eip=ELASTIC_IP
+    )
     builder.check_stock_agents()
     assert [command[3] for command in builder.add_resources("none")] == ["eip"]
 
 
 def test_new_aws_vpc_move_ip_gets_all_route_tables_and_the_interface() -> None:
-    resources = primitive("vip", "eip") + primitive("vip-local", "IPaddr2", nic="eth1")
+    resources = make_resource("vip", "eip") + make_resource("vip-local", "IPaddr2", nic="eth1")
     builder = make_builder(resources, vip=OVERLAY_IP)
     assert get_parameters(builder.build_replacement("vip", "aws-vpc-move-ip")) == {
         "ip": "10.99.0.10",
@@ -117,7 +125,7 @@ def test_new_aws_vpc_move_ip_gets_all_route_tables_and_the_interface() -> None:
 
 def test_leave_nothing_keeps_local_resource() -> None:
     builder = make_builder(
-        primitive("vip", "eip") + primitive("vip-local", "IPaddr2"), vip=OVERLAY_IP
+        make_resource("vip", "eip") + make_resource("vip-local", "IPaddr2"), vip=OVERLAY_IP
     )
     assert [command[-1] for command in builder.remove_resources("nothing")] == ["vip"]
 
@@ -126,21 +134,21 @@ def make_converted_resource(original: str) -> str:
     """Return the XML of an arbiter resource `vip` that stores `original` as its predecessor."""
     encoded = base64.b64encode(original.encode()).decode()
     pair = f'<nvpair name="eip-agent-replaced" value="{encoded}"/>'
-    return primitive("vip", "eip").replace(
+    return make_resource("vip", "eip").replace(
         "</primitive>", f"<meta_attributes>{pair}</meta_attributes></primitive>"
     )
 
 
 def test_restored_agent_gets_current_route_tables() -> None:
     builder = make_builder(
-        make_converted_resource(primitive("vip", "aws-vpc-move-ip", routing_table="rtb-1")),
+        make_converted_resource(make_resource("vip", "aws-vpc-move-ip", routing_table="rtb-1")),
         vip=OVERLAY_IP,
     )
     assert get_parameters(builder.build_replacement("vip", ""))["routing_table"] == "rtb-1,rtb-2"
 
 
 @pytest.mark.parametrize(
-    "original", [primitive("vip", "../../x"), primitive("other", "awseip"), "<"]
+    "original", [make_resource("vip", "../../x"), make_resource("other", "awseip"), "<"]
 )
 def test_invalid_original_definition_is_ignored(original: str) -> None:
     builder = make_builder(make_converted_resource(original))
@@ -154,7 +162,9 @@ def test_invalid_original_definition_is_ignored(original: str) -> None:
 def test_leave_fails_when_target_agent_or_private_ip_is_missing(
     target_agent: str, index: int, message: str
 ) -> None:
-    builder = make_builder(primitive("eip", "eip"), eip={**ELASTIC_IP, "private_ip_index": index})
+    builder = make_builder(
+        make_resource("eip", "eip"), eip={**ELASTIC_IP, "private_ip_index": index}
+    )
     with pytest.raises(SetupError, match=message):
         builder.build_replacement("eip", target_agent)
 
@@ -187,7 +197,9 @@ def format_commands(commands: list[list[str]]) -> str:
 
 
 def test_existing_resource_is_colocated_only_when_service_is_specified() -> None:
-    builder = make_builder(primitive("eip", "eip") + primitive("app", "Dummy"), eip=ELASTIC_IP)
+    builder = make_builder(
+        make_resource("eip", "eip") + make_resource("app", "Dummy"), eip=ELASTIC_IP
+    )
     assert not make_planner(builder, {"eip": "n1", "app": "n1"}).plan_join().maintenance_commands
     plan = make_planner(builder, {"eip": "n1", "app": "n1"}, service="app").plan_join()
     assert "colocation add app with eip" in format_commands(plan.maintenance_commands)
@@ -196,14 +208,14 @@ def test_existing_resource_is_colocated_only_when_service_is_specified() -> None
 
 
 def test_setup_after_interrupted_leave_colocates_resource_again() -> None:
-    builder = make_builder(primitive("app", "Dummy"), eip=ELASTIC_IP)
+    builder = make_builder(make_resource("app", "Dummy"), eip=ELASTIC_IP)
     plan = make_planner(builder, {"app": "n1"}, "9999 - eip").plan_join()
     assert "colocation add app with eip" in format_commands(plan.maintenance_commands)
 
 
 def test_leave_changes_only_this_node_and_keeps_agent_while_resources_remain() -> None:
     builder = make_builder(
-        primitive("a", "eip") + primitive("b", "eip"), a=ELASTIC_IP, b=OVERLAY_IP
+        make_resource("a", "eip") + make_resource("b", "eip"), a=ELASTIC_IP, b=OVERLAY_IP
     )
     plan = make_planner(builder, {"a": "n1", "b": "n2"}, leave="nothing").plan_leave(
         [["disable-agent"]]
@@ -216,21 +228,21 @@ def test_leave_changes_only_this_node_and_keeps_agent_while_resources_remain() -
 
 
 def test_leave_allows_stopped_resource_to_start() -> None:
-    builder = make_builder(primitive("eip", "eip"), eip=ELASTIC_IP)
+    builder = make_builder(make_resource("eip", "eip"), eip=ELASTIC_IP)
     plan = make_planner(builder, {}, leave="awseip").plan_leave([])
     assert 'type="awseip"' in format_commands(plan.maintenance_commands)
     assert plan.running_resources == []
 
 
 def test_stopped_stock_resource_is_not_converted() -> None:
-    builder = make_builder(primitive("eip", "awseip", elastic_ip="203.0.113.1"), eip=ELASTIC_IP)
+    builder = make_builder(make_resource("eip", "awseip", elastic_ip="203.0.113.1"), eip=ELASTIC_IP)
     with pytest.raises(SetupError, match="eip is not running"):
         make_planner(builder, {}).plan_join()
 
 
 def test_stale_setup_resumes_only_without_yes() -> None:
     def resume_stale_setup(*, yes: bool) -> Planner:
-        builder = make_builder(primitive("eip", "eip"), eip=ELASTIC_IP)
+        builder = make_builder(make_resource("eip", "eip"), eip=ELASTIC_IP)
         return make_planner(builder, {}, "1 none eip", yes=yes)
 
     plan = resume_stale_setup(yes=False).plan_join()
@@ -248,6 +260,8 @@ def test_resource_is_not_force_started_on_new_cluster() -> None:
 
 @pytest.mark.parametrize("service", ["app", "multiple-active-app"])
 def test_resource_needs_placement_regardless_of_service_name(service: str) -> None:
-    builder = make_builder(primitive("eip", "eip") + primitive(service, "Dummy"), eip=ELASTIC_IP)
+    builder = make_builder(
+        make_resource("eip", "eip") + make_resource(service, "Dummy"), eip=ELASTIC_IP
+    )
     planner = Planner(builder, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
     assert planner._needs_setup("eip", service)  # noqa: SLF001
