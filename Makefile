@@ -44,7 +44,7 @@ outage: $(VENV)/.lab packages ## Replay an AWS outage on a real cluster (root): 
 matrix: $(VENV)/.lab ## Test the package and a failover on other Debian releases (root, debootstrap): ARGS="--releases sid"
 	@$(PY) -m lab.matrix $(ARGS)
 
-test: $(VENV)/.dev ## Test the product in about five minutes; one file or test: ARGS=tests/unit/test_config.py
+test: $(VENV)/.dev ## Test the product in about five minutes; one file or test: ARGS=tests/unit/agent/test_log.py
 	@$(PYTEST) $(if $(NAMED),,-m quick -n 3) $(ARGS)
 
 test-all: .venv-sam/.ok .venv-emulator/.ok .venv-site/.ok .venv-ways-in/.ok test ## Run all tests (about 50 min); real clusters and the browser need `make packages`

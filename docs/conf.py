@@ -53,13 +53,21 @@ PAGES = {
         "docs/code-map",
         "spec/README",
     ],
+    "Development": ["CONTRIBUTING", "node_agent/README"],
 }
 """The navigation. A page that is not here fails the build."""
 
 project = "EIP Arbiter"
 extensions = ["myst_parser"]
 root_doc = "README"
-include_patterns = ["README.md", "SECURITY.md", "docs/*.md", "spec/README.md"]
+include_patterns = [
+    "README.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "docs/*.md",
+    "node_agent/README.md",
+    "spec/README.md",
+]
 exclude_patterns = [".*", "dist", "**/node_modules"]  # saves a walk through them
 myst_heading_anchors = 4
 html_theme = "furo"

@@ -64,7 +64,7 @@ TAGS = {
     ),
     tags.TAG_NOFAILOVER: (
         "instance",
-        "`true`: the instance gets no address by itself, only by an order with `force`",
+        "`true`: the instance gets no address by itself, only by a failover request with `force`",
     ),
     tags.TAG_INTERFACE: (
         "instance",

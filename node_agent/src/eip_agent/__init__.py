@@ -8,7 +8,7 @@ botocore alone would use more memory than the whole agent.
 Entry points:
     __main__: The command line.
     daemon: Creates the components and runs their threads. Start reading here.
-    tools/: The status, doctor, setup and break-glass commands. The daemon never imports them.
+    tools/: The subcommands for operators. The daemon never imports them.
 
 Start, stop and monitor actions:
     control: The Unix socket that the OCF resource agent calls.

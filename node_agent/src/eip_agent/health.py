@@ -1,13 +1,10 @@
 """Local health checks of systemd units, TCP ports and HTTP endpoints.
 
-The node is red (unhealthy) while any check is failing, and green otherwise. `HealthMonitor` writes
-that value to the cluster manager, which can then move resources off a red node.
+Each check is green (healthy) or red (unhealthy), and changes color only after several consecutive
+results. The node is red while any check is red, and green otherwise. `HealthMonitor` stores the
+node's color in the cluster manager (Pacemaker), which can then move resources off a red node.
 
-To add a kind of check:
-
-1. Write a function like `check_tcp`, and add a loop for it to `build_checks`.
-2. Add a field to `config.Settings`, and include it in `Settings.health_targets`.
-3. Document the setting in eip-agent.conf and its man page.
+node_agent/README.md explains how to add a kind of check.
 """
 
 from __future__ import annotations
@@ -40,17 +37,20 @@ _UNIT_INACTIVE_EXIT_CODES = (3, 4)
 """`systemctl is-active` exits with 3 for an inactive unit and with 4 for an unknown unit."""
 
 Check = Callable[[float], Optional[bool]]
-"""A check takes a timeout in seconds. It returns whether it passed, or None if it cannot run."""
+"""A check takes a timeout in seconds. It returns whether it passed, or None if it cannot run.
+
+Each check must enforce the timeout itself, because a check that blocks delays all the others.
+"""
 
 
 class HealthOutput(Protocol):
-    """The place where the cluster manager stores this node's health."""
+    """Storage for this node's health that outlives the agent: a Pacemaker node attribute."""
 
     def read(self) -> str | None:
         """Return `GREEN`, `RED`, an empty string if neither is set, or None if the query fails."""
 
     def write(self, value: str) -> None:
-        """Store `GREEN` or `RED`. The monitor calls this after every run of the checks."""
+        """Store `GREEN` or `RED`. `HealthMonitor` calls this after every run of the checks."""
 
     def delete(self) -> None:
         """Delete the stored value."""
@@ -73,7 +73,8 @@ class Hysteresis:
 
     def record(self, *, passed: bool) -> bool:
         """Record one result, and return True if the state changed."""
-        confirms_state = not passed if self.red else passed
+        # A failure confirms a red state, and a success confirms a green state.
+        confirms_state = (not passed) if self.red else passed
         if confirms_state:
             self._streak = 0
             return False
@@ -86,13 +87,20 @@ class Hysteresis:
 
 
 class HealthMonitor:
-    """Runs the configured checks in sequence and writes the node's health to the output."""
+    """Runs the configured checks in sequence and stores the node's health.
+
+    Args:
+        settings: The agent's configuration, whose `health_*` fields define the checks.
+        output: The storage from which the cluster manager reads the node's health.
+    """
 
     def __init__(self, settings: Settings, output: HealthOutput) -> None:
         self._settings, self._output = settings, output
         self._checks = build_checks(settings)
+        # The state of each check by name. `_restore_state` fills it and sets `_initialized`.
         self._states: dict[str, Hysteresis] = {}
         self._initialized = False
+        # The names of the checks that could not run at their last attempt.
         self._unavailable_checks: set[str] = set()
 
     @property
@@ -101,13 +109,14 @@ class HealthMonitor:
         return [name for name, state in self._states.items() if state.red]
 
     def step(self) -> float:
-        """Run every check once, and return the seconds until the next run."""
+        """Run every check once, store the result, and return the seconds until the next run."""
         if not self._initialized and not self._restore_state():
             return _READ_RETRY_SECONDS
         for name, check in self._checks.items():
             passed = check(self._settings.health_timeout_seconds)
             if passed is None:
-                # A check that cannot run is no evidence of a failure. Log only the first attempt.
+                # A check that cannot run counts as neither a success nor a failure.
+                # Warn only once until the check can run again.
                 if name not in self._unavailable_checks:
                     logger.warning(
                         "Cannot run health check; keeping its previous state", check=name
@@ -126,27 +135,29 @@ class HealthMonitor:
     def _restore_state(self) -> bool:
         """Initialize every check from the stored health. Return False if the read fails.
 
-        Assuming green instead would make a red node look healthy whenever its agent restarts.
+        The stored value does not say which check failed, so all checks start red on a red node.
+        If they started green, a red node would look healthy whenever its agent restarts.
         """
-        previous = self._output.read()
-        if previous is None:
+        stored_health = self._output.read()  # An empty string means that no value is stored.
+        if stored_health is None:
             return False
         self._initialized = True
-        red = previous == RED
+        red = stored_health == RED
         thresholds = self._settings.health_failures, self._settings.health_successes
         self._states = {name: Hysteresis(*thresholds, red=red) for name in self._checks}
-        if not self._checks and previous:
+        if not self._checks and stored_health:
             # All checks were removed from the configuration, so the stored value is obsolete.
             self._output.delete()
         return True
 
 
 def build_checks(settings: Settings) -> dict[str, Check]:
-    """Return the configured checks, keyed by the name that appears in logs and reports."""
+    """Return the configured checks, keyed by the name shown in logs and `eip-agent status`."""
     checks: dict[str, Check] = {}
     for unit in settings.health_units:
         checks[f"unit {unit}"] = partial(check_unit, unit)
     for endpoint in settings.health_tcp:
+        # An endpoint is `host:port`. An IPv6 host is in brackets, as in `[::1]:80`.
         host, _, port = endpoint.rpartition(":")
         checks[f"tcp {endpoint}"] = partial(check_tcp, host.strip("[]"), int(port))
     for url in settings.health_http:
@@ -187,7 +198,7 @@ def check_tcp(host: str, port: int, timeout_seconds: float) -> bool:
 
 
 def check_http(host: str, port: int, request: bytes, timeout_seconds: float) -> bool:
-    """Return True if the response has status 2xx or 3xx and arrives within the timeout."""
+    """Send a raw HTTP request, and return True if a 2xx or 3xx status arrives in time."""
     deadline = time.monotonic() + timeout_seconds
     try:
         with socket.create_connection((host, port), timeout_seconds) as connection:
@@ -195,7 +206,7 @@ def check_http(host: str, port: int, request: bytes, timeout_seconds: float) -> 
             reader = HttpHeadReader(
                 connection, deadline - time.monotonic(), _MAX_RESPONSE_HEAD_BYTES
             )
-            status = reader.read_status()
+            status = reader.read_status()  # None if the response is not HTTP.
     except OSError:
         return False
     return status is not None and HTTPStatus.OK <= status < HTTPStatus.BAD_REQUEST

@@ -268,7 +268,8 @@ class NodeReport:
         resources: The state of each floating IP's resource on this node, by resource name.
         awaiting: The resources that are starting or running here, but whose IP has not been granted
             to this node as far as the agent knows.
-        failing: A description of each health check that fails on this node.
+        failing: The reasons why Pacemaker considers this node unhealthy, taken from its `#health`
+            node attributes. The agent's local checks share one attribute and are not named here.
         public_ips: The instance's public IPs according to the instance metadata service, or None
             if that service did not respond.
         request: The progress of a failover request to this node, if there is one.
