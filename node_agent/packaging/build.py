@@ -111,6 +111,7 @@ def build_rpm(work_dir: Path, output_dir: Path, version: str) -> Path:
     _stage_for_rpm(work_dir / "tree")
     _normalize_tree(work_dir / "tree")
     _write_file(work_dir / "changes", _format_rpm_changelog(version).encode(), 0o644)
+    # `_topdir` is rpmbuild's working directory. The other macros are inputs to the spec file.
     macros = {
         "_topdir": work_dir / "rpm",
         "staged": work_dir / "tree",
@@ -128,6 +129,7 @@ def write_installer(_work_dir: Path, output_dir: Path, version: str) -> Path:
     """Write eip-agent.sh and return its path.
 
     The installer embeds any packages of the same version that are already in `output_dir`.
+    `_work_dir` is unused; `main` passes the same arguments to every builder.
     """
     names = (name.format(to_package_version(version)) for name in (DEB_FILENAME, RPM_FILENAME))
     packages = [output_dir / name for name in names if (output_dir / name).exists()]
@@ -200,8 +202,11 @@ def _stage_for_rpm(tree: Path) -> None:
 def _read_changelog_entries(version: str) -> list[str]:
     """Return this version's entries in CHANGELOG.md, each joined into one line."""
     text = (PROJECT_DIR / "CHANGELOG.md").read_text()
+    # A development build uses the entries of the release that it leads up to.
     version = version.partition("~dev")[0]
+    # The section extends from the heading "## <version>" to the next heading of that level.
     section = text.partition(f"\n## {version}")[2].partition("\n## ")[0]
+    # Skip the rest of the heading line and any text before the first list item.
     entries = section.partition("\n")[2].split("\n- ")[1:]
     return [" ".join(entry.split()) for entry in entries] or [f"Version {version}."]
 

@@ -35,7 +35,7 @@ LIB_DIR, CONFIG_PATH = Path("/usr/lib/eip-agent"), Path("/etc/eip-agent/eip-agen
 UNIT = "eip-agent.service"
 LOCK_PATH = Path("/run/eip-agent-install.lock")
 RESTART_FLAG = Path("/run/eip-agent-install.pending")
-"""Exists from the first change until the agent restarts, so that a rerun still restarts it."""
+"""A file that means that the agent needs a restart. It outlasts an interrupted installation."""
 LOCK_TIMEOUT_SECONDS = float(os.environ.get("EIP_INSTALL_LOCK_SECONDS", "120"))
 COMMAND_TIMEOUT_SECONDS = 120
 INSTALL_COMMANDS = {
@@ -66,6 +66,7 @@ def main() -> None:
     acquire_lock()
     with zipfile.ZipFile(sys.argv[0]) as archive:
         files = read_archive_files(archive)
+        # Take the sample out of `files`, so that it never overwrites an existing configuration.
         sample_config = files.pop(CONFIG_PATH)[0]
         old_config = CONFIG_PATH.read_bytes() if CONFIG_PATH.exists() else sample_config
         new_config = (
@@ -76,6 +77,7 @@ def main() -> None:
         RESTART_FLAG.touch()
         replace_file(CONFIG_PATH.resolve(), new_config)
         print_line(f"Wrote the configuration to {CONFIG_PATH}.")
+    # If anything changed, restore the SELinux labels of the installed files.
     if RESTART_FLAG.exists() and shutil.which("restorecon"):
         check_command("restorecon", "-R", "-i", LIB_DIR, CONFIG_PATH.parent, *files)
     start_service(should_enable=bool(arguments.settings))
@@ -100,6 +102,7 @@ def read_archive_files(archive: zipfile.ZipFile) -> Files:
         if member.filename.startswith("tree/"):
             path, content = Path(member.filename.removeprefix("tree")), archive.read(member)
             installed_content = gzip.compress(content, mtime=0) if path.suffix == ".gz" else content
+            # Zip stores the Unix mode in the upper 16 bits of `external_attr`.
             files[path] = installed_content, member.external_attr >> 16 & 0o777
     return files
 
@@ -127,6 +130,7 @@ def apply_settings(config: bytes, assignments: list[str]) -> bytes:
         if new_settings.get(name) != value.strip():
             new_settings[name] = value.strip()
             text = set_config_line(text, name, f"{name} = {value}".strip())
+    # Editing line by line can go wrong in an unusually formatted file, so verify the result.
     if parse_settings(text) != new_settings:
         sys.exit(
             f"eip-agent: cannot edit {CONFIG_PATH}. "
@@ -139,6 +143,9 @@ def apply_settings(config: bytes, assignments: list[str]) -> bytes:
         except SettingsError as error:
             problems = str(error).replace(candidate.name, str(CONFIG_PATH))
             sys.exit(f"eip-agent: invalid configuration. Nothing was changed. {problems}")
+    # These settings tie the node to its cluster and, through the DynamoDB table, to its arbiter
+    # (the AWS stack that moves the floating IP). They may change only if no floating IP resource
+    # is running on this node and the agent's service is disabled or not installed.
     for name in ("cluster_id", "table"):
         if old_settings.get(name) and old_settings[name] != new_settings[name]:
             has_running_resource = any(Path("/run/resource-agents").glob("eip-arbiter-*.state"))
@@ -169,6 +176,8 @@ def parse_settings(text: str) -> dict[str, str]:
 
 def set_config_line(text: str, name: str, line: str) -> str:
     """Return the configuration `text` with `line` as the definition of the setting `name`."""
+    # The first match is replaced with a prefix plus `line`. The prefix "{}\n" keeps the matched
+    # text, and the prefix "" drops it.
     for pattern, prefix_template in (
         # Replace an existing definition, including its continuation lines.
         (rf"^{name}[ \t]*[=:].*(\n[ \t]+[^#;\s].*)*", ""),
@@ -194,6 +203,7 @@ def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool
     overwrite an installed package, or if a newer agent is installed and `may_downgrade` is false.
     """
     version = archive.read("version").decode()
+    # The format is "deb" or "rpm", or "" if the agent is not installed as a package.
     installed_format, installed_version = query_package("eip-agent")
     if not installed_format and (LIB_DIR / "uninstall").exists():
         # An installation without a package records its version in the uninstall script.
@@ -207,6 +217,7 @@ def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool
             "installer with `eip-arbiter join --save FILE` and copy it to this node. "
             "Run: sh FILE --downgrade"
         )
+    # If the agent has no package yet, Pacemaker's package shows which format this node uses.
     node_format = installed_format or query_package("pacemaker")[0]
     if installed_format and installed_version == version:
         print_line(f"The package eip-agent {version} is already installed.")
@@ -228,8 +239,9 @@ def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool
         )
     else:
         install_files(files)
+        # If files changed or the eip-agent user is missing, run the post-installation script, which
+        # creates that user and reloads systemd.
         if RESTART_FLAG.exists() or run_command("id", "eip-agent")[0] != 0:
-            # The script creates the eip-agent user and reloads systemd.
             check_command("sh", "-c", archive.read("postinst").decode(), "postinst", "configure")
         print_line(f"eip-agent {version} is installed. To remove it, run: {LIB_DIR}/uninstall")
 
@@ -242,6 +254,8 @@ def query_package(name: str) -> tuple[str, str]:
     """
     status, output = run_command("dpkg-query", "-W", "-f", "${db:Status-Status} ${Version}", name)
     state, _, version = output.partition(" ")
+    # "config-files" is a removed package whose configuration remains. A package in a "triggers-*"
+    # state is fully installed.
     if status == 0 and state not in ("not-installed", "config-files"):
         return "deb", version if state.startswith(("installed", "triggers")) else ""
     # On Debian, querying rpm would create an RPM database as a side effect.
@@ -256,14 +270,16 @@ def parse_version(version: str) -> list[list[float]]:
     """Return a sort key that puts 0.3.0~dev1 before 0.3.0, as dpkg and rpm do."""
     release, _, prerelease = version.partition("~")
     numbers = [[float(n) for n in re.findall(r"\d+", part)] for part in (release, prerelease)]
+    # A final release has no prerelease number, so infinity sorts it after its prereleases.
     return [numbers[0], numbers[1] or [float("inf")]]
 
 
 def install_package(package_format: str, package_path: str) -> None:
     """Install a package file with dpkg or rpm, retrying while the package database is locked."""
     if package_format == "deb":
-        # rpm checks dependencies before it changes anything. dpkg unpacks the package first, and
-        # a missing dependency would then block apt.
+        # Check the dependencies first. Unlike rpm, dpkg unpacks a package before it checks them,
+        # and a half-installed package blocks apt. The pattern extracts the names from a list such
+        # as "a (>= 1), b".
         dependencies = re.findall(
             r"(?:^|, )([^ ,]+)", check_command("dpkg-deb", "--field", package_path, "Depends")
         )
@@ -296,15 +312,18 @@ def install_files(files: Files) -> None:
     }
     staging_dir = LIB_DIR.with_name(".eip-agent.new")
     shutil.rmtree(staging_dir, ignore_errors=True)
+    # Replace the directory if any file in it has to be added, removed or changed.
     if existing_lib_paths != lib_files.keys() or lib_files.keys() & changed_paths:
         RESTART_FLAG.touch()
         for path, file in lib_files.items():
             replace_file(staging_dir / path.relative_to(LIB_DIR), *file)
+        # The manifest, which is named "files", lists the paths that the previous version installed.
         old_manifest = (
             (LIB_DIR / "files").read_text().split()
             if LIB_DIR / "files" in existing_lib_paths
             else []
         )
+        # Delete the files outside LIB_DIR that the new version no longer has.
         for path in set(map(Path, old_manifest)) - files.keys() - existing_lib_paths:
             path.unlink(missing_ok=True)
         replace_directory(staging_dir, LIB_DIR)

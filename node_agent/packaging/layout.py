@@ -82,8 +82,8 @@ def add_manifest(files: Files) -> Files:
 def build_installer(version: str, *packages: Path) -> bytes:
     """Return the content of eip-agent.sh, a shell script followed by a zip archive.
 
-    The script is the agent's launcher, changed so that it passes its own file to Python. Python
-    then runs the archive's `__main__.py`, which is install.py.
+    The script is a copy of the launcher /usr/bin/eip-agent, changed to run `python eip-agent.sh`.
+    Python treats that file as a zip archive and runs its `__main__.py`, which is install.py.
 
     Args:
         version: The agent's version.
@@ -105,6 +105,8 @@ def build_installer(version: str, *packages: Path) -> bytes:
             member.create_system = 3  # Unix, regardless of the build platform.
             member.external_attr = mode << 16  # Zip stores the Unix mode in the upper 16 bits.
             archive.writestr(member, content)
+    # Remove the launcher's comments, and make it run this file ("$0") instead of the installed
+    # agent.
     launcher = re.sub(r"(?m)^# .*\n", "", (PACKAGING_DIR / "eip-agent").read_text())
     return launcher.replace(f"/{LIB_DIR}", '"$0"').encode() + buffer.getvalue()
 
@@ -116,7 +118,9 @@ def _build_uninstall_script(version: str, files: Files) -> bytes:
     reads the installed version from its "# eip-agent VERSION" comment.
     """
     prerm, postrm = ((PACKAGING_DIR / "deb" / name).read_text() for name in ("prerm", "postrm"))
+    # The script deletes LIB_DIR as a whole and keeps /etc. All other files are deleted by name.
     external_paths = [f"/{name}" for name in files if not name.startswith((LIB_DIR, "etc/"))]
+    # `set -- remove` gives the embedded scripts the argument that dpkg would pass to them.
     return f"""#!/bin/sh
 # eip-agent {version} was installed without a package. This script removes it.
 # The configuration and the user account are kept.

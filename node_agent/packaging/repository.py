@@ -21,6 +21,7 @@ DEBIAN_PACKAGE_BY_TOOL = {
     "rpmsign": "rpm",
 }
 PUBLIC_KEY_FILENAME = "eip-arbiter.asc"
+# PLACE is a placeholder that the publisher replaces with the web server's host name and path.
 DNF_REPO_TEMPLATE = """\
 [eip-arbiter]
 name=EIP Arbiter

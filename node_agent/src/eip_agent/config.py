@@ -1,7 +1,10 @@
 """Loads and validates the agent's settings, which eip-agent.conf(5) describes for operators.
 
 The settings are read once, from an INI file and the environment, and all errors are reported in
-one message. Other modules read only standard variables, such as those of systemd and AWS.
+one message. Other modules read only standard environment variables, such as systemd's and AWS's.
+
+The agent sends reports of this node's state to the arbiter, the service on AWS that decides which
+node gets each floating IP.
 
 To add a setting, add a field to `Settings` and document it in the sample configuration and the
 man page. The type of the field's default determines how `_parse_value` parses it.
@@ -77,6 +80,7 @@ def _setting(default: Any, is_valid: Callable[[str], object], expected: str) -> 
 
 
 def _is_command(text: str) -> bool:
+    """Return True if `text` is a nonempty command line with valid shell quoting."""
     try:
         return bool(shlex.split(text))
     except ValueError:
@@ -98,14 +102,15 @@ class Settings:
         domain: The domain of AWS's endpoints. If empty, it is read from IMDS.
         endpoints: Which standard endpoints to use: `auto`, `ipv4` or `dualstack`.
         proxy: An HTTP proxy for calls to AWS. It is never used for IMDS.
-        function_url: The arbiter's function URL. If empty, reports are only sent via EventBridge.
+        function_url: The arbiter's Lambda function URL. If empty, reports only use EventBridge.
         resources: The Pacemaker resources to watch, one for each floating IP.
-        node_name: This node's name until Pacemaker reports one. Defaults to the host name.
+        node_name: This node's name until Pacemaker provides it. Defaults to the host name.
         report_seconds: The report interval in steady state.
-        fast_report_seconds: The report interval while a node is missing or an IP is contested.
+        fast_report_seconds: The report interval while a failover may be needed, for example
+            because a node is missing.
         claim_seconds: The report interval while this node waits for a floating IP.
         status_seconds: The interval between reads of the cluster's state in steady state.
-        link_seconds: The interval between polls of Corosync's links.
+        link_seconds: The interval between polls of Corosync's network links to the other nodes.
         metadata_lag_seconds: How long IMDS may take to show that an IP has moved.
         connect_seconds: The timeout for connecting to AWS.
         read_seconds: The timeout for a complete response from AWS.
@@ -119,7 +124,7 @@ class Settings:
         health_seconds: The interval between health checks.
         health_timeout_seconds: The timeout of one health check.
         health_failures: The number of consecutive failures that mark the node as unhealthy.
-        health_successes: The number of consecutive successes that mark it as healthy again.
+        health_successes: The number of consecutive successes that mark the node as healthy again.
         unreachable_command: A command line to run when the arbiter becomes unreachable or recovers.
         metrics_file: A file for Prometheus metrics. If empty, no file is written.
         metrics_port: A port on 127.0.0.1 for Prometheus metrics. If empty, no port is opened.
@@ -196,7 +201,7 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
         if name not in fields:
             errors.append(f"{name}: no such setting")
         elif name == "function_url" and text.strip() == NO_URL:
-            values[name] = ""
+            values[name] = ""  # The stack outputs "none" if the function URL is disabled.
         else:
             values[name] = _parse_value(fields[name], text.strip(), errors)
     settings = Settings(**values)
@@ -225,7 +230,11 @@ def _read_file(path: str) -> tuple[dict[str, str], list[str]]:
 def _merge_environment(
     file_values: Mapping[str, str], environ: Mapping[str, str]
 ) -> dict[str, str]:
-    """Combine the file's values with the environment variables and the host name."""
+    """Return the unparsed value of each setting that the file or the environment defines.
+
+    `EIP_AGENT_*` variables override the file, and the file overrides the standard AWS variables.
+    `node_name` defaults to the host name.
+    """
     values = {name: environ[key] for key, name in _AWS_VARIABLES.items() if key in environ}
     values.update(file_values)
     for key, value in environ.items():
@@ -248,6 +257,7 @@ def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) ->
             return int(text)
         errors.append(f"{field.name}: {text!r} is not a whole number from 1 to 99")
         return 1
+    # `_setting` stored the validator and a description of valid values in the field's metadata.
     is_valid, expected = field.metadata["is_valid"], field.metadata["expected"]
     is_list = isinstance(field.default, tuple)
     items = text.replace(",", " ").split() if is_list else [text]
@@ -258,6 +268,7 @@ def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) ->
 
 
 def _parse_seconds(name: str, text: str, errors: list[str]) -> float:
+    """Parse a duration. If it is invalid, append an error and return 1.0 as a placeholder."""
     try:
         seconds = float(text)
     except ValueError:
@@ -285,8 +296,8 @@ def _check_intervals(settings: Settings) -> Iterator[str]:
     """Yield an error for each report interval or timeout that is inconsistent with the others."""
     steady = settings.report_seconds
     fast = settings.fast_report_seconds
-    claim = settings.claim_seconds
-    call = settings.connect_seconds + settings.read_seconds
+    claim = settings.claim_seconds  # The report interval while this node waits for a floating IP.
+    call = settings.connect_seconds + settings.read_seconds  # The time limit of one call to AWS.
     if fast >= steady:
         yield f"fast_report_seconds: {fast:g} is not less than report_seconds ({steady:g})"
     if claim > fast:

@@ -1,7 +1,7 @@
 """Operating system services: clocks, threads, commands and sockets, with time limits.
 
 The daemon's components do not call `time`, `threading` or `subprocess` directly. They use a
-`System`, so that the simulation can run them in virtual time.
+`System`, so that simulation tests can run them in virtual time.
 
 Commands are found on PATH and run without a shell. The output of a failed command is kept, so
 that the caller can report the cause. The rest of the module identifies the peer of a Unix socket,
@@ -45,7 +45,7 @@ _STATUS_LINE = re.compile(rb"[ \t]*HTTP/[0-9](?:\.[0-9]+)?[ \t]+([1-9][0-9][0-9]
 
 
 class System:
-    """The real clocks, threads and commands. A fake overrides the methods that it replaces."""
+    """The real clocks, threads and commands. Tests substitute a subclass."""
 
     def monotonic(self) -> float:
         """Return the seconds on a clock that never goes backward."""
@@ -73,11 +73,15 @@ class System:
         timeout_seconds: float,
         environment: Mapping[str, str] | None = None,
     ) -> CommandResult:
-        """Run a command until it exits or times out; `environment` adds to the agent's own."""
+        """Run a command until it exits or times out. `environment` holds additional variables."""
         return run_command(command, timeout_seconds, environment)
 
     def try_command(self, command: Sequence[str], arguments: Sequence[str]) -> str:
-        """Run a Pacemaker tool that changes something; return its error, or "" on success."""
+        """Run a Pacemaker tool that changes the cluster; return its error, or "" on success.
+
+        The command line is `command` followed by `arguments`. They are separate parameters so that
+        a caller can bind `command` once with `functools.partial`.
+        """
         result = self.run([*command, *arguments], CHANGE_TIMEOUT_SECONDS)
         return "" if result.status == 0 else result.describe_error(result.combined_output)
 
@@ -168,7 +172,8 @@ def run_command(
         **options: Further arguments for `subprocess.run`, such as `user` or `pass_fds`.
     """
     name = os.path.basename(command[0])
-    # Arguments and output are not logged: `unreachable_command` and the CIB can contain secrets.
+    # Arguments and output are not logged, because a command line that the operator configured and
+    # Pacemaker's configuration (the CIB) can contain secrets.
     logger.debug("Running command", command=name, timeout_seconds=timeout_seconds)
     try:
         result = subprocess.run(
@@ -205,6 +210,7 @@ def identify_listener(address: bytes) -> tuple[int, int]:
 
 def get_peer_credentials(connection: socket.socket) -> tuple[int, int, int]:
     """Return the process, user and group ID of a Unix socket's peer, as reported by the kernel."""
+    # "3i" is the layout of `struct ucred`: three C ints.
     raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     return struct.unpack("3i", raw)
 
@@ -234,7 +240,7 @@ def read_until(
 
 
 class HttpHeadReader:
-    """Reads the first line and the headers of one HTTP/1 message, within a time and size limit.
+    """Reads the head (first line and headers) of an HTTP/1 message, with time and size limits.
 
     The parser accepts what `http.client` and curl accept: a line may end with a bare LF, the reason
     phrase is optional, and interim (1xx) responses are skipped. `http.client` itself is not used,
@@ -249,16 +255,19 @@ class HttpHeadReader:
         self._buffer = b""
 
     def read_status(self) -> int | None:
-        """Return the final status code as soon as it arrives, or None if the peer is not HTTP."""
+        """Return the status code as soon as it arrives, or None if the response is not HTTP.
+
+        The status line stays in the buffer, so `read_line` returns it next.
+        """
         while True:
             while not (match := _STATUS_LINE.match(self._buffer)):
-                if b"\n" in self._buffer:
+                if b"\n" in self._buffer:  # The first line is complete but is not a status line.
                     return None
                 self._receive()
             status = int(match[1])
             if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
                 return status
-            self.skip_head()
+            self.skip_head()  # Skip this interim (1xx) response. The final response follows.
 
     def read_line(self) -> str:
         """Consume the next line, and return it without its line ending."""
@@ -273,13 +282,15 @@ class HttpHeadReader:
             pass
 
     def _receive(self) -> None:
+        """Append the next bytes from the connection to the buffer."""
         remaining_seconds = self._deadline - time.monotonic()
         if remaining_seconds <= 0:
             raise socket.timeout("timed out")
         if self._remaining_bytes <= 0:
             raise OSError("the HTTP headers are too large")
         self._connection.settimeout(remaining_seconds)
-        # The end of the stream also ends the current line.
+        # `recv` returns b"" once the peer has closed the connection. Substitute a newline, so that
+        # callers stop waiting for the end of the line.
         received = self._connection.recv(self._remaining_bytes) or b"\n"
         self._remaining_bytes -= len(received)
         self._buffer += received
@@ -294,13 +305,14 @@ class Worker(Generic[Result]):
     The calls run one at a time in a single background thread. Use a `Worker` from one thread.
 
     A call that times out keeps running. No other call starts until it has returned, so a library
-    that hangs costs one thread and is never entered twice. The late result is discarded.
+    that hangs blocks only one thread and is never called concurrently. The result of a call that
+    timed out is discarded.
     """
 
     def __init__(self, name: str) -> None:
         self._requests: queue.SimpleQueue[Callable[[], Result]] = queue.SimpleQueue()
         self._results: queue.SimpleQueue[Result | Exception] = queue.SimpleQueue()
-        self._is_overdue = False
+        self._last_call_timed_out = False
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def call(self, function: Callable[[], Result], timeout_seconds: float) -> Result:
@@ -310,19 +322,21 @@ class Worker(Generic[Result]):
             TimeoutError: The call took too long, or an earlier call has still not returned.
         """
         try:
-            if self._is_overdue:
-                self._results.get_nowait()  # Raises `Empty` if the late call is still running.
+            if self._last_call_timed_out:
+                # Discard that call's result. This raises `Empty` if the call is still running.
+                self._results.get_nowait()
             self._requests.put(function)
             result = self._results.get(timeout=timeout_seconds)
         except queue.Empty:
-            self._is_overdue = True
+            self._last_call_timed_out = True
             raise TimeoutError from None
-        self._is_overdue = False
+        self._last_call_timed_out = False
         if isinstance(result, Exception):
             raise result
         return result
 
     def _run(self) -> None:
+        """Run the queued calls in the background thread, and queue each result or exception."""
         while True:
             function = self._requests.get()
             try:

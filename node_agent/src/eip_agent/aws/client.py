@@ -1,5 +1,7 @@
 """Signed JSON calls to an AWS service or to a Lambda function URL.
 
+The function URL belongs to the arbiter, the service on AWS that moves a floating IP between nodes.
+
 This module implements Signature Version 4 for `POST /` without a query string, and the tests
 compare the result with botocore's. The docstring of `aws.http` gives the measured reasons why the
 agent does not use botocore itself.
@@ -41,13 +43,15 @@ FUNCTION_TIMEOUT_SECONDS = 9
 class AwsClock:
     """The time on AWS, derived from the `Date` headers of responses.
 
-    The node's clock may be wrong. Failover requests expire by AWS's time, and AWS rejects a
-    signature whose timestamp is too far off. Until the first response, the node's clock is used.
+    The node's clock may be wrong. That matters because AWS rejects a signature whose timestamp is
+    too far off, and because the expiration time of an operator's failover request refers to AWS's
+    clock. Until the first response, the node's clock is used.
     """
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
-        # AWS's time minus the monotonic clock, so that setting the node's clock has no effect.
+        # AWS's time minus the monotonic clock, or None before the first response. The monotonic
+        # clock is used so that setting the node's clock has no effect.
         self._offset_seconds: float | None = None
 
     @property
@@ -114,20 +118,21 @@ class ServiceClient:
             credentials: The source of credentials, which is consulted for each call.
             clock: The clock for signatures. Each response synchronizes it.
         """
-        self._service, self._version, self._region = service, version, settings.region
+        self._service, self._json_version, self._region = service, version, settings.region
         self._credentials, self._clock = credentials, clock
         self._endpoints = EndpointSelector(service, settings)
         self._connections: dict[Endpoint, HttpConnection] = {}
         self._connect_seconds = settings.connect_seconds
         self._read_seconds = settings.read_seconds
         if not version:
+            # An empty version means a function URL, which responds only after the function has run.
             self._read_seconds += FUNCTION_TIMEOUT_SECONDS
 
     def call(self, target: str, request: Mapping[str, Any]) -> dict[str, Any]:
         """Call an operation, and return the decoded JSON response.
 
-        The fallback endpoint, if there is one, is tried if the preferred endpoint is unreachable
-        or may not support the operation.
+        The fallback endpoint, if there is one, is tried if the preferred endpoint is unreachable,
+        or if it is EventBridge's dual-stack (IPv4 and IPv6) endpoint and returns an error.
 
         Args:
             target: The operation, such as "AWSEvents.PutEvents". Ignored for a function URL.
@@ -142,6 +147,8 @@ class ServiceClient:
         try:
             return self._call_endpoint(preferred, credentials, target, body)
         except AwsError as error:
+            # EventBridge's dual-stack endpoint may not support the operation. `dualstack_error` is
+            # the error response from that endpoint, or None for any other failure.
             dualstack_error = error if self._may_be_unsupported(preferred, error) else None
             should_fall_back = dualstack_error is not None or error.kind in UNREACHABLE_KINDS
             if not fallbacks or not should_fall_back:
@@ -149,10 +156,12 @@ class ServiceClient:
         try:
             response = self._call_endpoint(fallbacks[0], credentials, target, body)
         except AwsError as error:
-            # If AWS responded to the first attempt, that response explains the failure best.
+            # Both endpoints failed. An error response from the first endpoint explains the failure
+            # best, so raise that if there is one.
             raise (dualstack_error or error) from error.__cause__
-        # Prefer IPv4 from now on only if the dual-stack endpoint refused the request. One server
-        # error is no reason to give up IPv6, which keeps working when an Elastic IP moves.
+        # The IPv4 fallback worked. Prefer it for the next calls if the dual-stack endpoint returned
+        # HTTP 4xx ("refused"). A single HTTP 5xx is no reason to give up IPv6, which keeps working
+        # when an Elastic IP moves.
         if dualstack_error and dualstack_error.kind == "refused":
             self._endpoints.record_failure(preferred)
         return response
@@ -163,17 +172,23 @@ class ServiceClient:
             connection.close_ipv4_connections()
 
     def _may_be_unsupported(self, endpoint: Endpoint, error: AwsError) -> bool:
-        """Return True if `error` is an error response from EventBridge's dual-stack endpoint.
+        """Return True if the call may have failed because `endpoint` does not support it.
 
-        One passage of AWS's documentation states that PutEvents fails on that endpoint.
+        This applies only to error responses from EventBridge's dual-stack endpoint, because one
+        passage of AWS's documentation states that PutEvents fails there.
         """
+        # Only the dual-stack endpoint is ever restricted to IPv6.
         is_dualstack = endpoint.family == socket.AF_INET6
+        # "refused" is an HTTP 4xx response, and "http" is an HTTP 5xx or unreadable response.
         return self._service == "events" and is_dualstack and error.kind in ("refused", "http")
 
     def _call_endpoint(
         self, endpoint: Endpoint, credentials: Credentials, target: str, body: bytes
     ) -> dict[str, Any]:
-        """Send the request to one endpoint, which is ranked last if it does not respond."""
+        """Send the request to one endpoint, and return the decoded JSON response.
+
+        If the endpoint does not respond, the next calls try the other endpoint first.
+        """
         connection = self._get_connection(endpoint)
         headers = self._build_headers(connection.host, credentials, target, body)
         try:
@@ -189,12 +204,13 @@ class ServiceClient:
             if status == HTTPStatus.OK:
                 message = f"the response cannot be read: {error}"
                 raise AwsError("http", message, ErrorCode.UNEXPECTED_RESPONSE) from error
-            response = {}
+            response = {}  # The HTTP status alone is enough to report the error.
         if status != HTTPStatus.OK:
             raise _build_error(self._service, status, response)
         return response
 
     def _get_connection(self, endpoint: Endpoint) -> HttpConnection:
+        """Return the connection to `endpoint`, which is created on first use."""
         if endpoint not in self._connections:
             timeouts = self._connect_seconds, self._read_seconds
             connection = HttpConnection(endpoint.url, *timeouts, endpoint.family, endpoint.proxy)
@@ -204,9 +220,10 @@ class ServiceClient:
     def _build_headers(
         self, host: str, credentials: Credentials, target: str, body: bytes
     ) -> dict[str, str]:
+        """Return the signed request headers. `target` is the name of the operation."""
         headers = {"content-type": "application/json", "host": host}
-        if self._version:
-            headers["content-type"] = f"application/x-amz-json-{self._version}"
+        if self._json_version:  # Empty for a function URL, which takes plain JSON.
+            headers["content-type"] = f"application/x-amz-json-{self._json_version}"
             headers["x-amz-target"] = target
         scope = (self._region, self._service)
         return sign_request(credentials, scope, headers, body, self._clock.now_ms() / 1000)
@@ -241,7 +258,7 @@ def sign_request(
     canonical_request = f"POST\n/\n\n{header_lines}\n{header_names}\n{body_hash}"
 
     region, service = scope
-    date = timestamp[:8]
+    date = timestamp[:8]  # YYYYMMDD
     credential_scope = f"{date}/{region}/{service}/aws4_request"
     request_hash = hashlib.sha256(canonical_request.encode()).hexdigest()
     string_to_sign = f"AWS4-HMAC-SHA256\n{timestamp}\n{credential_scope}\n{request_hash}"
@@ -267,6 +284,7 @@ def _build_error(service: str, status: int, response: Mapping[str, Any]) -> AwsE
     if code is ErrorCode.THROTTLED:
         kind = "throttled"
     else:
+        # "http" means that the server failed, and "refused" that it rejected the request.
         kind = "http" if status >= HTTPStatus.INTERNAL_SERVER_ERROR else "refused"
     label = error_type or f"HTTP {status}"
     return AwsError(kind, f"{label} {message}".strip(), code)

@@ -1,7 +1,10 @@
 """Error codes for failed calls to AWS or to the instance metadata service (IMDS).
 
-A failure is classified once, where it occurs. Retries, the status socket and the doctor use the
-code. The message is only displayed.
+A failure is classified once, where it occurs. The retry logic, `eip-agent status` and
+`eip-agent doctor` use the error code. The error message is only displayed.
+
+The arbiter is the Lambda function that decides which node gets a floating IP. Each node sends it
+reports of the node's state, via EventBridge or the function's URL.
 """
 
 from __future__ import annotations
@@ -15,15 +18,16 @@ from http import HTTPStatus
 class ErrorCode(str, Enum):
     """The cause of a failed call. The values appear in `eip-agent status --json`."""
 
-    # General causes. Each is also a `kind` of `AwsError`, and that kind's default code.
+    # General causes, used if no more specific cause is known. These values are also the possible
+    # values of `AwsError.kind`.
     DNS = "dns"
-    CONNECT = "connect"
+    CONNECT = "connect"  # No connection could be opened.
     TLS = "tls"
     TIMEOUT = "timeout"
-    CONNECTION = "connection"
+    CONNECTION = "connection"  # An open connection broke, or did not carry valid HTTP.
     THROTTLED = "throttled"
-    HTTP = "http"
-    REFUSED = "refused"
+    HTTP = "http"  # The server failed, or its response is unusable.
+    REFUSED = "refused"  # The server rejected the request, usually with HTTP 4xx.
     CREDENTIALS = "credentials"
 
     # The network path.
@@ -58,9 +62,9 @@ class ErrorCode(str, Enum):
     NOT_FOUND = "not_found"
     INVALID_REQUEST = "invalid_request"
     SERVER_ERROR = "server_error"
-    STATE_UNREADABLE = "state_unreadable"
-    REPORT_SUPERSEDED = "report_superseded"
-    REPORT_REJECTED = "report_rejected"
+    STATE_UNREADABLE = "state_unreadable"  # The cluster's state from the arbiter cannot be parsed.
+    REPORT_SUPERSEDED = "report_superseded"  # The arbiter already has this report or a newer one.
+    REPORT_REJECTED = "report_rejected"  # The arbiter rejected the report for another reason.
 
 
 # AWS's error codes, without the suffix "Exception", which only some services add.
@@ -123,8 +127,8 @@ _AWS_CODES = {
 }
 _BY_AWS_CODE = {name: code for code, names in _AWS_CODES.items() for name in names}
 
-# AWS uses one error code for these different causes, and only its message separates them. The
-# message also quotes ARNs, so each phrase contains something that an ARN cannot.
+# AWS uses one error code for several causes, which only a phrase in its message distinguishes. The
+# message may also quote ARNs. Each phrase includes a space, so it cannot match inside an ARN.
 _BY_AWS_MESSAGE = {
     ErrorCode.SIGNATURE_INVALID: {
         "signature expired": ErrorCode.CLOCK_SKEW,
@@ -156,15 +160,19 @@ _BY_ERRNO: dict[int | None, ErrorCode] = {
 
 # The X509_V_ERR constants of OpenSSL's x509_vfy.h.
 _BY_VERIFY_CODE = {
-    9: ErrorCode.CERTIFICATE_DATES,
-    10: ErrorCode.CERTIFICATE_DATES,
-    62: ErrorCode.CERTIFICATE_NAME,
-    64: ErrorCode.CERTIFICATE_NAME,
+    9: ErrorCode.CERTIFICATE_DATES,  # CERT_NOT_YET_VALID
+    10: ErrorCode.CERTIFICATE_DATES,  # CERT_HAS_EXPIRED
+    62: ErrorCode.CERTIFICATE_NAME,  # HOSTNAME_MISMATCH
+    64: ErrorCode.CERTIFICATE_NAME,  # IP_ADDRESS_MISMATCH
 }
 
 
 def classify_aws_error(status: int, aws_code: str, aws_message: str) -> ErrorCode:
-    """Classify an error response of an AWS service. `aws_code` is empty if it has none."""
+    """Classify an error response of an AWS service.
+
+    `status` is the HTTP status. `aws_code` is the error type in the response, such as
+    "ThrottlingException", or "" if the response has no error type.
+    """
     if code := _BY_AWS_CODE.get(aws_code.removesuffix("Exception")):
         for phrase, specific_code in _BY_AWS_MESSAGE.get(code, {}).items():
             if phrase in aws_message.lower():
@@ -176,6 +184,7 @@ def classify_aws_error(status: int, aws_code: str, aws_message: str) -> ErrorCod
         return ErrorCode.SERVER_ERROR
     if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
         return ErrorCode.PROXY_AUTHENTICATION
+    # A response without an error type may not come from AWS at all.
     return ErrorCode.REFUSED if aws_code else ErrorCode.UNEXPECTED_RESPONSE
 
 
@@ -183,6 +192,8 @@ def classify_function_error(status: int, error_type: str, message: str) -> Error
     """Classify an error response of the function URL, which comes from Lambda or the arbiter."""
     code = classify_aws_error(status, error_type, message)
     if code is ErrorCode.REFUSED and status == HTTPStatus.BAD_REQUEST:
+        # HTTP 400 with an error type that is not a known AWS error means that the arbiter rejected
+        # the node's report. The error type is then the arbiter's reason.
         return _BY_REJECTION.get(error_type, ErrorCode.REPORT_REJECTED)
     return code
 

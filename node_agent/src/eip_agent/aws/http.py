@@ -70,9 +70,14 @@ class AwsError(Exception):
     """A call to AWS or IMDS that returned no usable response. The message is only for display.
 
     Attributes:
-        kind: The stage that failed, which decides whether another endpoint is tried: `dns`,
-            `connect`, `tls`, `timeout` or `connection`; or, if there was a response, `throttled`,
-            `http`, `refused` or `credentials`.
+        kind: The category of the failure, which decides whether another endpoint is tried:
+            "dns", "connect" or "tls": No connection was established.
+            "timeout": The response did not arrive in time.
+            "connection": An open connection broke, or did not carry valid HTTP.
+            "throttled": The request exceeded a rate limit.
+            "refused": AWS rejected the request, usually with HTTP 4xx.
+            "http": The response was an HTTP 5xx, an error from IMDS, or unreadable.
+            "credentials": The node has no credentials to sign the request with.
         code: The most specific known cause. It defaults to the code with the same name as `kind`.
     """
 
@@ -99,13 +104,13 @@ class Endpoint:
 class EndpointSelector:
     """Ranks the endpoints of one AWS service. Use it from one thread.
 
-    With `endpoints = auto`, a node that has an IPv6 route has two endpoints: the dual-stack
-    endpoint over IPv6, followed by the IPv4 endpoint. If the IPv4 endpoint resolves to a VPC
-    endpoint, it comes first, because the operator created it to be used and it needs no public
-    address either.
+    With the setting `endpoints = auto`, a node that has an IPv6 route has two endpoints: the dual-
+    stack endpoint over IPv6, followed by the IPv4 endpoint. The order is reversed if the IPv4 host
+    name resolves to a VPC endpoint. The operator expects a VPC endpoint to be used, and like IPv6
+    it keeps working when an Elastic IP moves.
 
-    In every other case there is one endpoint. That includes a configured URL, and a proxy, which
-    resolves host names itself.
+    In every other case there is only one endpoint, for example if a URL or a proxy is configured. A
+    proxy resolves host names itself, so the agent cannot choose between IPv4 and IPv6.
     """
 
     def __init__(self, service: str, settings: Settings) -> None:
@@ -118,6 +123,8 @@ class EndpointSelector:
                 self._default_url = dualstack_url
             elif settings.endpoints == "auto" and not settings.proxy:
                 self._ipv6_url = dualstack_url
+        # The cached ranking, the monotonic time at which it was set, and whether the node had an
+        # IPv6 route when the ranking was computed.
         self._order: tuple[Endpoint, ...] = ()
         self._ordered_at = 0.0
         self._had_ipv6 = False
@@ -148,6 +155,7 @@ class EndpointSelector:
             self._set_order(*others, endpoint)
 
     def _set_order(self, *endpoints: Endpoint) -> None:
+        """Cache a ranking, with the preferred endpoint first, and restart the cache's lifetime."""
         self._order, self._ordered_at = endpoints, time.monotonic()
 
 
@@ -169,6 +177,7 @@ def build_dualstack_url(service: str, settings: Settings) -> str:
 
 def get_partition_domain(region: str) -> str:
     """Return a region's IPv4 domain. Use it if neither the settings nor IMDS provide a domain."""
+    # The last prefix is "", which matches every region of the remaining partitions.
     prefix = next(prefix for prefix in _PARTITION_DOMAINS if region.startswith(prefix))
     ipv4_domain, _ = _PARTITION_DOMAINS[prefix]
     return ipv4_domain
@@ -181,7 +190,10 @@ def has_ipv6_route() -> bool:
 
 
 def find_source_address(family: int, peer: tuple[Any, ...]) -> str | None:
-    """Return the local IP that packets to the socket address `peer` use, or None if no route."""
+    """Return the local IP that the kernel would use to reach the socket address `peer`.
+
+    Return None if there is no route to `peer`.
+    """
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect(peer)  # On a UDP socket, this only selects a route.
@@ -202,7 +214,7 @@ def is_vpc_endpoint(url: str) -> bool:
 def is_vpc_address(ip: str) -> bool:
     """Return True if an IP address is not routable on the internet.
 
-    `is_private` would miss 100.64.0.0/10, the shared address space, which a VPC may also use.
+    `ipaddress`'s `is_private` would miss 100.64.0.0/10, which a VPC may also use.
     """
     return not ipaddress.ip_address(ip).is_global
 
@@ -235,6 +247,7 @@ class HttpConnection:
         family: int = socket.AF_UNSPEC,
         proxy: str = "",
     ) -> None:
+        """Prepare the connection, which the first request opens. `proxy` is a URL, or ""."""
         parts = urlsplit(url)
         self._proxy = urlsplit(proxy)
         self.host, self._hostname = parts.netloc, parts.hostname or ""
@@ -242,6 +255,7 @@ class HttpConnection:
         self._connect_seconds = connect_seconds
         self._read_seconds = read_seconds
         self._family = family
+        # Set by `close_ipv4_connections`, and cleared at the start of the next request.
         self._public_ip_changed = False
         self._uses_tls = parts.scheme == "https"
         if self._uses_tls:
@@ -251,7 +265,7 @@ class HttpConnection:
         else:
             self._connection = http.client.HTTPConnection(parts.netloc)
         self._connection.response_class = self._create_response  # type: ignore[assignment]
-        self._deadline = 0.0
+        self._deadline = 0.0  # The monotonic time by which the current response must be complete.
 
     def request(
         self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
@@ -271,8 +285,9 @@ class HttpConnection:
             self._connection.close()
             if not (is_reused or self._public_ip_changed):
                 raise AwsError("connection", _describe_error(error)) from error
-        # The connection broke while it was idle, or `close_ipv4_connections` interrupted it.
-        # The retry opens a new connection, so it recurses only if it is interrupted as well.
+        # Either a reused connection had broken while idle, or `close_ipv4_connections` interrupted
+        # the request. Retry on a new connection. The recursion ends there, unless the public IP
+        # changes again during the retry.
         return self.request(method, path, body, headers)
 
     def close_ipv4_connections(self) -> None:
@@ -321,15 +336,16 @@ class HttpConnection:
             self.server_date = response.getheader("Date", "")
             return response.status, _read_body(response)
         except OSError as error:
-            # ETIMEDOUT comes from TCP_USER_TIMEOUT and means a broken connection, because the
-            # request was not acknowledged. Python's own timeout has no errno: the server is slow.
+            # Re-raise errors that mean a broken connection. They include the kernel's ETIMEDOUT,
+            # which means that the server did not acknowledge the request (TCP_USER_TIMEOUT).
             if not isinstance(error, socket.timeout) or error.errno == errno.ETIMEDOUT:
                 raise
+            # Python's own socket timeout expired, so the server is reachable but too slow.
             self._connection.close()
             message = f"{self.host} did not respond within {self._read_seconds:g} s"
             raise AwsError("timeout", message) from error
         except (http.client.HTTPException, ValueError) as error:
-            # ValueError means an invalid header value, such as a token from an earlier response.
+            # `http.client` raises ValueError for an invalid request header, such as a bad token.
             self._connection.close()
             raise AwsError("connection", _describe_error(error)) from error
 
@@ -344,6 +360,8 @@ class HttpConnection:
     def _connect(self) -> None:
         """Open the connection, and convert any failure to an `AwsError` with a specific code."""
         host = f"{self.host} through the proxy" if self._proxy.hostname else self.host
+        # With a proxy, the agent resolves and connects only to the proxy, so such failures mean
+        # that the proxy is unreachable. None makes `AwsError` use its default code.
         proxy_code = ErrorCode.PROXY_UNREACHABLE if self._proxy.hostname else None
         try:
             self._connection.sock = self._open()
@@ -367,7 +385,7 @@ class HttpConnection:
         """Resolve the server or proxy, and connect to the first of its addresses that works.
 
         Raises:
-            OSError: The name did not resolve, or every attempt failed. This is the last error.
+            OSError: The name did not resolve, or every address failed (the last error is raised).
         """
         name, port = self._hostname, self._connection.port
         if self._proxy.hostname:
@@ -405,14 +423,15 @@ class HttpConnection:
         sock.sendall(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n".encode())
         reader = HttpHeadReader(sock, self._read_seconds, _MAX_PROXY_RESPONSE_BYTES)
         status = reader.read_status()
+        # Only a 2xx status opens the tunnel. None means that the response is not HTTP.
         if status is None or not http.HTTPStatus.OK <= status < http.HTTPStatus.MULTIPLE_CHOICES:
             raise _TunnelError(status, reader.read_line())
-        reader.skip_head()
-        sock.settimeout(self._connect_seconds)
+        reader.skip_head()  # Discard the proxy's status line and headers.
+        sock.settimeout(self._connect_seconds)  # Restore the timeout, which the reader changed.
 
 
 class _TunnelError(OSError):
-    """A proxy's refusal to open a tunnel."""
+    """A proxy's refusal to open a tunnel. `status` is None if the response was not HTTP."""
 
     def __init__(self, status: int | None, status_line: str) -> None:
         super().__init__(f"the proxy refused the tunnel: {status_line[:80]!a}")
@@ -460,9 +479,11 @@ class _BoundedStream(io.RawIOBase):
 
 
 def _read_body(response: http.client.HTTPResponse) -> bytes:
-    """Read the body without allocating more than the size limit, whatever length it declares."""
+    """Read the body, allocating at most the size limit even if Content-Length is larger."""
     if response.length is None:  # The body is chunked, or ends when the connection closes.
         body = response.read(_MAX_RESPONSE_BYTES)
+        # A chunked response closes itself after its last chunk. If it is still open, unread data
+        # remains, which would corrupt the next response on a connection that is kept alive.
         if not (response.will_close or response.isclosed()):
             raise http.client.HTTPException(f"the response exceeds {_MAX_RESPONSE_BYTES} bytes")
         return body

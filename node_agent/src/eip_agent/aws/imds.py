@@ -85,7 +85,8 @@ class ImdsClient:
     """Reads from IMDS at one endpoint.
 
     `credentials` has its own connection, so one thread may call it while another thread calls
-    the other methods. Break-glass depends on reading addresses while the role is broken.
+    the other methods. A credentials request that hangs therefore cannot delay reading the
+    instance's IP addresses, which the agent must still see when an operator moves an IP manually.
     """
 
     def __init__(self, endpoint: str) -> None:
@@ -128,7 +129,11 @@ class ImdsClient:
         return tuple(self._read_interface(mac) for mac in self._list_directory(_MACS_PATH))
 
     def tag(self, key: str) -> str | None:
-        """Return the value of an instance tag, "" if it is not set, or None if IMDS has no tags."""
+        """Return the value of an instance tag, or "" if that tag is not set.
+
+        Return None if IMDS lists no tags at all, usually because access to tags in instance
+        metadata is disabled.
+        """
         keys = self._session.get(_TAGS_PATH, missing="").split()
         if not keys:
             return None
@@ -146,6 +151,7 @@ class ImdsClient:
             raise AwsError("credentials", f"role {role!a} has no usable credentials") from error
 
     def _read_interface(self, mac: str) -> Interface:
+        """Read the network interface that has the MAC address `mac`."""
         path = f"{_MACS_PATH}{mac}"
         associations_path = f"{path}/ipv4-associations/"
         private_by_public_ip = {
@@ -157,7 +163,11 @@ class ImdsClient:
         return Interface(tuple(private_ips), private_by_public_ip, interface_id)
 
     def _list_directory(self, path: str, *, missing: str | None = None) -> list[str]:
-        """Return the entries under `path`, without trailing slashes. See `_Session.get`."""
+        """Return the entries under `path`, without trailing slashes.
+
+        A path that does not exist raises `AwsError`. Pass `missing=""` to get an empty list
+        instead.
+        """
         return [entry.rstrip("/") for entry in self._session.get(path, missing=missing).split()]
 
 
@@ -165,7 +175,7 @@ class CredentialCache:
     """Caches the credentials of the instance role, so that reading them never blocks.
 
     A dedicated thread calls `refresh`, which renews the credentials well before they expire, so
-    that no report has to wait for IMDS.
+    that no call to AWS has to wait for IMDS.
     """
 
     _REFRESH_MARGIN_SECONDS = 900
@@ -173,10 +183,10 @@ class CredentialCache:
     def __init__(
         self, imds: InstanceMetadata, initial: Credentials | None, clock: AwsClock | None = None
     ) -> None:
-        """Start with the `initial` credentials. They are never replaced unless they expire."""
+        """Use the `initial` credentials, if given, until they are about to expire."""
         self._imds = imds
         self._credentials = initial
-        # Credentials expire by AWS's time, and the node's clock may be far behind.
+        # Compare expiration times with AWS's clock, because the node's clock may be far behind.
         self._clock = clock or AwsClock()
 
     def current(self) -> Credentials:
@@ -199,6 +209,7 @@ class CredentialCache:
             self._credentials = self._imds.credentials()
 
     def _is_expiring(self, credentials: Credentials) -> bool:
+        """Return True if the credentials have expired or will expire within the refresh margin."""
         threshold = self._clock.now_ms() / 1000 + self._REFRESH_MARGIN_SECONDS
         return credentials.expires_at is not None and credentials.expires_at < threshold
 
@@ -211,7 +222,7 @@ class _Session:
         self._token = ""
 
     def get(self, path: str, *, missing: str | None = None) -> str:
-        """Return the text at `path`. If `missing` is given, return it instead of a 404 error."""
+        """Return the text at `path`. For HTTP 404, return the default `missing` if it is given."""
         if not self._token:
             self._renew_token()
         status, body = self._read(path)
@@ -226,6 +237,7 @@ class _Session:
         return body.decode("utf-8", "replace")
 
     def _read(self, path: str) -> tuple[int, bytes]:
+        """Send one GET request with the current token, and return the HTTP status and the body."""
         headers = {"X-aws-ec2-metadata-token": self._token}
         return self.connection.request("GET", f"/latest/{path}", None, headers)
 
@@ -236,7 +248,8 @@ class _Session:
             message = f"the metadata service returned HTTP {status} for the token request"
             raise AwsError("http", message, classify_imds_status(status))
         token = body.decode("ascii", "replace").strip()
-        # A token that cannot be sent in a header never gets the 401 that would replace it.
+        # Never store a token that is invalid in an HTTP header. Every request would fail before it
+        # is sent, so IMDS would never return the HTTP 401 that makes `get` renew the token.
         if not _SAFE_STRING.match(token):
             raise AwsError("http", "the metadata service returned an invalid token")
         self._token = token
@@ -261,6 +274,7 @@ def _parse_credentials(role: str, document: Mapping[str, Any]) -> Credentials:
         access_key=_get_safe_string(document, "AccessKeyId"),
         secret_key=_get_safe_string(document, "SecretAccessKey"),
         token=_get_safe_string(document, "Token") if document.get("Token") else None,
+        # The zeros fill the unused weekday, day of year and DST fields of the time tuple.
         expires_at=calendar.timegm((*date_and_time, 0, 0, 0)),
     )
 
