@@ -11,7 +11,11 @@ The daemon calls each `step` method periodically with a snapshot of the node's s
 Names that end in `_at` or `_since` are monotonic times in seconds.
 
 The arbiter is the service on AWS that receives each node's reports and grants each floating IP to
-one node, the holder. The agent reads those decisions from the arbiter's status.
+one node, the holder. The agent reads those decisions from the arbiter's status. A start is
+refused, and fails in Pacemaker, if the arbiter does not grant the IP to this node.
+
+`is_view_current` is True if this node has joined the cluster and its last Pacemaker poll succeeded.
+`NEVER` is the time of an event that has not happened. It is earlier than all other times.
 """
 
 from __future__ import annotations
@@ -81,7 +85,7 @@ _PROGRESS_PRIORITY = ("failed", "moving", "seen", "done")
 _MAX_DETAIL_LENGTH = 120
 _DEFAULT_REJECTION_REASON = "Pacemaker would not run the resource on the target node"
 
-# How long to wait before rewriting an instance attribute that Pacemaker still does not show.
+# How long to wait before rewriting an instance ID attribute that Pacemaker still does not show.
 _ATTRIBUTE_RETRY_SECONDS = 30.0
 # The time allowed for a node to finish rejoining the cluster after a partition.
 _REJOIN_SECONDS = 10.0
@@ -133,6 +137,8 @@ class FailureCleanup:
             for name in watched_resources
             if runtime_files.has_flag("failed", name)
         }
+        # By resource: when a cleanup was last attempted, how long the next attempt must wait, and
+        # when the failure was last confirmed as cleared.
         self._attempted_at: dict[str, float] = {}
         self._backoff_seconds: dict[str, float] = {}
         self._cleared_at: dict[str, float] = {}
@@ -154,6 +160,7 @@ class FailureCleanup:
             if resource in self._pending:
                 files.set_flag("failed", resource)  # Retry, in case the file system was full.
             elif files.has_flag("failed", resource) or self._has_reappeared(snapshot, resource):
+                # The resource agent created the flag file, or an old failure has returned.
                 self.record_failure(resource, snapshot.now)
         for resource, cleanup in list(self._pending.items()):
             if is_failure_cleared(snapshot, resource, cleanup.updated_at):
@@ -174,18 +181,22 @@ class FailureCleanup:
         is_shown = is_view_current(snapshot) and resource in snapshot.resources.failed_here
         seconds_since_cleared = snapshot.now - self._cleared_at.get(resource, NEVER)
         was_just_cleared = seconds_since_cleared < _FAILURE_REAPPEAR_SECONDS
+        # A stale failure is an old failure record of a resource that now runs here normally.
         return (is_shown and was_just_cleared) or has_stale_failure(snapshot, resource)
 
     def _clean_up_if_due(
         self, snapshot: NodeState, resource: str, cleanup: _PendingCleanup
     ) -> None:
-        address = snapshot.get_address(resource)
+        """Clean up once a retry has been safe for a short time and the backoff has passed."""
+        address = snapshot.get_address(resource)  # The floating IP's status, or None if unknown.
         is_served = address and is_running_on_holder(snapshot, resource, address)
         # A long backoff is acceptable only while the holder provides the service.
         if resource not in self._backoff_seconds or not is_served:
             self._backoff_seconds[resource] = _MIN_CLEANUP_BACKOFF_SECONDS
-        # A resource stays "failed" if Pacemaker blocks it because it also runs on another node.
+        # "failed" counts as inactive. If Pacemaker blocks a resource because it also runs on
+        # another node, the state never changes from "failed" to "stopped".
         is_inactive = get_resource_state(snapshot, resource) in ("stopped", "failed")
+        # A running resource is cleaned up only to remove an old (stale) failure record.
         is_ready = can_retry_start(snapshot, resource) and (
             is_inactive or has_stale_failure(snapshot, resource)
         )
@@ -195,6 +206,7 @@ class FailureCleanup:
         if cleanup.ready_since is None:
             cleanup.ready_since = snapshot.now
         is_stable = snapshot.now - cleanup.ready_since >= _CLEANUP_DELAY_SECONDS
+        # Repeat a successful cleanup only if Pacemaker still shows a failure on this node.
         is_needed = not cleanup.was_cleaned or resource in snapshot.resources.failed_here
         seconds_since_attempt = snapshot.now - self._attempted_at.get(resource, NEVER)
         if is_stable and is_needed and seconds_since_attempt >= self._backoff_seconds[resource]:
@@ -218,7 +230,8 @@ class FailureCleanup:
 class Reprobe:
     """Requests a probe of a local resource that has lost its floating IP to another node.
 
-    The probe reports the resource as stopped. It is needed if no recurring monitor does so:
+    The probe reports the resource as stopped. A recurring monitor normally does that, except in
+    these cases:
 
     - After a partition ends, Pacemaker finds the resource active on two nodes. It may keep the
       wrong instance, or neither monitor nor stop either of them (`multiple-active=block`).
@@ -229,12 +242,14 @@ class Reprobe:
 
     def __init__(self, crm_resource: ToolRunner) -> None:
         self._crm_resource = crm_resource
+        # By resource, the time of the first read of the arbiter's status that showed the IP's loss.
         self._lost_since: dict[str, float] = {}
         self._next_probe_at: dict[str, float] = {}
 
     def step(self, snapshot: NodeState) -> None:
         """Request the probes that are due, provided that the last Pacemaker poll succeeded."""
         status_read_at = snapshot.arbiter.read_at
+        # `last_actions` has each resource that the resource agent has started or stopped here.
         for resource in snapshot.last_actions:
             if not is_view_current(snapshot) or not has_lost_grant(snapshot, resource):
                 self._lost_since.pop(resource, None)
@@ -266,7 +281,7 @@ class _Request:
     Attributes:
         progress: The progress to report to the arbiter.
         received_at: When the agent first read the request from the arbiter's status.
-        last_activity_at: The start of the idle timeout.
+        last_activity_at: When Pacemaker last made progress. The idle timeout counts from then.
         top_level: The resource to move, or its outermost group or clone. Empty until known.
         move_requested_at: When the constraints were last created or renewed, or `NEVER`.
         banned_nodes: The nodes from which the move has banned the resource.
@@ -298,12 +313,15 @@ class FailoverRequests:
 
     def step(self, snapshot: NodeState, now_epoch_ms: int) -> bool:
         """Advance each request, and return True if `progress` changed."""
+        # Drop the requests that the arbiter has ended or replaced.
         for resource, request in list(self._requests.items()):
             current = snapshot.failover_requests.get(resource)
             if current is None or current.request_id != request.progress.id:
                 self._clear_constraints(snapshot, self._requests.pop(resource))
+        # `address` is the status of a floating IP, which includes the request's ID and expiry time.
         for resource, address in snapshot.failover_requests.items():
             new_request = _Request(
+                # The ID is always set here; `or ""` only satisfies the type checker.
                 RequestProgress(address.request_id or "", "seen"),
                 received_at=snapshot.arbiter.read_at,
                 last_activity_at=snapshot.now,
@@ -315,6 +333,7 @@ class FailoverRequests:
             if is_pending and (error := self._advance(snapshot, address, request)):
                 self._clear_constraints(snapshot, request)
                 self._set_progress(request, "failed", error)
+        # A report has room for the progress of only one request, so choose the most important.
         previous = self.progress
         self.progress = min(
             (request.progress for request in self._requests.values()),
@@ -327,6 +346,7 @@ class FailoverRequests:
         """Take the request's next step. Return the reason if it has failed, or an empty string."""
         now, resource = snapshot.now, address.resource
         state = get_resource_state(snapshot, resource)
+        # The outermost group or clone that contains the resource, or else the resource itself.
         top_level = snapshot.resources.top_level.get(resource)
         is_done = state == "started" and top_level not in snapshot.resources.incomplete_groups
         if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
@@ -334,23 +354,26 @@ class FailoverRequests:
         if is_done:
             self._set_progress(request, "done", "the resource is running on the target node")
             return ""
-        # A blocker delays the move. It fails the request only when the idle timeout expires.
+        # A blocker is a message that says why the move must wait, or "" if it can proceed. A
+        # blocker fails the request only when the idle timeout expires.
         blocker = _find_connection_blocker(snapshot, request.received_at)
         if not blocker and not request.top_level:  # True only once for each request.
             request.top_level = top_level or resource
-            if address.request_force:
-                return self._make_node_eligible(snapshot, request.top_level)
+            if address.request_force:  # The operator used `--force`.
+                return self._clear_local_restrictions(snapshot, request.top_level)
+        # The scheduler's prediction of whether the resource could run here.
         placement = snapshot.readiness.placements.get(resource, Placement())
-        if request.move_requested_at == NEVER:
-            # Each poll refreshes the time of a scheduler result that is still valid. An old time
-            # therefore means that a new result is being computed.
+        if request.move_requested_at == NEVER:  # The move has not begun.
+            # Each Pacemaker poll advances `checked_at` while the prediction is still valid. An old
+            # `checked_at` therefore means that the scheduler is computing a new prediction.
             is_scheduler_busy = now - snapshot.readiness.checked_at > _MAX_DATA_AGE_SECONDS
             can_wait = now - request.received_at <= _SCHEDULER_WAIT_SECONDS
             if not blocker and is_scheduler_busy and can_wait:
                 request.last_activity_at = now
             blocker = blocker or _find_scheduler_blocker(snapshot, address, request.received_at)
         elif placement.could_run is False and not snapshot.pacemaker.is_in_transition:
-            # The start failed here. Give up now, because the ban keeps the old node from serving.
+            # The move has begun, but the resource can no longer run here, typically because its
+            # start failed. Give up now, because the move's ban also keeps it off the old node.
             return placement.reason or _DEFAULT_REJECTION_REASON
         if now - request.last_activity_at >= _IDLE_TIMEOUT_SECONDS:
             suffix = "" if snapshot.membership.quorate else ", and has no quorum"
@@ -358,10 +381,11 @@ class FailoverRequests:
         is_due = now - request.move_requested_at >= _CONSTRAINT_RENEWAL_SECONDS
         return self._move(snapshot, resource, request) if is_due and not blocker else ""
 
-    def _make_node_eligible(self, snapshot: NodeState, top_level: str) -> str:
+    def _clear_local_restrictions(self, snapshot: NodeState, top_level: str) -> str:
         """Clear this node's failures, bans and standby mode. Return the first error, if any."""
         node_option = ["--node", snapshot.node_name]
         errors = [self._crm_resource(["--cleanup", "--resource", top_level, *node_option])]
+        # `top_level` is the outermost resource to move. Its members can have their own bans.
         banned = sorted(snapshot.resources.banned_here.get(top_level, ()))
         errors += [
             self._crm_resource(["--clear", "--resource", name, *node_option]) for name in banned
@@ -385,8 +409,9 @@ class FailoverRequests:
         lifetime = f"PT{_CONSTRAINT_LIFETIME_SECONDS}S"
         options = ["--resource", request.top_level, "--lifetime", lifetime]
         move_here = ["--move", *options, "--node", snapshot.node_name]
-        # A ban with a lifetime stops a clone instance instead of demoting it, even with
-        # `--promoted`. For a promotable clone, try the preference alone first.
+        # For a promotable clone, try the preference alone first, because a ban with a lifetime
+        # stops the old instance instead of demoting it, even with `--promoted`. Use a ban only if
+        # the command fails, Pacemaker ignores the preference, or this move already has a ban.
         idle_seconds = snapshot.now - request.last_activity_at
         needs_ban = request.banned_nodes or idle_seconds >= _PREFERENCE_TIMEOUT_SECONDS
         if request.top_level in snapshot.resources.promotable and not needs_ban:
@@ -397,6 +422,7 @@ class FailoverRequests:
         # the ban must last until the resource's dependencies have stopped too.
         for node in sorted(request.banned_nodes):
             self._crm_resource(["--ban", *options, "--node", node])
+        # Remember the nodes that `--force` is about to ban, to renew and remove those bans later.
         running_on = snapshot.resources.running_on.get(resource, frozenset())
         request.banned_nodes |= running_on - {snapshot.node_name}
         return self._crm_resource([*move_here, "--force"])
@@ -409,6 +435,7 @@ class FailoverRequests:
                 self._crm_resource(["--clear", "--resource", request.top_level, "--node", node])
 
     def _set_progress(self, request: _Request, state: str, detail: str) -> None:
+        """Store and log a new progress state. If the state is unchanged, `detail` is ignored."""
         if state == request.progress.state:
             return
         request_id = request.progress.id
@@ -421,7 +448,11 @@ class FailoverRequests:
 
 
 def _find_connection_blocker(snapshot: NodeState, received_at: float) -> str:
-    """Return a message if AWS or Pacemaker is unavailable, and an empty string otherwise."""
+    """Return a message if AWS or Pacemaker is unavailable, and an empty string otherwise.
+
+    AWS is unavailable if the arbiter's status is stale or reports cannot be sent. Pacemaker is
+    available only after a successful poll since `received_at`, when the failover request arrived.
+    """
     if snapshot.now - snapshot.arbiter.read_at > _MAX_DATA_AGE_SECONDS or snapshot.errors.publish:
         return "cannot reach AWS"
     if not is_view_current(snapshot) or snapshot.poll.read_at < received_at:
@@ -430,10 +461,11 @@ def _find_connection_blocker(snapshot: NodeState, received_at: float) -> str:
 
 
 def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, received_at: float) -> str:
-    """Return the reason why the scheduler's result prevents the move, or an empty string.
+    """Return why the prediction of Pacemaker's scheduler prevents the move, or "" if it does not.
 
-    A result that predates the request is ignored. An inconclusive result prevents the move unless
-    the request is forced.
+    A prediction from before `received_at`, when the failover request arrived, counts as missing. An
+    inconclusive prediction (`could_run` is None) prevents the move unless the operator used
+    `--force`.
     """
     placement = snapshot.readiness.placements.get(address.resource)
     if placement is None or snapshot.readiness.checked_at < received_at:
@@ -448,7 +480,7 @@ def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, receive
 
 
 class NodeAttribute:
-    """Maintains the instance attribute, which describes this node to the other nodes.
+    """Maintains the node attribute that shows this node's EC2 instance ID and status to its peers.
 
     The attribute is transient, so only current Corosync members see it, and it is never copied
     into a machine image. Its value is one of the following:
@@ -464,7 +496,8 @@ class NodeAttribute:
         self._settings, self._attrd_updater, self._cibadmin = settings, attrd_updater, cibadmin
         self._had_poll_error = False
         self._outvoted_at = NEVER
-        # The last attempt to write the attribute.
+        # The last write attempt: its time, whether the arbiter was receiving this node's reports
+        # then, and its error message (empty on success).
         self._attempted_at = NEVER
         self._was_reporting = False
         self._last_error = ""
@@ -474,12 +507,15 @@ class NodeAttribute:
     def step(self, snapshot: NodeState) -> None:
         """Write the attribute if Pacemaker does not show the correct value."""
         is_reporting = is_arbiter_receiving(snapshot, self._settings)
+        # This node is outvoted if the arbiter, as the quorum device, votes for the other node.
         is_outvoted = is_reporting and snapshot.quorum_vote.state == REFUSED
         phase = self._update_vote_phase(snapshot.now, is_outvoted=is_outvoted)
+        # Determine what the attribute's current value in Pacemaker says about this node.
         shows_id = snapshot.instance_id in snapshot.membership.instance_ids
         shows_reporting = snapshot.node_name in snapshot.membership.reporting
 
         # If the attribute is missing after failed polls, an ACL may have denied access to the CIB.
+        # That can leave a malformed CIB section that hides this node's attributes, so delete it.
         if self._had_poll_error and is_view_current(snapshot) and not (shows_id or shows_reporting):
             self._cibadmin(_CIB_REPAIR_ARGUMENTS)
         if snapshot.errors.cluster_poll:
@@ -501,10 +537,11 @@ class NodeAttribute:
     def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
         """Track when this node was last outvoted, and return "outvoted", "rejoining" or "normal".
 
-        Each change of phase causes a write, so the instance ID is restored twice. The first write
-        happens during the join, when Pacemaker's designated controller (DC) can miss it although
-        this node shows the new value.
+        The "rejoining" phase exists to make `step` write the instance ID twice, because `step`
+        writes at each change of phase. Pacemaker's designated controller (DC) can miss the first
+        write, which happens during the join, even though this node shows the new value.
         """
+        # The rejoin period starts only after a write has replaced `OUTVOTED_VALUE`.
         if is_outvoted or self._written_phase == "outvoted":
             self._outvoted_at = now
         if is_outvoted:
@@ -523,7 +560,7 @@ class NodeAttribute:
         error = self._attrd_updater(["--name", INSTANCE_ATTRIBUTE, "--update", value])
         if not error:
             self._written_phase = phase
-        elif not self._last_error:
+        elif not self._last_error:  # Log only the first of consecutive failures.
             logger.warning("Cannot set the instance ID node attribute", reason=error)
         self._last_error = error
 

@@ -36,7 +36,7 @@ COROSYNC_CONF = "/etc/corosync/corosync.conf"
 # The value of `quorum.device.model` that selects this agent as the quorum device.
 QDEVICE_MODEL = "eip_arbiter"
 
-# The time limit for a link query, which a frozen Corosync would otherwise block forever.
+# The time limit for a link query, which a hung Corosync would otherwise block forever.
 _LINK_TIMEOUT_SECONDS = 2.0
 # How long the quorum mode is cached while the membership stays the same.
 _QUORUM_MODE_CACHE_SECONDS = 300.0
@@ -75,18 +75,18 @@ class LinkQueryError(Exception):
 def is_corosync_stopped(sockets: Iterable[bytes] = _CFG_SOCKETS) -> bool:
     """Return True if the kernel confirms that Corosync is not listening on any of its sockets.
 
-    The errors of libcfg and of the Corosync and Pacemaker tools do not prove this. They are the
-    same for other problems, such as a full /dev/shm, during which Corosync keeps running.
+    A connection error from libcfg or a cluster tool does not prove that Corosync is stopped. The
+    same error occurs while Corosync is running if, for example, /dev/shm is full.
     """
     for address in sockets:
         try:
             _pid, uid = identify_listener(address)
         except (ConnectionRefusedError, FileNotFoundError):
             continue
-        except OSError:
+        except OSError:  # The check is inconclusive, so Corosync may be running.
             return False
-        # Any user can bind an unused abstract socket name, so trust only root, which runs Corosync,
-        # and the agent's own user.
+        # Any user can bind an unused abstract socket name. The listener therefore counts as
+        # Corosync only if it runs as root or as the agent's own user.
         if uid in (0, os.getuid()):
             return False
     return True
@@ -95,7 +95,7 @@ def is_corosync_stopped(sockets: Iterable[bytes] = _CFG_SOCKETS) -> bool:
 class LibraryLinks:
     """Reads the link state through libcfg, which takes a few microseconds for each node.
 
-    libcfg waits without a time limit while Corosync is frozen, so a worker thread makes the calls.
+    libcfg waits without a time limit if Corosync hangs, so a worker thread makes the calls.
 
     Raises:
         OSError: The library is not installed.
@@ -111,6 +111,7 @@ class LibraryLinks:
             ctypes.c_int,
             ctypes.c_void_p,
         ]
+        # The connection to Corosync, or None while there is no connection.
         self._handle: ctypes.c_uint64 | None = None
         self._buffer = ctypes.create_string_buffer(_NODE_STATUS_BYTES)
         self._timeout_seconds = timeout_seconds
@@ -131,6 +132,7 @@ class LibraryLinks:
             raise LinkQueryError(message) from None
 
     def _read_blocking(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
+        """Connect if needed. Return the reachability by node ID, or None if Corosync is stopped."""
         if self._handle is not None:
             reachable = self._query_nodes(self._handle, node_ids)
             if reachable is not None:
@@ -165,7 +167,8 @@ class LibraryLinks:
             )
             if code in _CS_CONNECTION_LOST_ERRORS:
                 return None
-            # Any other error affects only the queried node, such as a Pacemaker Remote node.
+            # After any other error, omit only the queried node. For example, Corosync does not know
+            # Pacemaker Remote nodes.
             if code == _CS_OK:
                 reachable[node_id] = self._buffer[_REACHABLE_OFFSET] != b"\0"
         return reachable
@@ -187,6 +190,8 @@ class CommandLinks:
             LinkQueryError: The command could not run, timed out or printed unexpected output.
         """
         result = run_command(self._command, self._timeout_seconds)
+        # The exit status is None if the command could not run or timed out. Valid output always
+        # contains "Local node ID".
         if result.status is None or "Local node ID" not in result.output:
             if (
                 result.status is not None
@@ -209,7 +214,10 @@ def parse_cfgtool(text: str) -> dict[int, bool]:
 
 
 def count_qdevice_nodes(conf: str) -> int:
-    """Return the node count in corosync.conf text, or 0 unless this agent is the quorum device."""
+    """Return the number of nodes in `conf`, which is the text of corosync.conf.
+
+    Return 0 if the text does not configure this agent as the quorum device.
+    """
     is_configured = re.search(rf"^\s*model:\s*{QDEVICE_MODEL}\s*$", conf, re.MULTILINE)
     return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_configured else 0
 
@@ -257,8 +265,8 @@ def is_quorate_without(quorumtool_output: str, node_ids: Collection[int]) -> boo
     if totals.keys() != {"Total votes", "Quorum"} or not set(node_ids) <= votes_by_id.keys():
         return None
     remaining_votes = int(totals["Total votes"]) - sum(votes_by_id[node_id] for node_id in node_ids)
-    # With `two_node`, one node is enough. A quorum device raises the displayed quorum only while
-    # both nodes are members.
+    # With `two_node` (the "2Node" flag), any remaining vote is enough, even if "Quorum" shows a
+    # higher number. A quorum device raises that number, but only while both nodes are members.
     if remaining_votes >= int(totals["Quorum"]) or (
         remaining_votes and " 2Node " in quorumtool_output
     ):
@@ -273,6 +281,7 @@ class QuorumMode:
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
         self._call_status = CallStatus("poll_corosync_quorum", system.monotonic)
+        # The members and node IDs at the last successful query, and the time of that query.
         self._last_membership: object = None
         self._queried_at = NEVER
 
@@ -281,6 +290,11 @@ class QuorumMode:
 
         A change of the members or their IDs triggers a query, because it can mean that Corosync
         has reloaded its node list. A failed query is retried on the next call.
+
+        Args:
+            view: The result of the latest Pacemaker poll.
+            last_mode: The mode that the previous call returned, or "unknown".
+            now: The monotonic time in seconds.
         """
         membership = (view.membership.members, view.membership.node_ids)
         is_recent = now - self._queried_at < _QUORUM_MODE_CACHE_SECONDS

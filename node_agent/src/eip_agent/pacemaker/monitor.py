@@ -11,6 +11,9 @@ wrong "stopped" or "offline" could cause a failover. After a failed poll, the la
 stays valid for a grace period, and then the state becomes "unknown". Pacemaker is considered
 offline only if Corosync is stopped too.
 
+"Our resource agent" is `ocf:eip-arbiter:eip`, which tells this daemon about each start and stop.
+A resource's role is its state on this node, such as "started" or "stopped".
+
 Names that end in `_at` or `_since` are monotonic times in seconds.
 """
 
@@ -87,7 +90,7 @@ class CrmMon(Protocol):
     """Polls Pacemaker."""
 
     def poll(self, node_name: str) -> tuple[ClusterView, str]:
-        """Return the parsed output of `crm_mon`, and its XML."""
+        """Return the output of `crm_mon`, parsed for the local node `node_name` and as raw XML."""
 
 
 class ControllerProcess(Protocol):
@@ -97,7 +100,7 @@ class ControllerProcess(Protocol):
         """Identify the running controller, unless it is already known."""
 
     def has_exited(self) -> bool:
-        """Return True, once, if the known controller has exited."""
+        """Return True if the identified controller has exited. Each exit is reported only once."""
 
 
 class Links(Protocol):
@@ -129,7 +132,9 @@ class ClusterMonitor:
         self._link_query = CallStatus("poll_corosync_links", store.system.monotonic)
         self._quorum = QuorumMode(store.system)
         self._probe_check = ProbeCheck(store.system)
+        # How long the last successful result stays valid while polls fail.
         self._grace_seconds = max(_MIN_GRACE_SECONDS, _MIN_GRACE_POLLS * settings.report_seconds)
+        # When the daemon's first grace period began, or None before that. It is never reset.
         self._first_failure_at: float | None = None
         self._links_read_at = self._membership_changed_at = NEVER
 
@@ -148,8 +153,10 @@ class ClusterMonitor:
         with self._store.changed:
             if view.node_name:
                 self._store.update(node_name=view.node_name)
+            # Take a new snapshot, because other threads may have changed the state during the poll.
             previous = self._store.snapshot()
-            # The resource agent leaves a flag file if it cannot reach the daemon during a stop.
+            # Record the stops that the daemon missed. Our resource agent leaves a "released" flag
+            # file if it cannot reach the daemon during a stop.
             for name in self._settings.resources:
                 apply_released_flag(self._store, name, polled_at)
             self._record_poll_outcome(view, is_corosync_stopped=previous.corosync.is_stopped)
@@ -167,6 +174,7 @@ class ClusterMonitor:
                 self._store.update(pacemaker=view, poll=poll)
         snapshot = self._store.snapshot()
         self._record_membership_change(previous.pacemaker, snapshot.pacemaker)
+        # Wake the thread that asks Pacemaker's scheduler where the resources could run.
         self._store.readiness_wake.set()
         if is_any_resource_starting(snapshot):
             return _STARTING_POLL_SECONDS
@@ -175,7 +183,8 @@ class ClusterMonitor:
             or find_lost_peers(snapshot)
             or snapshot.failover_requests
         )
-        # Pacemaker sends no alert when a new member publishes its EC2 instance ID.
+        # Each member publishes its EC2 instance ID in a node attribute. Pacemaker sends no alert
+        # for that, so poll faster for a short time after a join while an ID is missing.
         is_awaiting_instance_id = (
             len(view.membership.instance_ids) < len(view.membership.members)
             and polled_at - self._membership_changed_at < SETTLING_SECONDS
@@ -187,6 +196,7 @@ class ClusterMonitor:
         )
 
     def _record_poll_outcome(self, view: ClusterView, *, is_corosync_stopped: bool) -> None:
+        """Record whether the poll failed. "offline" is a success if Corosync is stopped."""
         if view.state == "unknown":
             reason = view.error or "cannot parse the output of crm_mon"
             self._store.cluster_polls.record_failure("unreadable", reason)
@@ -204,15 +214,18 @@ class ClusterMonitor:
         """
         if previous.corosync.is_stopped:
             return False
-        # The period starts at the last successful poll, but not before the daemon's first failed
-        # poll. A daemon that has never read a view therefore gets a grace period too.
+        # The grace period normally starts at the last successful poll. The daemon's first grace
+        # period starts at the failed poll instead, because no poll may have succeeded yet.
         if self._first_failure_at is None:
             self._first_failure_at = now
         grace_started_at = max(previous.poll.read_at, self._first_failure_at)
+        # Collect (group, state of one member) pairs. `top_level` maps each resource to its
+        # outermost group or clone, or to itself if it has no parent.
         member_states = {
             (group, get_resource_state(previous, name))
             for name, group in previous.resources.top_level.items()
         }
+        # A partially started group provides no service, so its view must expire sooner.
         has_partial_group = any(
             state in ("stopped", "unknown") and (group, "started") in member_states
             for group, state in member_states
@@ -227,27 +240,33 @@ class ClusterMonitor:
             failed_view,
             # While Corosync is running, a failed connection does not prove that Pacemaker is down.
             state=failed_view.state if previous.corosync.is_stopped else "unknown",
-            # Link polls continue, and their results must still be matched to nodes.
+            # Link polls continue. Interpreting their results requires the Corosync node IDs and the
+            # names of the nodes that shut down cleanly.
             membership=replace(
                 failed_view.membership,
                 node_ids=previous.membership.node_ids,
                 shut_down=previous.membership.shut_down,
             ),
-            # The arbiter learns which resources form a group only from the active node's reports.
+            # Keep the map from each resource to its outermost group (`top_level`). The arbiter
+            # learns the groups only from the reports of the node that runs them.
             resources=replace(failed_view.resources, top_level=previous.resources.top_level),
         )
 
     @staticmethod
     def _extend_history(previous: NodeState, view: ClusterView, polled_at: float) -> ClusterHistory:
-        """Add a view to the history, unless its resource roles are unreliable, as during a join."""
+        """Return the history of earlier polls, updated with `view`.
+
+        The history stays unchanged if the view's roles are unreliable, as while this node joins.
+        """
         if view.state not in SETTLED_STATES:
             return previous.history
         partially_started_since = {
             name: previous.history.partially_started_since.get(name, polled_at)
             for name in view.resources.partially_started
         }
-        # A partially started resource counts as "starting" only while its other members can be
-        # expected to follow. After that, it gets the role that `partially_started` specifies.
+        # A resource that runs only in part, such as a group with a stopped member, has the role
+        # "starting". If the rest does not start within `SETTLING_SECONDS`, use the fallback role
+        # ("started" or "stopped") to which `partially_started` maps the resource.
         settled_roles = {
             name: view.resources.partially_started[name]
             for name, since in partially_started_since.items()
@@ -258,6 +277,7 @@ class ClusterMonitor:
             (*view.membership.instance_ids, *previous.history.peer_instance_ids)
         )
         peer_ids = tuple(peer for peer in instance_ids if peer != previous.instance_id)
+        # Find the resources that run here with all members of their outermost group (`top_level`).
         fully_started_at = {
             name: polled_at
             for name, top_level in view.resources.top_level.items()
@@ -274,6 +294,7 @@ class ClusterMonitor:
             partially_started_since=partially_started_since,
             peer_instance_ids=peer_ids[:MAX_NODES],
             seen_nodes=previous.history.seen_nodes | set(view.membership.members),
+            # Track the resources that our resource agent started but Pacemaker shows as stopped.
             shown_stopped_since={
                 name: previous.history.shown_stopped_since.get(name, polled_at)
                 for name, action in previous.last_actions.items()
@@ -318,17 +339,17 @@ class ClusterMonitor:
             with self._store.changed:
                 view = self._store.peek().pacemaker
                 if view.state == "offline" and not is_corosync_stopped:
-                    # "offline" requires that Corosync is stopped. Reset the state now, because
-                    # Pacemaker may start before it is polled again.
+                    # Corosync is no longer known to be stopped, so the stored "offline" is
+                    # outdated. Reset it now, because Pacemaker may start before it is polled again.
                     view = replace(view, state="unknown")
                 corosync = replace(
                     self._store.peek().corosync, links=links, is_stopped=is_corosync_stopped
                 )
                 self._store.update(pacemaker=view, corosync=corosync)
             self._store.cluster_wake.set()
-            if snapshot.quorum_vote.ballot:
-                # The quorum device needs a fresh status from the arbiter. With a stale status, it
-                # would conclude that this node's reports no longer arrive.
+            if snapshot.quorum_vote.ballot:  # Set only if this agent is Corosync's quorum device.
+                # Read the arbiter's status now. A stale status lacks this node's latest reports, so
+                # the quorum device would conclude that they no longer reach the arbiter.
                 self._store.status_wake.set()
         return self._settings.link_seconds
 
@@ -343,13 +364,14 @@ class ClusterMonitor:
             self._link_query.record_failure("unreadable", str(error))
             self._store.update_record("corosync", query_failed=True)
             if polled_at - self._links_read_at < self._grace_seconds:
+                # Keep the last result during the grace period.
                 return snapshot.corosync.links, snapshot.corosync.is_stopped
             return None, False
         self._link_query.record_success()
         if snapshot.corosync.query_failed:
             self._store.update_record("corosync", query_failed=False)
         self._links_read_at = polled_at
-        return links, links is None
+        return links, links is None  # `Links.read` returns None only if Corosync is stopped.
 
 
 class Controller:
@@ -378,7 +400,7 @@ class Controller:
         if not self._pid:
             return False
         try:
-            os.kill(self._pid, 0)
+            os.kill(self._pid, 0)  # Signal 0 only checks that the process exists.
         except ProcessLookupError:
             self._pid = 0
             return True
@@ -414,17 +436,21 @@ class CrmMonCommand:
         if view.state == "offline":
             self._name_is_known = False
         elif not self._name_is_known and list_cluster_nodes(result.output):
+            # Pacemaker lists nodes, so it is running and can return this node's name.
             name = self._query_node_name() or node_name
             view = parse_crm_mon(result.output, name, self._settings.resources)
         if view.node_name and view.node_name != node_name:
             name = view.node_name
             logger.info("Using the node name from Pacemaker", name=name, previous_name=node_name)
         if view.state == "unknown" and result.status != 0:
+            # Prefer the error in the XML. With an empty reason, `describe_error` quotes the
+            # command's output instead.
             reason = view.error if is_xml(result.output) else ""
             view = replace(view, error=result.describe_error(reason))
         return view, result.output
 
     def _query_node_name(self) -> str:
+        """Return Pacemaker's name for this node, or an empty string if the query fails."""
         result = run_command(["crm_node", "--name"], QUERY_TIMEOUT_SECONDS)
         name = result.output.strip() if result.status == 0 else ""
         if name:
@@ -445,6 +471,7 @@ class ProbeCheck:
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
+        # By resource, when Pacemaker began to show it as stopped although it may still be running.
         self._unverified_since: dict[str, float] = {}
 
     def poll_and_verify(
@@ -457,7 +484,7 @@ class ProbeCheck:
             previous: The state before this poll, which shows the resources that were running.
         """
         view, xml = poll()
-        if view.state not in SETTLED_STATES:
+        if view.state not in SETTLED_STATES:  # The poll failed, or this node is still joining.
             return view, xml
         now = self._system.monotonic()
         stopped = [name for name, role in view.resources.roles.items() if role == "stopped"]
@@ -475,7 +502,9 @@ class ProbeCheck:
             name for name in unprobed if now - self._unverified_since[name] < timeout_seconds
         ]
         if awaiting_probe != unverified:
-            view, xml = poll()  # A probe may have finished after the first poll.
+            # A "stopped" role is about to be accepted. Poll again, because a probe may have found
+            # the resource running between the first poll and the CIB query.
+            view, xml = poll()
         roles = {
             name: "unknown" if role == "stopped" and name in awaiting_probe else role
             for name, role in view.resources.roles.items()
@@ -499,13 +528,16 @@ class ProbeCheck:
 
 def _may_still_be_running(previous: NodeState, resource: str, crm_mon_xml: str) -> bool:
     """Return True if the resource was, or may have been, running on this node before the poll."""
+    # The best evidence is the last start or stop by our resource agent. Without such a record, use
+    # the role from earlier polls.
     last_action = previous.last_actions.get(resource)
     if last_action is not None:
         return last_action.state == "started"
     last_role = previous.history.last_roles.get(resource)
     if last_role is None:
-        # The daemon has just started. A start by our resource agent would be in `last_actions`,
-        # but a resource of any other type could be running without a record.
+        # There is no earlier poll, so the daemon has just started. `last_actions` survives a
+        # restart, so our resource agent has not started the resource. Other resource agents leave
+        # no record, so their resources could be running.
         return not _uses_our_resource_agent(crm_mon_xml, resource)
     return last_role in ("started", "unknown")
 
@@ -515,6 +547,7 @@ def _uses_our_resource_agent(crm_mon_xml: str, resource: str) -> bool:
     root = ET.fromstring(crm_mon_xml)  # noqa: S314 - trusted Pacemaker output
     return any(
         instance.get("resource_agent", "").endswith(_RESOURCE_AGENT)
+        # `members` maps each primitive's name to its XML elements, one for each instance.
         for instance_set in find_instance_sets(root, resource)
         for instances in instance_set.members.values()
         for instance in instances
@@ -540,7 +573,11 @@ def _find_unprobed(history_xml: str, crm_mon_xml: str, resources: Collection[str
 
 
 def _find_primitives(root: ET.Element, resource: str) -> set[str]:
-    """Return a resource's primitives, except those in bundles, whose history is on guest nodes."""
+    """Return the names of a resource's primitives in the `crm_mon` XML `root`.
+
+    Bundle replicas are skipped, because Pacemaker records their operations under the bundle's guest
+    nodes instead of this node.
+    """
     return {
         name
         for instance_set in find_instance_sets(root, resource)

@@ -55,7 +55,8 @@ _REGISTRATION_DELAY_SECONDS = 3.0
 # The arbiter breaks ties only in clusters of this size.
 _SUPPORTED_NODE_COUNT = 2
 
-# A report number is a pair of the agent's run number and a sequence number. This pair sorts first.
+# A report number is a pair: a number that increases with each start of the agent, and a sequence
+# number. `_NO_REPORT` is lower than every real report number.
 _NO_REPORT = (0, 0)
 # The ring number in a ballot that requests nothing.
 _NO_RING = 0
@@ -77,6 +78,7 @@ class QuorumDevice:
     def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
         self._store, self._settings, self._reporter = store, settings, reporter
         self._call_status = CallStatus("cast_quorum_vote")
+        # An empty ballot requests nothing, but shows the other threads that the device exists.
         store.update_record("quorum_vote", ballot=Ballot())
 
     def run(self) -> None:
@@ -85,8 +87,9 @@ class QuorumDevice:
             try:
                 if not is_corosync_stopped():
                     device, lease = Votequorum(QDEVICE_MODEL), Lease()
-                    # The count is 0 once the device is removed from the file. A node that is alone
-                    # continues to vote even then, because its quorum depends on the vote.
+                    # `node_count` is 0 once the device is removed from corosync.conf. A node that
+                    # has lost its peer (`needs_vote`) continues to vote as part of a two-node
+                    # cluster even then, because it would otherwise lose quorum.
                     while (node_count := read_qdevice_node_count()) or lease.ballot.needs_vote:
                         self._vote(device, lease, node_count or _SUPPORTED_NODE_COUNT)
                         self._call_status.record_success()
@@ -98,10 +101,14 @@ class QuorumDevice:
                 self._call_status.record_failure("votequorum", reason)
                 self._store.update_record("quorum_vote", state="", is_cast=False)
             time.sleep(_POLL_SECONDS)
+        # Record that there is no device (`ballot`) and no response from the arbiter (`state`).
         self._store.update_record("quorum_vote", ballot=None, state="", is_cast=False)
 
     def _vote(self, device: Votequorum, lease: Lease, node_count: int) -> None:
-        """Wait for up to one interval, cast or withhold the vote, and store the result."""
+        """Wait briefly for a membership change, cast or withhold the vote, and store the result.
+
+        `node_count` is the number of configured nodes, including those that are not members now.
+        """
         store = self._store
         ring, member_count = device.wait_for_membership(
             _PENDING_POLL_SECONDS if lease.state == VOTE_PENDING else _POLL_SECONDS
@@ -109,17 +116,19 @@ class QuorumDevice:
         has_majority = 2 * member_count > node_count
         with store.changed:
             snapshot, next_report = store.snapshot(), self._reporter.next_report_number
-        # A minority of a larger cluster must not request the vote.
+        # With more than two nodes, a minority must not request the vote, so it sends `_NO_RING`.
         ballot_ring = ring if has_majority or node_count == _SUPPORTED_NODE_COUNT else _NO_RING
         cast_vote = lease.update(snapshot, ballot_ring, next_report, has_majority=has_majority)
         if has_majority:
-            # A majority does not need the vote. Casting it anyway lets Corosync's tools show
-            # whether the arbiter is available.
+            # A majority does not need the vote, so the vote only serves to show in Corosync's tools
+            # that the arbiter is available. A one-node cluster always votes. Otherwise, the arbiter
+            # must know that this node uses the device (`is_voter`) and must receive its reports.
             cast_vote = node_count < _SUPPORTED_NODE_COUNT or (
                 snapshot.own_node.is_voter
                 and not snapshot.errors.publish
                 and is_arbiter_receiving(snapshot, self._settings)
             )
+        # Send nothing while the response is pending, because Corosync treats a "no" as final.
         if lease.state != VOTE_PENDING:
             device.poll(cast_vote=cast_vote)
         # Store the ballot only after updating Corosync, because the arbiter treats a new ballot as
@@ -155,12 +164,15 @@ class Lease:
         self.state = ""
         self._ring_changed_at = NEVER
         self._expires_at = NEVER  # `NEVER` precedes all times, so it means that there is no lease.
-        # One report at a time is tracked until it is acknowledged. Its send time is a lower bound.
+        # The number of the report whose acknowledgment will renew the lease next, and the earliest
+        # time at which that report can have been sent.
         self._awaited_report, self._awaited_sent_at = _NO_REPORT, NEVER
-        # The last tracked report that was acknowledged. The lease starts at its send time.
+        # The last awaited report that was acknowledged. The lease starts at its send time.
         self._lease_report, self._lease_report_sent_at = _NO_REPORT, NEVER
         self._highest_acked_report = _NO_REPORT
+        # When the timeout for the next acknowledgment was last restarted.
         self._ack_timer_reset_at = NEVER
+        # When this node last considered itself disconnected from the arbiter.
         self._disconnected_at = NEVER
         # The first report in which this node confirms a `KEPT` response.
         self._keep_confirmation_report = _NO_REPORT
@@ -178,24 +190,34 @@ class Lease:
         """
         now, ballot, status = snapshot.now, self.ballot, snapshot.arbiter.status
         if ring != ballot.ring:
+            # A new membership needs a new ballot and ends the lease. A ballot requests the vote if
+            # its ring differs from `last_full_ring`, the last ring in which this node had a
+            # majority.
             ballot = Ballot(ring, last_full_ring=ring if has_majority else ballot.last_full_ring)
             self._ring_changed_at, self._expires_at = now, NEVER
+        # The number of this node's latest report that appears in the arbiter's status.
         acked_report = snapshot.own_node.last_report or _NO_REPORT
         self._track_reports(acked_report, next_report, now)
         is_connected = self._check_connection(snapshot, has_majority=has_majority)
 
         vote = status.votes.get(snapshot.instance_id) if status else None
+        # The response is empty until the arbiter has answered the current ballot.
         response = vote.state if vote and vote.is_for_ballot(ballot) else ""
         is_granted = response in (LENT, KEPT)
-        # A read can return an older status than the previous read. That must not change the lease.
+        # Renew or end the lease, unless the status predates the report that last renewed the lease.
+        # That can happen because a read can return an older status than the previous read.
         if response and acked_report >= self._lease_report:
             self._expires_at = self._lease_report_sent_at + LEASE_MS / 1000 if is_granted else NEVER
         if response == RECALLED:
+            # The higher count tells the arbiter that this node has returned the vote.
             ballot = ballot._replace(votes_returned=ballot.votes_returned + 1)
             self._expires_at = NEVER
+        # This node confirms `KEPT` by setting `keeps_vote` in its ballot. Until it has done so, the
+        # next report is the earliest that can carry the confirmation.
         if not ballot.keeps_vote:
             self._keep_confirmation_report = next_report
         keeps_vote = response == KEPT
+        # `reconnected` warns the arbiter that an AWS outage may explain the other node's silence.
         reconnected = not keeps_vote and now - self._disconnected_at < _RECONNECT_GRACE_SECONDS
         self.ballot = ballot._replace(keeps_vote=keeps_vote, reconnected=reconnected)
 
@@ -203,6 +225,8 @@ class Lease:
         is_keep_confirmed = keeps_vote and acked_report >= self._keep_confirmation_report
         may_vote = now < self._expires_at or is_keep_confirmed
         needs_vote = not may_vote and not has_majority
+        # Waiting is useful if the arbiter has not responded yet, or if it has granted the vote and
+        # only the acknowledgment that starts the lease is missing.
         can_get_vote = is_connected and (is_granted or not response)
         can_wait = now - self._ring_changed_at < _RESPONSE_TIMEOUT_SECONDS
         self.state = VOTE_PENDING if needs_vote and can_get_vote and can_wait else response
@@ -211,8 +235,15 @@ class Lease:
     def _track_reports(
         self, acked_report: tuple[int, int], next_report: tuple[int, int], now: float
     ) -> None:
-        """Record the arbiter's latest acknowledgment, and choose the report to wait for."""
+        """Record the arbiter's latest acknowledgment, and choose the report to wait for.
+
+        Args:
+            acked_report: The number of this node's latest report in the arbiter's status.
+            next_report: The number of the next report that this node will send.
+            now: The monotonic time in seconds.
+        """
         if acked_report >= self._awaited_report:
+            # The awaited report has arrived, so the lease can now count from its send time.
             self._lease_report = self._awaited_report
             self._lease_report_sent_at = self._awaited_sent_at
             self._awaited_report = next_report
@@ -223,7 +254,8 @@ class Lease:
 
     def _check_connection(self, snapshot: NodeState, *, has_majority: bool) -> bool:
         """Update the connection timers, and return False if an acknowledgment is overdue."""
-        # The timeout does not run at startup, or in a healthy cluster, where status reads are rare.
+        # Keep restarting the timeout at startup (no ring yet) and while the cluster is healthy. A
+        # healthy node reads the arbiter's status too rarely to see acknowledgments in time.
         if self.ballot.ring == _NO_RING or (has_majority and not find_lost_peers(snapshot)):
             self._ack_timer_reset_at = snapshot.now
             # A node that starts alone is treated as if it had just reconnected.
@@ -256,6 +288,7 @@ class Votequorum:
         callback_type = ctypes.CFUNCTYPE(
             None, ctypes.c_uint64, ctypes.c_uint64, _RingId, ctypes.c_uint32, ctypes.c_void_p
         )
+        # Keep a reference, so that Python does not free the callback while the library uses it.
         self._callback = callback_type(self._on_membership_change)
         self._ring_changed_at = time.monotonic()
         # `votequorum_callbacks_t` has three function pointers. The third is for membership changes.
@@ -284,6 +317,8 @@ class Votequorum:
         """
         code = self._call("qdevice_poll", self._device_name, int(cast_vote), self._ring)
         is_stable = time.monotonic() - self._ring_changed_at > _REGISTRATION_DELAY_SECONDS
+        # `_CS_ERR_NOT_EXIST` means that the device is not registered. Wait for a stable membership,
+        # because registering during a join can crash Corosync on the other node.
         if code == _CS_ERR_NOT_EXIST and cast_vote and is_stable:
             self._call("qdevice_register", self._device_name)
 
@@ -295,10 +330,16 @@ class Votequorum:
     def _on_membership_change(
         self, _handle: int, _context: int, ring: _RingId, member_count: int, _node_ids: int
     ) -> None:
+        """Store the new membership. The ring is copied, because the library owns its memory."""
         self._ring, self._member_count = _RingId(ring.nodeid, ring.seq), member_count
         self._ring_changed_at = time.monotonic()
 
     def _call(self, function: str, *arguments: object) -> int:
+        """Call `votequorum_<function>` and return its result code.
+
+        An unregistered device and an outdated ring are expected errors, so their codes are
+        returned. Any other error closes the connection and raises `OSError`.
+        """
         code: int = getattr(self._library, f"votequorum_{function}")(self._handle, *arguments)
         if code not in (_CS_OK, _CS_ERR_NOT_EXIST, _CS_ERR_MESSAGE_ERROR):
             self._library.votequorum_finalize(self._handle)

@@ -60,8 +60,8 @@ class PacemakerEnvironment:
         controller: Detects a crash of Pacemaker.
         copy_cib: Copies the CIB, so that Pacemaker's scheduler can be queried.
         links: Polls Corosync's links.
-        quorum_device_nodes: Returns the number of nodes in corosync.conf if the arbiter is its
-            quorum device, and 0 otherwise.
+        quorum_device_nodes: Returns the number of nodes in corosync.conf if that file configures
+            the arbiter as the quorum device, and 0 otherwise.
     """
 
     crm_mon: CrmMon
@@ -83,6 +83,7 @@ def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
 
 
 def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
+    """Return a link reader, which uses libcfg if possible, unless a command is configured."""
     if not settings.corosync_cfgtool:
         try:
             return LibraryLinks()
@@ -92,7 +93,15 @@ def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
 
 
 class PacemakerSource:
-    """Implements `RoleSource` with the components of this package."""
+    """Implements `RoleSource` with the components of this package.
+
+    Args:
+        store: The state that the daemon's threads share.
+        settings: The agent's configuration.
+        environment: The interfaces to Pacemaker and Corosync.
+        reporter: Sends reports to the arbiter. The quorum device needs its report numbers.
+        clock: The time according to AWS, which determines when a failover request expires.
+    """
 
     def __init__(
         self,
@@ -132,8 +141,9 @@ class PacemakerSource:
     def run_first_poll(self) -> None:
         """Start the quorum device if it is configured, then poll Corosync and Pacemaker."""
         self._start_quorum_device()
-        # Only a link poll shows that Corosync is not running, which the Pacemaker poll must know.
-        # The second link poll uses the node IDs that Pacemaker returned.
+        # The two polls depend on each other. The Pacemaker poll needs to know whether Corosync is
+        # stopped, which the first link poll finds out. The second link poll then queries the node
+        # IDs that Pacemaker returned.
         self._monitor.poll_links()
         self._monitor.poll_pacemaker()
         self._monitor.poll_links()
@@ -154,10 +164,12 @@ class PacemakerSource:
         ]
 
     def on_failure(self, resource: str) -> None:
-        """Schedule a cleanup, because Pacemaker bans a resource from the node where it failed.
+        """Schedule a cleanup for a resource that failed because it did not get its floating IP.
 
-        The store is updated immediately, because the next report to the arbiter must continue to
-        request the floating IP.
+        Pacemaker bans the resource from this node until the cleanup. While a resource is in
+        `pending_cleanups`, this node's reports keep requesting the IP, and the arbiter's reply
+        shows when a retry can succeed. The store is updated here so that no report omits the
+        request.
         """
         with self._store.changed:
             self._cleanup.record_failure(resource, self._system.monotonic())
@@ -176,10 +188,11 @@ class PacemakerSource:
         return self._failover_requests.progress
 
     def is_uninstalled(self) -> bool:
-        """Return True if Pacemaker confirms that no resource uses our resource agent."""
+        """Return True if Pacemaker confirms that no resource uses `ocf:eip-arbiter:eip`."""
         return is_uninstalled(self._store.peek(), self._system)
 
     def _build_tool_runner(self, command: str) -> ToolRunner:
+        """Return a function that runs `command` and returns its error message ("" on success)."""
         return partial(self._system.try_command, [command])
 
     def _start_quorum_device(self) -> None:
@@ -187,6 +200,8 @@ class PacemakerSource:
 
         The import is lazy to save memory on nodes that do not use the device.
         """
+        # The device stores a ballot (its part of each report) when it is created, and resets the
+        # ballot to None when its thread ends.
         is_running = self._store.peek().quorum_vote.ballot is not None
         if not is_running and self._environment.quorum_device_nodes():
             from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
@@ -208,7 +223,9 @@ class PacemakerSource:
             self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)
         if snapshot.failover_requests:
+            # An operator is waiting for a move, so use the shortest report interval.
             return self._settings.claim_seconds
+        # The node reports faster than usual while, for example, another node is missing.
         if pending_cleanups or self._store.report_interval_seconds < self._settings.report_seconds:
             return _FAST_ACTION_INTERVAL_SECONDS
         return _STEADY_ACTION_INTERVAL_SECONDS
