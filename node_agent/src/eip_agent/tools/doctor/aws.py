@@ -2,6 +2,13 @@
 
 The checks change nothing on AWS. Testing the permission to publish would require a new report, so
 the doctor instead verifies that the running agent's reports reach the arbiter.
+
+The arbiter is the service on AWS that moves each floating IP between the cluster's nodes. A
+floating IP is an Elastic IP or an overlay IP, which is an address that VPC route tables direct to
+an instance. The holder of an IP is the instance to which the arbiter has assigned it. Each node's
+agent sends reports to the arbiter via EventBridge, or via a Lambda function URL as a second
+transport. The arbiter stores its state (`ClusterStatus`) in a DynamoDB table. `agent_status` is the
+running agent's response to a `status` request, and is empty if the agent is unavailable.
 """
 
 from __future__ import annotations
@@ -109,12 +116,13 @@ def check_aws(
         )
     has_explicit_endpoints = all(settings.get_endpoint_url(service) for service in _SERVICE_NAMES)
     if not settings.region and not has_explicit_endpoints:
-        return findings
+        return findings  # The remaining checks need endpoint URLs, which depend on the region.
 
     connections, endpoint_findings = check_endpoints(settings)
     findings += endpoint_findings
     if not connections:
-        # The function URL has its own host name and route, so it may still work.
+        # EventBridge and DynamoDB are both unreachable. The function URL has its own host name and
+        # route, so it may still work.
         return [*findings, check_function_url(settings, credential_cache, agent_status)]
     first_connection = next(iter(connections.values()))
     findings.append(check_clock(first_connection.server_date, time.time()))
@@ -122,6 +130,7 @@ def check_aws(
     findings += table_findings
     findings.append(check_function_url(settings, credential_cache, agent_status))
 
+    # Collect the input of the route check from the connections, the arbiter's state and IMDS.
     endpoint_ips = {service: connection.peer for service, connection in connections.items()}
     route = RouteFacts(endpoint_ips, interfaces=(), source_ip=find_source_ip(endpoint_ips.values()))
     if status is not None and identity is not None:
@@ -160,6 +169,7 @@ def _check_imds(
 
 
 def _check_cluster_tag(imds: ImdsClient, cluster_id: str) -> Finding:
+    """Check that the instance's cluster tag matches the `cluster_id` setting."""
     check = f"Tag {_CLUSTER_TAG}"
     try:
         value = imds.tag(_CLUSTER_TAG)
@@ -181,7 +191,7 @@ def _check_credentials(credential_cache: CredentialCache) -> Finding:
         expires_at = credential_cache.current().expires_at
     except AwsError as error:
         return failure(check, str(error), get_remediation(error.code, METADATA))
-    if expires_at is None:
+    if expires_at is None:  # Only the instance role's credentials have an expiration time.
         return note(check, "the credentials come from the environment, not from the instance role")
     remaining_hours = (expires_at - time.time()) / 3600
     if remaining_hours <= 0:
@@ -202,8 +212,8 @@ def _check_unprivileged_imds_access(endpoint: str) -> Iterator[Finding]:
         extra_groups=[],
     )
     if result.status is None:
-        return  # The command did not run, because only root can switch to another user.
-    if result.status == 0:
+        return  # The command timed out or could not start. Only root can switch to another user.
+    if result.status == 0:  # The unprivileged user was able to connect.
         message = "any local process can get the role's credentials and report as this node"
         remediation = "Enable eip-metadata-guard.service to restrict access. See man eip-agent."
         yield note(_IMDS_CHECK, message, remediation)
@@ -215,7 +225,7 @@ def _check_unprivileged_imds_access(endpoint: str) -> Iterator[Finding]:
 
 
 def check_proxy(environment: Mapping[str, str], proxy: str) -> list[Finding]:
-    """Note that the `proxy` setting is in use, or that proxy environment variables are ignored."""
+    """Return a note if `proxy` is set, or if the agent ignores proxy environment variables."""
     if proxy:
         return [note("Proxy", f"all AWS requests use {proxy}, so a failover depends on the proxy")]
     variables = [name for name in _PROXY_VARIABLES if environment.get(name)]
@@ -249,6 +259,7 @@ def check_endpoints(settings: Settings) -> tuple[dict[str, HttpConnection], list
             )
             started_at = time.monotonic()
             try:
+                # The request is unsigned, because any HTTP response proves connectivity.
                 connection.request("GET", "/", None, {})
             except AwsError as error:
                 errors.append(error)
@@ -285,7 +296,10 @@ def check_clock(date_header: str, now: float) -> Finding:
 def check_function_url(
     settings: Settings, credentials: CredentialProvider, agent_status: AgentStatus
 ) -> Finding:
-    """Resend the agent's last report to the function URL. A duplicate report changes nothing."""
+    """Test the arbiter's Lambda function URL by resending the agent's last report.
+
+    The test is safe, because the arbiter ignores duplicate reports.
+    """
     check = "Function URL"
     if not settings.function_url:
         message = "no function URL is configured, so an EventBridge outage prevents a failover"
@@ -294,6 +308,8 @@ def check_function_url(
     if not report:
         return note(check, "not checked, because there is no report from the agent to resend")
     try:
+        # The empty strings are the JSON protocol version and the operation name, which a function
+        # URL does not use.
         ServiceClient("lambda", "", settings, credentials, AwsClock()).call("", report)
     except AwsError as error:
         # A report that the arbiter rejects as stale or duplicate proves that the URL works.
@@ -303,7 +319,7 @@ def check_function_url(
 
 
 def _diagnose_function_url(check: str, error: AwsError) -> Finding:
-    """Distinguish a broken function URL from errors that have another cause."""
+    """Return the finding, named `check`, for a failed request to the function URL."""
     if error.code is ErrorCode.CREDENTIALS:
         return note(check, "not checked, because the doctor has no credentials")
     if error.code is ErrorCode.THROTTLED:
@@ -352,8 +368,9 @@ def _check_table(
 def _list_cluster_problems(client: AwsArbiterClient, cluster_id: str) -> Iterator[Finding]:
     """Yield the problems that the arbiter has found in the cluster.
 
-    They are notes regardless of their severity, because they can be a minute old and may concern
-    other nodes. An unreadable list is also a note, because a failover does not need the list.
+    Each problem becomes a note, which does not affect the exit status, because the problem can be
+    a minute old and may concern another node. A failure to read the problems is also only a note,
+    because a failover does not depend on that read.
     """
     try:
         for problem in client.get_problems():
@@ -379,12 +396,13 @@ def check_arbiter_state(
         yield warning("Tag nofailover", message, "Remove the tag if it is no longer needed.")
     if node.tag_errors:
         yield warning("Tags", f"{instance_id}: {node.tag_errors}", "Correct the instance's tags.")
-    if node.last_report is None:
+    if node.last_report is None:  # The arbiter has no report from this instance.
         yield _diagnose_unregistered_node(settings.cluster_id, instance_id, agent_status)
         return
     if node.name != settings.node_name:
         message = f"the arbiter knows this node as {node.name}, not as {settings.node_name}"
         yield warning(_ARBITER_CHECK, message, RESTART_AGENT)
+    # An instance has a name in the arbiter's state only after its agent has reported.
     peer_names = sorted(
         peer.name for peer_id, peer in status.nodes.items() if peer.name and peer_id != instance_id
     )
@@ -397,6 +415,10 @@ def check_arbiter_state(
 def _diagnose_unregistered_node(
     cluster_id: str, instance_id: str, agent_status: AgentStatus
 ) -> Finding:
+    """Return a failure that explains why the arbiter has no report from this instance.
+
+    The agent's `reports_sent` counter is the number of reports that EventBridge has accepted.
+    """
     tag = f"{_CLUSTER_TAG}={cluster_id}"
     if not agent_status.get("reports_sent"):
         message = f"the arbiter has accepted no report from {instance_id}"
@@ -420,8 +442,13 @@ def _check_report_delivery(
 ) -> Finding:
     """Compare the last report that the arbiter accepted with the last one that the agent sent.
 
-    Reports are ordered by (incarnation, sequence number). The incarnation increases when the agent
-    restarts.
+    Reports are ordered by the pair (incarnation, sequence number). The incarnation is a number
+    that increases when the agent restarts, and the sequence number increases with each report.
+
+    Args:
+        last_accepted: The pair of the last report that the arbiter accepted from this node.
+        agent_status: The running agent's status. Its `report` key holds the agent's last report.
+        peer_names: The names of the other registered nodes, which are only used in the message.
     """
     accepted = f"the arbiter last accepted report {last_accepted[0]}.{last_accepted[1]}"
     report = agent_status.get("report")
@@ -431,6 +458,8 @@ def _check_report_delivery(
     incarnation, sequence = report["incarnation"], report["seq"]
     sent = f"{incarnation}.{sequence}"
     age_seconds = max(0.0, time.time() - report["observed_at_ms"] / 1000)
+    # The agent has kept reporting since the doctor read `agent_status`, so the arbiter may be
+    # slightly ahead. A larger lead means that the accepted report came from another agent process.
     if last_accepted > (incarnation, sequence + _MAX_REPORTS_DURING_RUN):
         message = f"{accepted}, which is ahead of {sent}, so it rejects the agent's current reports"
         remediation = (
@@ -456,10 +485,10 @@ def _check_report_delivery(
 def check_addresses(
     status: ClusterStatus, settings: Settings, instance_id: str
 ) -> Iterator[Finding]:
-    """Check that each watched resource has a floating IP that would work on this instance."""
+    """Check that each configured resource has a floating IP that would work on this instance."""
     for resource in sorted(set(settings.resources) - set(status.addresses)):
         tags = f"{_CLUSTER_TAG}={settings.cluster_id}"
-        if resource != "eip":  # The resource tag defaults to "eip".
+        if resource != "eip":  # An IP without a resource tag belongs to the resource "eip".
             tags += f" and eip-arbiter:resource={resource}"
         message = f"the arbiter has no floating IP for resource {resource}"
         remediation = (
@@ -469,21 +498,24 @@ def check_addresses(
 
     has_overlay_ip = False
     for resource, address in status.addresses.items():
-        is_overlay = not address.elastic_ip  # Only Elastic IPs appear in instance metadata.
+        is_overlay = not address.elastic_ip  # `elastic_ip` is set only for an Elastic IP.
         has_overlay_ip = has_overlay_ip or is_overlay
         holder_name = status.node(address.holder).name or address.holder or "no node"
         if resource in settings.resources:
             location = f"{address.ip} ({resource}) is on {holder_name}"
             problem = status.interface_problem(instance_id, resource)
             yield _check_interface(location, problem, is_overlay=is_overlay)
-        # Skip a prefix list ("pl-..."), because only EC2 knows which addresses it contains.
+        # An overlay IP's route destination can be a prefix list ("pl-..."). Skip such a list,
+        # because only EC2 knows which addresses it contains.
         if is_overlay and not address.ip.startswith("pl-"):
             is_holder = address.holder == instance_id
             yield _check_overlay_ip(address.ip, resource, holder_name, is_holder=is_holder)
     if has_overlay_ip:
         yield from check_network_services()
 
-    # A private IP can have only one Elastic IP, so a failover can displace the node's own.
+    # EC2 allows one Elastic IP per private IP, so a floating IP that moves here can displace an
+    # Elastic IP that belongs to this node. `endangered_ip` is the Elastic IP at risk, or "" if
+    # there is none. `describe_problems` returns a message only if the value is not empty.
     endangered_ip = status.node(instance_id).endangered_ip
     for message in describe_problems({"endangered_ip": endangered_ip}, "endangered_ip"):
         remediation = f"Associate {endangered_ip} with another private IP address."
@@ -491,7 +523,12 @@ def check_addresses(
 
 
 def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Finding:
-    """Report a floating IP's location, and any problem with this instance's network interface."""
+    """Report a floating IP's location, and any problem with this instance's network interface.
+
+    `location` is a phrase such as "203.0.113.10 (eip) is on n1". `problem` is a phrase that
+    explains why the interface cannot accept the IP, or "" if it can. An overlay IP requires the
+    source/destination check to be off, and an Elastic IP requires a private IP to associate with.
+    """
     if not problem:
         return ok("Address", location)
     if is_overlay:
@@ -509,7 +546,11 @@ def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Findin
 
 
 def _check_overlay_ip(ip: str, resource: str, holder_name: str, *, is_holder: bool) -> Finding:
-    """Check that an overlay IP is on a local interface if, and only if, this is the active node."""
+    """Check that an overlay IP is on a local interface if, and only if, this is the active node.
+
+    `holder_name` is the name of the active node, to which the arbiter routes the IP. `is_holder` is
+    True if that is this node.
+    """
     check = "Overlay IP"
     family = socket.AF_INET6 if ":" in ip else socket.AF_INET
     # For a local destination, the kernel selects the destination itself as the source address.
@@ -533,7 +574,10 @@ def _check_overlay_ip(ip: str, resource: str, holder_name: str, *, is_holder: bo
 
 
 def check_network_services(etc_dir: str = "/etc") -> Iterator[Finding]:
-    """Warn about the services of cloud images that remove every IP that EC2 did not assign."""
+    """Warn about enabled network services that would remove an overlay IP from its interface.
+
+    Some Linux cloud images include a service that removes every IP that EC2 did not assign.
+    """
     check = "Network service"
     effect = "removes the overlay IP from its interface"
     for name, (file_pattern, variable) in _IFCFG_SERVICES.items():
@@ -544,6 +588,7 @@ def check_network_services(etc_dir: str = "/etc") -> Iterator[Finding]:
                 yield warning(check, f"{name} {effect}", remediation)
     for name, timer in _TIMER_SERVICES.items():
         if run_command(["systemctl", "is-active", timer], QUERY_TIMEOUT_SECONDS).status == 0:
+            # For example, "name@*.timer" becomes the template unit name "name@".
             unit = timer.replace("*", "").removesuffix(".timer")
             remediation = (
                 f"Run: systemctl stop '{timer}'; systemctl mask {unit}.timer {unit}.service"
@@ -562,8 +607,9 @@ class RouteFacts:
         endpoint_ips: The IP address at which each service (`EVENTS`, `DYNAMODB`) responded.
         interfaces: This instance's network interfaces, according to IMDS.
         cluster_eips: The Elastic IPs that the arbiter moves between the cluster's nodes.
-        source_ip: The private source address of traffic to public IPv4 endpoints, or "".
-        node_eips: This node's other Elastic IPs, by private IP, according to EC2.
+        source_ip: The private source address of traffic to public IPv4 endpoints, or "" if there
+            is no such endpoint or no route to it.
+        node_eips: This node's own Elastic IPs, which the arbiter does not move, by private IP.
         endangered_eip: The IP in `node_eips` that a failover to this node would displace, or "".
         has_only_overlay_ips: True if all floating IPs are overlay IPs, so that a failover affects
             no public IP.
@@ -579,15 +625,22 @@ class RouteFacts:
 
 
 def find_source_ip(endpoint_ips: Iterable[str]) -> str:
-    """Return the local source address for the first public IPv4 endpoint, or "" if it has none."""
+    """Return the local address from which this node connects to the first public IPv4 endpoint.
+
+    The result is "" if there is no such endpoint or no route to it.
+    """
     for ip in endpoint_ips:
-        if not _describe_independent_route(ip):
+        if not _describe_independent_route(ip):  # Neither IPv6 nor a VPC endpoint.
             return find_source_address(socket.AF_INET, (ip, 443)) or ""
     return ""
 
 
 def _add_elastic_ips(route: RouteFacts, status: ClusterStatus, instance_id: str) -> RouteFacts:
-    """Return a copy of `route` that includes the Elastic IPs from the arbiter's state."""
+    """Return a copy of `route` that includes the Elastic IPs from the arbiter's state.
+
+    The node's `own_elastic_ips` are not floating IPs. Its `endangered_ip` is the one among them
+    that EC2 would disassociate if a floating IP moved to the same private IP.
+    """
     cluster_eips = frozenset(
         address.elastic_ip for address in status.addresses.values() if address.elastic_ip
     )
@@ -606,6 +659,8 @@ def check_route(route: RouteFacts) -> Finding:  # noqa: PLR0911 - one return per
 
     A node cannot read its subnet's route table, so some results are inconclusive.
     """
+    # An independent route needs no public IPv4 address, so a failover cannot affect it. Each value
+    # is "IPv6", "VPC endpoints", or "" if the service responded at a public IPv4 address.
     independent_routes = {
         service: _describe_independent_route(ip) for service, ip in route.endpoint_ips.items()
     }
@@ -622,7 +677,8 @@ def check_route(route: RouteFacts) -> Finding:  # noqa: PLR0911 - one return per
     if route.has_only_overlay_ips:
         return ok(_ROUTE_CHECK, f"traffic uses {ip_list}, which an overlay IP does not affect")
     if independent_routes.get(EVENTS):
-        # A gateway endpoint changes the route to DynamoDB, but not DynamoDB's public address.
+        # Only DynamoDB responded at a public address. That is inconclusive, because DynamoDB keeps
+        # its public address even if the traffic goes through a gateway VPC endpoint.
         message = (
             f"EventBridge traffic uses {independent_routes[EVENTS]}, but the doctor cannot detect"
             " whether DynamoDB traffic uses a gateway endpoint"
@@ -635,6 +691,8 @@ def check_route(route: RouteFacts) -> Finding:  # noqa: PLR0911 - one return per
             f"traffic uses this node's Elastic IP {node_eip}, which a failover does not affect"
         )
         return ok(_ROUTE_CHECK, message)
+    # If all of the public IPs are floating IPs, this is the active node. The doctor cannot see how
+    # the node would reach AWS without them.
     if public_ips <= route.cluster_eips:
         message = f"cannot detect whether traffic uses the floating IP {ip_list} or a NAT gateway"
         return note(_ROUTE_CHECK, message, "Run the doctor on a standby node.")
@@ -666,11 +724,15 @@ def _find_outbound_public_ips(route: RouteFacts) -> frozenset[str]:
 
 
 def _diagnose_public_ip_loss(route: RouteFacts, public_ips: frozenset[str]) -> Finding:
-    """Describe the risk for a node that reaches AWS via public IPs that a failover would remove."""
+    """Describe the risk for a node that reaches AWS via public IPs that a failover would remove.
+
+    `public_ips` are the public IPs that the node's traffic may use, excluding floating IPs.
+    """
     remediation = (
         "Connect to AWS via IPv6, VPC endpoints (events, dynamodb) or a NAT gateway. See NETWORK"
         " ACCESS in man eip-agent."
     )
+    # `check_route` has already handled an Elastic IP that is safe, so this Elastic IP is at risk.
     if node_eip := route.node_eips.get(route.source_ip):
         message = (
             f"traffic uses this node's Elastic IP {node_eip}, which EC2 permanently disassociates"
@@ -694,9 +756,9 @@ def _diagnose_public_ip_loss(route: RouteFacts, public_ips: frozenset[str]) -> F
 def _explain_permanent_ip_loss(route: RouteFacts) -> str:
     """Return the reason why EC2 would not replace a released public IP, or "" if it would.
 
-    EC2 releases an auto-assigned public IP when an Elastic IP is associated, and assigns a new one
-    some minutes after the disassociation. It assigns none if the instance has multiple network
-    interfaces, or an Elastic IP on a secondary private address:
+    EC2 releases an auto-assigned public IP when an Elastic IP is associated. Some minutes after
+    the Elastic IP is disassociated, EC2 assigns a new public IP, unless the instance has multiple
+    network interfaces or has an Elastic IP on a secondary private address:
     https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/using-instance-addressing.html
     """
     if len(route.interfaces) > 1:

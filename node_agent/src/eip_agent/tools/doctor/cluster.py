@@ -2,6 +2,10 @@
 
 The checks ask the cluster's own tools for the effective values, because defaults, rules and
 precedence make the configuration text an unreliable source.
+
+The arbiter is the service on AWS that moves each floating IP between the cluster's nodes. In a
+two-node cluster, the arbiter can also act as Corosync's quorum device. `cib` is a copy of the live
+CIB: `cib.root` is its XML, and `cib.status` is the XML output of `crm_mon` for that copy.
 """
 
 from __future__ import annotations
@@ -43,7 +47,7 @@ TWO_NODES = 2
 QDEVICE_SYNC_TIMEOUT_MS = "3000"
 """The `quorum.device.sync_timeout` that `eip-agent setup --quorum-device` configures."""
 QDEVICE_UNIT_PATH = "/etc/systemd/system/corosync-qdevice.service"
-"""The unit that the same command installs, because pcs expects it with any quorum device."""
+"""The unit that `eip-agent setup --quorum-device` installs, because pcs expects it to exist."""
 
 _MIN_TOKEN_MS = 500
 _RECOMMENDED_TOKEN_MS = 1000
@@ -102,12 +106,15 @@ def check_corosync(
             and no_quorum_policy != "ignore"
         )
         yield from _check_quorum_device(node_count, quorum_output, is_setup_complete)
+    # If the arbiter is the quorum device, the check above replaces the general quorum check. The
+    # general check then runs only if this node has no quorum.
     if not is_arbiter_quorum_device or not _is_quorate(quorum_output):
         is_two_node_set = cmap.get("quorum.two_node") == "1"
         yield _check_quorum(node_count, is_two_node_set, quorum_output, no_quorum_policy)
 
 
 def _check_token(token_ms: int, consensus_ms: int) -> Finding:
+    """Check the token timeout, which determines how quickly Corosync detects a lost node."""
     check = "Corosync token"
     min_seconds = (token_ms + consensus_ms) / 1000
     max_seconds = min_seconds + _ELECTION_MS / 1000
@@ -128,6 +135,11 @@ def _check_token(token_ms: int, consensus_ms: int) -> Finding:
 def _check_quorum_device(
     node_count: int, quorum_output: str, is_setup_complete: bool
 ) -> Iterator[Finding]:
+    """Check a cluster that uses the arbiter as its quorum device.
+
+    `quorum_output` is the output of `corosync-quorumtool -s`. `is_setup_complete` is True if the
+    configuration that `eip-agent setup --quorum-device` creates is in place.
+    """
     check = "Quorum device"
     setup_command = "eip-agent setup --quorum-device"
     nodes_without_vote = " and ".join(find_nodes_without_device_vote(quorum_output))
@@ -151,6 +163,7 @@ def _check_quorum_device(
         )
         yield failure(check, message, f"Run: {setup_command}")
     elif parse_member_ids(quorum_output) and not nodes_without_vote:
+        # The check passes only if the output lists members, because empty output proves nothing.
         yield ok(check, "the quorum device votes on every running node")
 
 
@@ -165,6 +178,11 @@ def find_nodes_without_device_vote(quorum_output: str) -> list[str]:
 def _check_quorum(
     node_count: int, is_two_node_set: bool, quorum_output: str, no_quorum_policy: str
 ) -> Finding:
+    """Check that the cluster has quorum now, and would keep quorum if a node failed.
+
+    `node_count` is the number of configured nodes, `is_two_node_set` is Corosync's `two_node`
+    option, and `quorum_output` is the output of `corosync-quorumtool -s`.
+    """
     if is_two_node_set and node_count > TWO_NODES:
         message = f"two_node is set with {node_count} nodes, so each node has quorum on its own"
         return failure(_QUORUM_CHECK, message, "Remove two_node from corosync.conf.")
@@ -186,8 +204,12 @@ def _check_quorum(
 def _check_quorum_after_node_loss(
     summary: str, quorum_output: str, no_quorum_policy: str
 ) -> Finding:
-    """Check that enough votes remain if any one member fails. `summary` starts the message."""
-    # A value is None if the votes alone do not decide, for example with auto_tie_breaker.
+    """Check that enough votes remain if any one member fails.
+
+    `summary` describes the current quorum, and becomes the first part of the finding's message.
+    """
+    # Map each member to whether the cluster would keep quorum without that member. The value is
+    # None if the result depends on more than the vote count, as with auto_tie_breaker.
     quorate_without = {
         node_id: is_quorate_without(quorum_output, [node_id])
         for node_id in parse_member_ids(quorum_output)
@@ -196,6 +218,7 @@ def _check_quorum_after_node_loss(
         return note(_QUORUM_CHECK, f"{summary}; quorum after a node failure cannot be predicted")
     member_count = len(quorate_without)
     essential_ids = [str(node_id) for node_id, quorate in quorate_without.items() if not quorate]
+    # If only one member is running, no node would remain to need quorum after that member fails.
     if member_count < TWO_NODES or not essential_ids:
         return ok(_QUORUM_CHECK, summary)
 
@@ -207,7 +230,7 @@ def _check_quorum_after_node_loss(
         remediation = "Set `two_node: 1` in the quorum section of corosync.conf."
     else:
         remediation = "Check that all nodes and any quorum device vote. Run: corosync-quorumtool -s"
-    if len(essential_ids) == member_count:
+    if len(essential_ids) == member_count:  # The cluster cannot survive the loss of any member.
         return failure(_QUORUM_CHECK, message, remediation)
     return warning(_QUORUM_CHECK, message, remediation)
 
@@ -237,7 +260,11 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
 
 
 def _warn_on_error(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:
-    """Yield a generator's findings. If one of its commands fails, end with a warning."""
+    """Yield the findings of a check, and add a warning if the check cannot finish.
+
+    `findings` is a generator, so the check runs its Pacemaker commands inside the `try` block.
+    `check` is the check name for the warning.
+    """
     try:
         yield from findings
     except ClusterTooLargeError as error:
@@ -248,6 +275,7 @@ def _warn_on_error(check: str, findings: Iterator[Finding]) -> Iterator[Finding]
 
 
 def _check_cluster_options(cib: Cib, view: ClusterView) -> Iterator[Finding]:
+    """Check fencing and the other cluster properties that can prevent a failover."""
     yield from _check_fencing(cib, view)
     options = get_cluster_options(cib.status)
     for option, effect in (
@@ -257,8 +285,9 @@ def _check_cluster_options(cib: Cib, view: ClusterView) -> Iterator[Finding]:
         if options.get(option) == "true":
             message = f"{option} is enabled, so {effect}"
             yield failure("Pacemaker mode", message, f"Run: pcs property set {option}=false")
-    # The transition graph shows the effective start-failure-is-fatal as the amount that a failed
-    # start adds to the fail count.
+    # Run a simulation to get the effective value of start-failure-is-fatal. In the transition
+    # graph, failed-start-offset is the amount that a failed start adds to the fail count. The
+    # amount is INFINITY if the option is true.
     graph = next(cib.simulate()).read_graph()
     if graph.get("failed-start-offset") != "INFINITY":
         message = "start-failure-is-fatal is false, so a refused start is retried indefinitely"
@@ -275,6 +304,7 @@ def _check_fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     """
     errors = _run_crm_verify(cib)
     fencing_errors = [error for error in errors if _FENCING_KEYWORDS.search(error)]
+    # The option is stonith-enabled or fencing-enabled, depending on the Pacemaker version.
     option = get_fencing_option_name(cib.status)
     enabled = get_cluster_options(cib.status).get(option)
     if enabled == "true" and fencing_errors:
@@ -302,19 +332,25 @@ def _run_crm_verify(cib: Cib) -> list[str]:
     result = cib.run(
         "crm_verify", "--verbose", "--xml-file", cib.path, success_statuses=(0, _CRM_EX_CONFIG)
     )
-    if not result.status:
+    if not result.status:  # Exit status 0 means that the configuration is valid.
         return []
+    # If no line looks like an error or a warning, return the whole output as one message.
     output_on_one_line = " ".join(result.combined_output.split())
     return _CRM_VERIFY_MESSAGE.findall(result.combined_output) or [output_on_one_line]
 
 
 def _check_nodes_can_be_fenced(cib: Cib, view: ClusterView) -> Iterator[Finding]:
-    """Simulate each member's failure, because `crm_verify` accepts a device that fences no node."""
-    check_cib_complete(cib.root)
+    """Check that each member could be fenced, by simulating its failure.
+
+    `crm_verify` is not sufficient, because it accepts a fencing device that cannot fence any node.
+    """
+    check_cib_complete(cib.root)  # Raises CommandError if ACLs hide part of the CIB.
     forecast = FencingForecast(Simulation(cib, cib.status, cib.settings.resources))
     members = set(view.membership.members)
     fenceable_nodes, failure_reasons, unknown_reasons = set(), set(), set()
     for node in sorted(members):
+        # In this scenario, only `node` fails and the other nodes keep quorum. `can_fence` is None
+        # if the result is unknown. `reason` explains a result of False or None.
         can_fence, reason = forecast.predict(Scenario(frozenset({node}), quorate=True), node)
         if can_fence:
             fenceable_nodes.add(node)
@@ -335,7 +371,9 @@ def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
     """Check that Pacemaker would react if one of the agent's health checks failed."""
     settings = cib.settings
     if not settings.health_targets:
-        return
+        return  # No health checks are configured.
+    # Simulate a failed health check in a copy of the CIB (the first "red" is the name of the copy).
+    # `crm_mon` shows the node as red only if node-health-strategy uses the attribute.
     unhealthy_cib = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
     red_node = unhealthy_cib.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']")
     if red_node is None:
@@ -345,6 +383,7 @@ def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
 
 
 def _check_other_ip_agents(cib: Cib) -> Iterator[Finding]:
+    """Report each resource that moves an IP with a third-party resource agent."""
     for resource, agent in sorted(find_other_ip_agents(cib.status).items()):
         message = f"{resource} uses {agent}, which moves an IP independently of the arbiter"
         remediation = f"Test the arbiter's resource first. Then run: pcs resource delete {resource}"

@@ -60,7 +60,7 @@ def get_worst_level(findings: Iterable[Finding]) -> str:
 
 
 def get_exit_status(findings: Iterable[Finding]) -> int:
-    """Return 1 if there is a failure, 2 if there are only warnings, and otherwise 0."""
+    """Return 1 if the worst finding is a failure, 2 if it is a warning, and otherwise 0."""
     return _EXIT_STATUS[get_worst_level(findings)]
 
 
@@ -68,13 +68,15 @@ def get_remediation(code: str, service: str) -> str:
     """Return the remediation for a failed call.
 
     Args:
-        code: An `ErrorCode`, or its value. A running agent of another version may send any value.
-        service: `METADATA`, `EVENTS` or `DYNAMODB`.
+        code: An `ErrorCode`, or its string value.
+        service: The service that was called: `METADATA` (IMDS), `EVENTS` (EventBridge) or
+            `DYNAMODB`.
     """
     templates = _IMDS_REMEDIATIONS if service == METADATA else _API_REMEDIATIONS
     try:
         template = templates[ErrorCode(code)]
     except (KeyError, ValueError):
+        # The code has no template, or it is unknown because an agent of another version sent it.
         return READ_AGENT_LOG
     return template.format(setting=_SERVICE_SETTINGS[service], action=_IAM_ACTIONS[service])
 

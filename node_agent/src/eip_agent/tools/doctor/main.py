@@ -62,7 +62,7 @@ def run_doctor(
 
 
 def run_checks(config_path: str, credentials: Credentials | None) -> list[Finding]:
-    """Return the problems that the arbiter lists for the cluster, then this node's findings."""
+    """Run all checks and return their findings. The arguments are those of `run_doctor`."""
     findings: list[Finding] = []
     is_config_valid = True
     try:
@@ -79,7 +79,8 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
         _get_output("crm_mon", "--version"), _get_output("corosync", "-v")
     )
     crm_mon = CrmMonCommand(settings)
-    view, _ = crm_mon.poll(settings.node_name)
+    # `view` is the parsed cluster status. The raw XML is not needed.
+    view, _xml = crm_mon.poll(settings.node_name)
     try:
         # Within this block, `query_agent` turns a malformed status into AgentUnavailableError.
         with query_agent("status", settings.socket) as agent_status:
@@ -102,11 +103,17 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
     findings += node.check_node_state(view)
     if is_config_valid:
         findings += aws.check_aws(settings, credentials, agent_status)
+    # Move the cluster-wide problems, which the arbiter on AWS found, to the front (False sorts
+    # first). All other findings keep their order.
     return sorted(findings, key=lambda finding: finding.check != aws.CLUSTER_CHECK)
 
 
 def _get_holders(agent_status: AgentStatus) -> dict[str, str]:
-    """Map each resource to the name of the node that has its floating IP, or to "" if none does."""
+    """Map each resource to the name of the node that has its floating IP, or to "" if none does.
+
+    In the agent's status, `active_node` is an EC2 instance ID, and `node_names` maps instance IDs
+    to Pacemaker node names.
+    """
     names_by_instance = agent_status.get("node_names", {})
     return {
         resource: str(names_by_instance.get(address["active_node"], ""))
@@ -115,6 +122,7 @@ def _get_holders(agent_status: AgentStatus) -> dict[str, str]:
 
 
 def _run_socket_check(path: str) -> list[Finding]:
+    """Check the mode and the group of the agent's Unix socket at `path`."""
     try:
         file_status = os.lstat(path)
         group = grp.getgrgid(file_status.st_gid).gr_name
@@ -126,13 +134,19 @@ def _run_socket_check(path: str) -> list[Finding]:
 def _run_cluster_checks(
     settings: Settings, view: ClusterView, holders: Mapping[str, str]
 ) -> list[Finding]:
-    """Read the configuration of Corosync and Pacemaker, and check both."""
-    no_quorum_policy = ""
+    """Read the configuration of Corosync and Pacemaker, and check both.
+
+    `view` is the parsed output of `crm_mon`. `holders` maps each resource to the name of the node
+    that has its floating IP.
+    """
+    no_quorum_policy = ""  # An empty value means that the policy is unknown.
     has_constraint = True  # Do not report the constraint as missing if the CIB is unreadable.
     with tempfile.TemporaryDirectory(prefix="eip-agent-doctor-") as directory:
         try:
             cib = Cib.copy_live(settings, directory)
             no_quorum_policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
+            # The quorum device needs this constraint, which bans all resources from a node that has
+            # lost the device's vote.
             constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
             has_constraint = constraint is not None
             pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders))
@@ -158,16 +172,20 @@ def format_report(findings: list[Finding], *, verbose: bool, use_color: bool) ->
     """Format the findings as text, most severe first, followed by a summary.
 
     Each finding takes one line, and its remediation takes the next line.
+
+    Passed checks are listed only if `verbose` is True.
     """
     shown = [finding for finding in findings if verbose or finding.level != "ok"]
     shown.sort(key=lambda finding: LEVELS.index(finding.level))
     check_width = max((len(finding.check) for finding in shown), default=0)
+    # Skip the level and check columns, so that a remediation lines up with its message.
     indent = " " * (_LEVEL_WIDTH + 2 + check_width)
     lines = []
     for finding in shown:
         level = finding.level.ljust(_LEVEL_WIDTH)
         if use_color:
             level = f"\x1b[{_ANSI_COLORS[finding.level]}m{level}\x1b[0m"
+        # Text can come from other machines, so `sanitize` replaces its control characters.
         lines.append(f"{level}  {finding.check.ljust(check_width)}  {sanitize(finding.message)}")
         if finding.remediation:
             lines.append(f"{indent}  {sanitize(finding.remediation)}")

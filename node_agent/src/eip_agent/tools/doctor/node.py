@@ -1,4 +1,9 @@
-"""Checks of this node: software versions, the running agent, and its access to Pacemaker."""
+"""Checks of this node: software versions, the running agent, and its access to Pacemaker.
+
+`agent_status` is the running agent's response to a `status` request. The agent sends reports about
+this node to the arbiter, the service on AWS that moves the floating IPs. A "refused start" is a
+start of a floating IP's resource that the agent did not allow. Pacemaker records it as a failure.
+"""
 
 from __future__ import annotations
 
@@ -66,6 +71,10 @@ def check_versions(pacemaker_output: str, corosync_output: str) -> Iterator[Find
 
 
 def _check_version(product: str, output: str, package: str) -> Finding:
+    """Compare the version number in a command's `output` with the product's requirements.
+
+    `package` is the operating system package that provides the command.
+    """
     check = f"{product} version"
     match = re.search(r"\b[0-9]+(?:\.[0-9]+)+", output)
     if not match:
@@ -81,9 +90,14 @@ def _check_version(product: str, output: str, package: str) -> Finding:
 
 
 def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
-    """Check the version of the running agent and the problems that it reports."""
+    """Check the version of the running agent and the problems that it reports.
+
+    `describe_problems` returns one message if the given status key shows a problem, and otherwise
+    an empty list.
+    """
     check = "Agent"
     if is_outdated(agent_status):
+        # The process predates an upgrade, so its status has a format that the doctor cannot read.
         yield warning(check, "the running agent is too old to report errors", RESTART_AGENT)
         return
     version = agent_status.get("version") or "unknown"
@@ -96,9 +110,12 @@ def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
         remediation = "Check for a wrong clock or a second agent that reports as this instance."
         yield warning(check, message, remediation)
     yield from _check_aws_calls(agent_status)
+    # The agent caches the arbiter's state on disk for `eip-agent break-glass`, the emergency
+    # tool that prints the commands for a manual failover.
     for message in describe_problems(agent_status, "cache_writes"):
         remediation = "Check that `state_dir` is writable and has free space. Break-glass needs it."
         yield warning(check, message, remediation)
+    # `links` maps the Corosync ID of each other node to whether that node is reachable.
     links = agent_status.get("links") or {}
     unreachable_ids = sorted(node_id for node_id, is_up in links.items() if not is_up)
     if unreachable_ids:
@@ -113,14 +130,18 @@ def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
 
 
 def _check_aws_calls(agent_status: AgentStatus) -> Iterator[Finding]:
-    """Check the results of the running agent's calls to EventBridge and DynamoDB."""
+    """Check the results of the running agent's calls to EventBridge and DynamoDB.
+
+    "publishing" means sending reports to EventBridge, and "state_reads" means reading the arbiter's
+    state from DynamoDB. `error_codes` has an entry only for an operation that is failing.
+    """
     codes = agent_status.get("error_codes", {})
     for message in describe_problems(agent_status, "publishing"):
         yield failure("Publishing", message, get_remediation(codes["publishing"], EVENTS))
     for message in describe_problems(agent_status, "state_reads"):
         yield failure("State reads", message, get_remediation(codes["state_reads"], DYNAMODB))
     if "publishing" in codes:
-        return
+        return  # The first loop has already reported the publishing error.
     if agent_status["reports_sent"]:
         yield ok("Publishing", f"EventBridge has accepted {agent_status['reports_sent']} reports")
     else:
@@ -134,15 +155,16 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
     The agent runs as its own user, so Pacemaker's ACLs can hide data that the doctor can read.
     """
     if is_outdated(agent_status):
-        return  # `check_agent` asks for a restart.
+        return  # The status has an old format, which `check_agent` already reports.
     check = "Agent view"
     remediation = f"Pacemaker ACLs are a possible cause. {READ_AGENT_LOG}"
+    # "cluster_polls" shows a problem if the agent cannot read Pacemaker's status.
     if poll_errors := describe_problems(agent_status, "cluster_polls"):
         yield failure(check, poll_errors[0], remediation)
         return
     report = agent_status.get("report")
     if not report:
-        return
+        return  # The agent has no report for the arbiter yet, so there is nothing to compare.
     reported_state = report.get("pacemaker", {}).get("state", "unknown")
     reported_name = report.get("node_name")
     unavailable_states = ("unknown", "offline")
@@ -163,7 +185,7 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
 
 def diagnose_unavailable_agent(error: AgentUnavailableError) -> Finding:
     """Return a failure, or only a warning if this user lacks permission to query the agent."""
-    if error.refused:
+    if error.refused:  # Permission was denied, so the agent may be running normally.
         return warning("Agent", str(error), "Run the doctor as root or as a member of haclient.")
     return failure("Agent", str(error), ENABLE_AGENT)
 
@@ -215,7 +237,11 @@ def check_node_names(
 
 
 def check_node_state(view: ClusterView) -> Iterator[Finding]:
-    """Check that Pacemaker considers this node online and healthy."""
+    """Check that Pacemaker considers this node online and healthy.
+
+    `view.state` is "offline" if Pacemaker is not running, and "unknown" if the doctor could not
+    read this node's status.
+    """
     check = "This node"
     if view.state == "offline":
         message = "Pacemaker is not responding on this node"
@@ -265,7 +291,10 @@ def check_acls(cib: Cib) -> Iterator[Finding]:
 
 
 def _find_denied_tag(annotated_cib: ET.Element) -> str:
-    """Return the tag of the first element that the user cannot read, or "" if there is none."""
+    """Return the tag of the first element that the agent's user cannot read, or "" if none.
+
+    In `annotated_cib`, the XML namespace of an element shows that user's access to the element.
+    """
     prefix = "{" + _ACL_NAMESPACE + "denied}"
     for element in annotated_cib.iter():
         if element.tag.startswith(prefix):
@@ -274,13 +303,14 @@ def _find_denied_tag(annotated_cib: ET.Element) -> str:
 
 
 def _is_writable(annotated_cib: ET.Element, path: str) -> bool:
-    """Return True if the user can write the element at `path`.
+    """Return True if the agent's user can write the CIB element at `path`.
 
-    An element without an access namespace inherits the access of its parent.
+    In `annotated_cib`, the XML namespace of an element shows that user's access to the element. An
+    element without such a namespace inherits the access of its parent.
     """
     elements_on_path = [annotated_cib]
     for tag in path.split("/"):
-        elements_on_path += elements_on_path[-1].findall("{*}" + tag)
+        elements_on_path += elements_on_path[-1].findall("{*}" + tag)  # {*} matches any namespace.
     for element in reversed(elements_on_path):
         if _ACL_NAMESPACE in element.tag:
             return f"{_ACL_NAMESPACE}writable" in element.tag
@@ -288,6 +318,7 @@ def _is_writable(annotated_cib: ET.Element, path: str) -> bool:
 
 
 def _build_acl_remediation(cib: Cib) -> str:
+    """Return the remediation that gives the agent's user the required access to the CIB."""
     # pcs refuses to create an existing ACL user, so extend the user's role if there is one.
     role = cib.root.find(f"configuration/acls/acl_target[@id='{_AGENT_USER}']/role")
     if role is not None:

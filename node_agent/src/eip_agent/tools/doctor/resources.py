@@ -3,6 +3,10 @@
 The resource checks use Pacemaker's tools to get effective values. Two XML documents appear here:
 `cib.root` is the CIB itself, and `cib.status` is the output of `crm_mon` for that CIB. No
 Pacemaker tool evaluates alerts, so the alert check reads the CIB directly.
+
+The arbiter is the service on AWS that moves each floating IP between the cluster's nodes. A watched
+resource is a Pacemaker resource that the agent's `resources` setting lists. Its floating IP follows
+it from node to node. A parameter named `check` is the check name for the findings.
 """
 
 from __future__ import annotations
@@ -79,18 +83,22 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
 
     Args:
         resource: The name of the watched resource.
-        placement: The scheduler's prediction. An unknown result (None) never passes the check.
+        placement: The prediction of Pacemaker's scheduler. `could_run` is whether this node could
+            run the resource. `next_node` is the node that would take over if the active node
+            failed, or "" if no node would. Each of the two fields is None if it is unknown.
         node: This node's name.
         cluster_nodes: The names of all nodes except Pacemaker Remote nodes. Empty if unknown.
     """
     check = f"Failover of {resource}"
     reason = placement.reason
     target = placement.next_node
-    show_cause = (
+    find_cause_remediation = (
         f"Check the constraints and failures. Run: crm_resource --why --resource {resource}"
     )
     if placement.could_run is False:
-        return failure(check, f"{node} cannot take over {resource}: {reason}", show_cause)
+        return failure(
+            check, f"{node} cannot take over {resource}: {reason}", find_cause_remediation
+        )
     if placement.could_run is None:
         message = f"cannot determine whether {node} could take over {resource}: {reason}"
         if placement.reason_code is ReasonCode.CLUSTER_TOO_LARGE:
@@ -99,7 +107,7 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
     if target is None:
         message = f"{node} could run {resource}, but the failover target is unknown: {reason}"
         return warning(check, message, "Run: corosync-quorumtool -s")
-    if not target:
+    if not target:  # The empty string means that the scheduler found no node.
         message = f"no node would take over {resource}: {reason}"
         return failure(check, message, "Run the doctor on the standby nodes to find the cause.")
     if cluster_nodes and target not in cluster_nodes:
@@ -153,6 +161,7 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
     for member in sorted(ip_resources):
         yield from _check_ip_resource(cib, check, member)
     for member in members:
+        # Check the services that run with the IP, unless they are in a clone or a bundle.
         if member not in ip_resources and top_level.tag in ("resource", "group"):
             yield from _check_service_multiple_active(cib, member)
     yield from _check_constraints(cib, {resource, get_base_name(top_level), *members})
@@ -163,6 +172,9 @@ def _find_members(cib: Cib, resource: str, top_level: ET.Element) -> dict[str, l
 
     The names are in the group's order, and a cloned primitive has one element per instance. A
     primitive outside a group is the only member.
+
+    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
+    resource, or of the resource itself if it has no parent.
     """
     members: dict[str, list[ET.Element]] = {}
     for instance in find_primitives(top_level, find_group_or_self(cib.status, resource)):
@@ -171,11 +183,18 @@ def _find_members(cib: Cib, resource: str, top_level: ET.Element) -> dict[str, l
 
 
 def _check_stickiness(cib: Cib, resource: str, top_level: ET.Element) -> Iterator[Finding]:
+    """Warn if resource-stickiness is 0, which lets the resource move back after a failover.
+
+    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
+    resource, or of the resource itself if it has no parent.
+    """
     configured = cib.get_meta(resource, "resource-stickiness")
     pacemaker_default = "1" if top_level.tag == "clone" else "0"
     stickiness = configured or pacemaker_default
     if stickiness != "0":
         return
+    # `owner` is the primitive, group or clone that sets the stickiness. It is "" if the value is a
+    # default, in which case the command changes the resource defaults.
     owner = _find_attribute_owner(cib, resource, "resource-stickiness") if configured else ""
     command = f"pcs resource meta {owner}" if owner else "pcs resource defaults update"
     message = "resource-stickiness is 0, so the service moves back when a failed node returns"
@@ -185,7 +204,10 @@ def _check_stickiness(cib: Cib, resource: str, top_level: ET.Element) -> Iterato
 def _check_enabled(
     cib: Cib, check: str, members: Mapping[str, list[ET.Element]]
 ) -> Iterator[Finding]:
-    """Check for disabled members. If the first member is disabled, the whole group is stopped."""
+    """Check for disabled members. If the first member is disabled, the whole group is stopped.
+
+    `members` maps the name of each primitive in a group to its `crm_mon` elements, in group order.
+    """
     disabled = sorted(
         member
         for member, instances in members.items()
@@ -204,7 +226,10 @@ def _check_enabled(
 
 
 def _build_enable_command(cib: Cib, resource: str) -> str:
-    """Return the command that removes `target-role` where it is set, which may be the group."""
+    """Return the command that enables a resource by removing its `target-role`.
+
+    The attribute can be set on the resource, on its group or clone, or in the resource defaults.
+    """
     if owner := _find_attribute_owner(cib, resource, "target-role"):
         return f"pcs resource enable {owner}"
     return "pcs resource defaults update target-role="
@@ -213,7 +238,10 @@ def _build_enable_command(cib: Cib, resource: str) -> str:
 def _check_managed(
     cib: Cib, check: str, members: Mapping[str, list[ET.Element]]
 ) -> Iterator[Finding]:
-    """Check for blocked or unmanaged members, which Pacemaker does not move."""
+    """Check for blocked or unmanaged members, which Pacemaker does not move.
+
+    `members` maps the name of each primitive in a group to its `crm_mon` elements, in group order.
+    """
     for member, instances in members.items():
         if any(instance.get("blocked") == "true" for instance in instances):
             message = f"{member} is blocked: it failed to stop, or it is active on multiple nodes"
@@ -227,9 +255,10 @@ def _check_managed(
 
 
 def _build_unmanaged_remediation(cib: Cib, resource: str) -> str:
+    """Find the setting that makes a resource unmanaged, and return how to remove that setting."""
     if cib.get_meta(resource, "maintenance").lower() in TRUE_VALUES:
         attribute = "maintenance"
-    elif cib.get_meta(resource, "is-managed").lower() not in ("", *TRUE_VALUES):
+    elif cib.get_meta(resource, "is-managed").lower() not in ("", *TRUE_VALUES):  # "" is unset.
         attribute = "is-managed"
     else:
         return f"End maintenance mode for the cluster or for the node that runs {resource}."
@@ -241,11 +270,12 @@ def _build_unmanaged_remediation(cib: Cib, resource: str) -> str:
 def _find_attribute_owner(cib: Cib, resource: str, attribute: str) -> str:
     """Return the ID of the primitive, group or clone that sets a resource's meta attribute.
 
-    The result is "" if the value comes from the resource defaults. If the source is not found,
-    the result is the resource itself.
+    The result is "" if the value comes from the resource defaults. If the attribute is not found
+    anywhere, the result is `resource`.
     """
     nvpair_path = f"meta_attributes/nvpair[@name='{attribute}']"
-    # The innermost value takes precedence, and reverse document order visits it first.
+    # A primitive's value overrides that of its group or clone. Reverse document order visits
+    # children before their parents, so the first match is the effective one.
     for element in reversed(cib.root.findall("configuration/resources//*")):
         sets_attribute = element.find(nvpair_path) is not None
         if sets_attribute and any(inner.get("id") == resource for inner in element.iter()):
@@ -258,7 +288,11 @@ def _find_attribute_owner(cib: Cib, resource: str, attribute: str) -> str:
 def _check_runs_on_one_cluster_node(
     cib: Cib, resource: str, top_level: ET.Element
 ) -> Iterator[Finding]:
-    """Check that a resource runs neither on multiple nodes nor on a remote or guest node."""
+    """Check that a resource runs neither on multiple nodes nor on a remote or guest node.
+
+    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
+    resource, or of the resource itself if it has no parent.
+    """
     check = f"Resource {resource}"
     condition = "If the agent should watch this resource"
     if command := _build_instance_limit_command(cib, resource, top_level):
@@ -267,30 +301,39 @@ def _check_runs_on_one_cluster_node(
     remote_nodes = {
         node.get("name", "") for node in cib.status.iterfind("nodes/node[@type='remote']")
     }
-    hosts = sorted(remote_nodes & find_assigned_nodes(cib.status, resource))
-    # Every bundle replica is a guest node, but the agent on its host reports it.
-    if hosts and top_level.tag != "bundle":
-        message = f"{resource} runs on {', '.join(hosts)}, a remote node, which has no agent"
-        command = f"pcs constraint location {resource} avoids {hosts[0]}"
+    remote_hosts = sorted(remote_nodes & find_assigned_nodes(cib.status, resource))
+    # Bundles are exempt. Pacemaker lists their containers as remote nodes, but each container runs
+    # on a cluster node, whose agent reports the resource.
+    if remote_hosts and top_level.tag != "bundle":
+        message = f"{resource} runs on {', '.join(remote_hosts)}, a remote node, which has no agent"
+        command = f"pcs constraint location {resource} avoids {remote_hosts[0]}"
         yield warning(check, message, f"{condition}, run: {command}")
 
 
 def _build_instance_limit_command(cib: Cib, resource: str, top_level: ET.Element) -> str:
-    """Return the command that limits a clone or bundle to one active node, or "" if not needed."""
+    """Return the command that limits a clone or bundle to one active node, or "" if not needed.
+
+    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
+    resource, or of the resource itself if it has no parent.
+    """
     top_id = get_base_name(top_level)
     if top_level.tag == "clone" and _count_instances(top_level) > 1:
         is_promotable = top_level.get("multi_state") == "true"
         if not is_promotable:
             return f"pcs resource meta {top_id} clone-max=1"
+        # The floating IP follows the promoted instance, so only one instance may be promoted.
+        # master-max is the old name of promoted-max. If both are unset (""), the limit is 1.
         max_promoted = cib.get_meta(top_id, "promoted-max") or cib.get_meta(top_id, "master-max")
         if max_promoted not in ("", "1"):
             return f"pcs resource meta {top_id} promoted-max=1"
     if top_level.tag == "bundle" and len(top_level.findall("replica")) > 1:
         container = cib.root.find(f".//bundle[@id='{top_id}']/*")  # <docker> or <podman>
         options = {} if container is None else container.attrib
+        # `masters` is the old name of `promoted-max`.
         has_one_promoted = options.get("promoted-max", options.get("masters")) == "1"
-        # Only the bundle's primitive shows which replica is promoted, so watching the bundle
-        # itself does not identify one node.
+        # Multiple replicas are acceptable if exactly one is promoted and the agent watches the
+        # primitive inside the bundle. If the agent watches the bundle itself (`top_id`), it cannot
+        # see which replica is promoted.
         if not has_one_promoted or resource == top_id:
             return f"pcs resource bundle update {top_id} container replicas=1"
     return ""
@@ -329,9 +372,11 @@ def _simulate_failover_operations(cib: Cib, resource: str) -> dict[str, Mapping[
     """Simulate the failure of the resource's node, and return the operations that would follow.
 
     Returns:
-        The effective attributes of each operation, by name, in the transition that starts the
-        resource. The result is empty if no transition starts it.
+        A mapping from operation name, such as "start" or "monitor", to the operation's effective
+        attributes. The mapping is empty if Pacemaker would not start the resource on any node.
     """
+    # A failover can take several transitions, and `simulate` yields the CIB after each one. Find
+    # the transition that starts the resource.
     for next_cib in cib.simulate(find_assigned_nodes(cib.status, resource)):
         operations: dict[str, Mapping[str, str]] = {}
         for action in next_cib.read_graph().iter("rsc_op"):
@@ -355,6 +400,7 @@ def _get_seconds(operation_attributes: Mapping[str, str], name: str) -> float:
 
 
 def _check_start_timeout(check: str, resource: str, timeout_seconds: float) -> Finding:
+    """Check that the start operation has enough time to wait for the arbiter to move the IP."""
     message = f"the start timeout is {timeout_seconds:g}s"
     remediation = f"Run: pcs resource update {resource} op start timeout=60s"
     if timeout_seconds < MIN_START_TIMEOUT_SECONDS:
@@ -375,8 +421,8 @@ def _check_service_multiple_active(cib: Cib, resource: str) -> Iterator[Finding]
     if match := re.match(r"([0-9]+)\.([0-9]+)\.([0-9]+)", cib.get_option("dc-version")):
         version = tuple(int(part) for part in match.groups())
         if version < STOP_UNEXPECTED_MIN_VERSION:
-            return  # This version has no better option, which the version check reports.
-    if cib.get_meta(resource, "multiple-active") in ("", "stop_start"):
+            return  # This version lacks stop_unexpected. `node.check_versions` reports that.
+    if cib.get_meta(resource, "multiple-active") in ("", "stop_start"):  # Unset means stop_start.
         message = (
             f"if a node rejoins while still running {resource}, Pacemaker also restarts the"
             " healthy instance"
@@ -386,12 +432,17 @@ def _check_service_multiple_active(cib: Cib, resource: str) -> Iterator[Finding]
 
 
 def _check_constraints(cib: Cib, resources: set[str]) -> Iterator[Finding]:
-    """Report the bans of these resources, and constraints that remain from a manual move."""
+    """Report the bans of these resources, and constraints that remain from a manual move.
+
+    `crm_resource --ban` and `--move` create constraints whose IDs start with "cli-ban" and
+    "cli-prefer".
+    """
     check = "Pacemaker constraints"
     for ban in cib.status.iterfind("bans/ban"):
         resource = ban.get("resource", "?")
         constraint_id = _find_constraint_id(cib, ban.get("id", "?"))
-        # The quorum device needs its constraint, so never suggest deleting it.
+        # OUTVOTED_CONSTRAINT bans resources from a node that has lost the quorum device's vote.
+        # That ban is intentional, so never suggest deleting the constraint.
         if resource not in resources or constraint_id == OUTVOTED_CONSTRAINT:
             continue
         role = "the promoted role of " if ban.get("promoted-only") == "true" else ""
@@ -435,17 +486,20 @@ def check_alerts(alerts: ET.Element | None, socket_path: str) -> Finding:
         message = "no alert notifies the agent, so it detects changes only at its next poll"
         remediation = f"Run: pcs alert create id=eip-agent path={ALERT_AGENT}"
         return warning(_ALERT_CHECK, message, remediation)
+    # One working alert is enough. `_check_alert` returns a warning for an alert that is broken.
     working_alerts = [finding for finding in findings if finding.level != "warning"]
     return working_alerts[0] if working_alerts else findings[0]
 
 
 def _check_alert(alert: ET.Element, socket_path: str) -> Finding:
+    """Check that one `alert` element of the CIB notifies the agent's socket at `socket_path`."""
     alert_id = alert.get("id", "?")
     problem = _find_alert_problem(alert) or _find_recipient_problem(alert, socket_path)
     if problem:
         description, command = problem
         message = f"alert {alert_id} {description}; the agent detects changes only at its next poll"
         return warning(_ALERT_CHECK, message, f"Run: {command}")
+    # A recipient's value is the socket to notify. An alert without one uses the default socket.
     if not alert.findall("recipient") and socket_path != _DEFAULT_SOCKET:
         message = f"alert {alert_id} notifies {_DEFAULT_SOCKET}, but the agent uses {socket_path}"
         remediation = f"Run: pcs alert recipient add {alert_id} value={socket_path}"
@@ -481,6 +535,7 @@ def _find_recipient_problem(alert: ET.Element, socket_path: str) -> tuple[str, s
     ]
     if not recipients or socket_path in enabled_values:
         return None
+    # No enabled recipient is the agent's socket. Describe the problem of the first recipient.
     value = recipients[0].get("value", "")
     recipient_id = recipients[0].get("id", "?")
     if value == socket_path:
