@@ -5,8 +5,11 @@ request names its operation in `op`, and every response has an `outcome`. `Contr
 connections and authorizes clients by the credentials that the kernel reports. `RequestHandler` runs
 the operations.
 
-The requests and responses of the resource agent are a stable format, because an upgrade restarts
-the agent while resources are running.
+The format of the resource agent's requests and responses must not change. During an upgrade,
+resources keep running, and the resource agent may talk to a daemon of another version.
+
+The arbiter is the service on AWS that receives each node's reports and grants each floating IP to
+one node, the holder. Each grant has a number, its term. IMDS is the EC2 instance metadata service.
 """
 
 from __future__ import annotations
@@ -40,8 +43,10 @@ from eip_agent.system import get_peer_credentials, read_until
 
 logger = Logger(__name__)
 
-# Increase this when a key of the status response is renamed or removed. After an upgrade, the
-# tools may query an agent that still runs the old code, and must not misread its response.
+# Increase this when a key of the status response is renamed or removed, when a value changes its
+# type or meaning, or when the tools begin to require a new key. This includes nested keys. A new
+# optional key needs no increase. After an upgrade, the tools may query an agent that still runs the
+# old code. They compare this version so that they do not misread its response.
 STATUS_SCHEMA_VERSION = 1
 
 # These limits keep a faulty client from exhausting the agent's memory or threads.
@@ -61,7 +66,9 @@ _SO_PEERGROUPS = 59
 # Python's getsockopt() returns at most 1,024 bytes, and a group ID takes four.
 _MAX_GROUPS = 256
 
+# Returns True while the client is still connected.
 ConnectionCheck = Callable[[], bool]
+# Receives a parsed request and the client's `ConnectionCheck`, and returns the response.
 Handler = Callable[[Mapping[str, Any], ConnectionCheck], Mapping[str, Any]]
 
 
@@ -86,10 +93,12 @@ class ControlServer(threading.Thread):
     def __init__(self, path: str, handle: Handler) -> None:
         super().__init__(name="server", daemon=True)
         self._handler = handle
+        # Each open connection takes one slot.
         self._slots = threading.BoundedSemaphore(_MAX_CONNECTIONS)
         # An ordered set of the connections whose request has not arrived yet, oldest first.
         self._awaiting_request: dict[socket.socket, None] = {}
         self._uids, self._gids = _get_allowed_ids()
+        # Records and logs whether the socket could be created.
         self.listening = CallStatus("listen_on_socket", path=path)
         self._path = path
         self._listener = self._listen()
@@ -102,7 +111,7 @@ class ControlServer(threading.Thread):
             if os.path.exists(self._path):
                 os.unlink(self._path)
             listener.bind(self._path)
-            # The service runs with group haclient, as Pacemaker's alert agents do.
+            # Allow group access: this service and Pacemaker's alert agents share group haclient.
             os.chmod(self._path, 0o660)
             listener.listen(_MAX_CONNECTIONS)
         except OSError as error:
@@ -131,8 +140,10 @@ class ControlServer(threading.Thread):
     def _evict_idle_client(self) -> bool:
         """Disconnect the oldest client that has not sent its request, and try to take its slot.
 
-        Working clients send their request immediately. Return True if a slot was acquired.
+        A healthy client sends its request immediately, so an idle client is probably stuck. The
+        evicted client's thread releases the slot. Return True if a slot was acquired.
         """
+        # Use a copy, which may be empty, because other threads remove entries concurrently.
         for oldest in list(self._awaiting_request)[:1]:
             with contextlib.suppress(OSError):
                 oldest.shutdown(socket.SHUT_RDWR)
@@ -155,6 +166,7 @@ class ControlServer(threading.Thread):
             message = "permission denied: run as root, hacluster or a member of haclient"
             return build_error_response(RequestError.PERMISSION_DENIED, message)
         line = read_until(b"\n", connection, _CLIENT_TIMEOUT_SECONDS, _MAX_REQUEST_BYTES)
+        # `read_until` shortens the socket's timeout, so restore it for sending the response.
         connection.settimeout(_CLIENT_TIMEOUT_SECONDS)
         self._awaiting_request.pop(connection, None)
         try:
@@ -182,10 +194,12 @@ def _get_peer_groups(connection: socket.socket) -> tuple[int, ...]:
         raw = connection.getsockopt(socket.SOL_SOCKET, _SO_PEERGROUPS, _MAX_GROUPS * 4)
     except OSError:
         return ()
+    # The kernel returns an array of unsigned four-byte integers.
     return struct.unpack(f"{len(raw) // 4}I", raw)
 
 
 def _is_disconnected(connection: socket.socket) -> bool:
+    # After the client closes the connection, the socket is readable but returns no data.
     readable, _, _ = select.select([connection], [], [], 0)
     try:
         return bool(readable) and not connection.recv(1, socket.MSG_PEEK)
@@ -226,10 +240,15 @@ class RequestHandler:
     ) -> Mapping[str, Any]:
         """Run one request and return its response.
 
-        `alert` triggers a poll of the cluster, `status` describes the agent, and `moved` confirms
-        that an operator has moved the routes of overlay IPs. The other operations come from the
-        resource agent and require a `resource`. `is_connected` returns False once the client has
-        disconnected.
+        The request's `op` selects the operation:
+
+        - `alert`: Pacemaker has reported an event, so poll the cluster immediately.
+        - `status`: Describe the agent's state.
+        - `moved`: An operator confirms that the VPC routes of floating IPs now point to this node.
+        - `start`, `stop`, `monitor`: Run that action of the resource agent on `resource`.
+        - `recall`: Like `monitor`, but the resource agent has no record that the resource runs.
+
+        `is_connected` returns False once the client has disconnected.
         """
         operation, resource = request.get("op"), request.get("resource")
         if operation == "alert":
@@ -261,7 +280,8 @@ class RequestHandler:
         if request["op"] == "stop":
             self._resources.stop(resource)
             return {"outcome": "released"}
-        # The resource agent sends `recall` instead of `monitor` if it has no state file.
+        # The resource agent keeps a state file while the resource runs. Without that file, it sends
+        # `recall` instead of `monitor`, and sets `expected` if Pacemaker expects the resource here.
         decision = self._resources.monitor(
             resource,
             has_state_file=request["op"] == "monitor",
@@ -282,7 +302,9 @@ class RequestHandler:
             "term": decision.term,
             "public_ip": decision.public_ip,
             "table_id": decision.table_id,
-            "unread": decision.unconfirmed,  # The stable protocol's name for `unconfirmed`.
+            # True if the start was allowed because IMDS showed the IP, without the arbiter's reply.
+            # The key keeps its old name for compatibility.
+            "unread": decision.unconfirmed,
             "metadata_lag_seconds": lag_seconds,
         }
 
@@ -292,6 +314,7 @@ class RequestHandler:
             return None
         report, sent_at = self._publisher.last_sent
         return {
+            # The incarnation increases when the agent restarts; `seq` counts reports since then.
             "incarnation": report.incarnation,
             "seq": report.seq,
             "cause": report.cause,
@@ -299,10 +322,23 @@ class RequestHandler:
         }
 
     def _build_status(self) -> Mapping[str, Any]:
-        """Build the response that `eip-agent status --json` prints."""
+        """Build the response that `eip-agent status --json` prints.
+
+        The response identifies nodes in different ways:
+
+        - `links` maps each peer's Corosync node ID (a string in JSON) to whether Corosync can reach
+          that peer. It does not describe Pacemaker's membership or access to AWS. After a failed
+          query, the previous value is kept for a grace period, so it can be stale. The value is
+          None after that period, and while Corosync is stopped.
+        - `node_names` maps EC2 instance IDs to Pacemaker node names, as known to the arbiter.
+        - `report.peers` lists the EC2 instance IDs of peers that have been cluster members since
+          the agent started. These peers are not necessarily reachable now.
+        """
         snapshot = self._store.snapshot()
         last_report, store = self._reporter.last_report, self._store
         status = snapshot.arbiter.status
+        # Reports are sent via EventBridge, with the arbiter's Lambda function URL as the alternate
+        # transport. "none" means that there is no alternate.
         function_url_status = (
             (store.function_url_calls.error or "ok") if self._publisher.alternate else "none"
         )
@@ -314,6 +350,7 @@ class RequestHandler:
             "metadata": store.imds_reads,
             "credentials": store.credential_refreshes,
             "cache_writes": store.cache_writes,
+            # Publishing fails only if no transport works. It then uses EventBridge's error code.
             **({"publishing": store.eventbridge_calls} if snapshot.errors.publish else {}),
         }
         return {
@@ -322,6 +359,7 @@ class RequestHandler:
             "version": __version__,
             "report": None if last_report is None else last_report.to_detail(),
             "reports_sent": self._publisher.sent_count,
+            # Set if the arbiter had a newer report for this node than this agent had sent.
             "conflicting_report": self._reporter.conflicting_report,
             "last_sent": self._format_last_sent(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
@@ -335,6 +373,7 @@ class RequestHandler:
             "metadata": store.imds_reads.error or "ok",
             "credentials": store.credential_refreshes.error or "ok",
             "cache_writes": store.cache_writes.error or "ok",
+            # How long each state, such as quorum, has lasted, and how long each call has failed.
             "duration_seconds": {
                 **self._reporter.get_state_ages_seconds(),
                 "publishing": store.eventbridge_calls.failing_seconds,
@@ -342,6 +381,7 @@ class RequestHandler:
                 "state_reads": store.status_reads.failing_seconds,
                 "metadata": store.imds_reads.failing_seconds,
                 "credentials": store.credential_refreshes.failing_seconds,
+                # How long the arbiter has had no report from this instance.
                 "unregistered": _get_age_seconds(snapshot, snapshot.arbiter.unregistered_since),
             },
             "status_age_seconds": _get_age_seconds(snapshot, snapshot.arbiter.read_at),
@@ -354,16 +394,19 @@ class RequestHandler:
                 for instance_id, node in (status.nodes if status else {}).items()
                 if node.name
             },
+            # By resource, why this instance's network interface cannot accept the floating IP.
             "interface_problems": {
                 name: problem
                 for name in self._settings.resources
                 if status and (problem := status.interface_problem(snapshot.instance_id, name))
             },
+            # This instance's own Elastic IP, if moving a floating IP here would disassociate it.
             "endangered_ip": status.node(snapshot.instance_id).endangered_ip if status else "",
             "links": snapshot.corosync.links,
             "last_actions": {
                 name: _format_last_action(action) for name, action in snapshot.last_actions.items()
             },
+            # The resources whose refused start or lost IP still needs a cleanup in Pacemaker.
             "refused_starts": self._source.list_pending_cleanups(),
             "failing_checks": self._source.list_failing_checks(),
         }
@@ -387,17 +430,24 @@ def _format_last_action(action: LastAction) -> dict[str, Any]:
         "address": action.public_ip,
         "state": action.state,
         "recorded_at": action.recorded_at,
+        # The number of the first report that requested the IP for the latest start.
         "claim": action.claim,
         "term": action.term,
         "table_id": action.table_id,
+        # When the grant was last confirmed or changed after the start; otherwise `NEVER`.
         "granted_at": action.granted_at,
+        # True if the start relied on IMDS and the arbiter has not confirmed it yet.
         "unconfirmed": action.unconfirmed,
         "loss_reason": action.loss_reason,
     }
 
 
 def _format_address(address: AddressStatus) -> dict[str, Any]:
-    """Return an address for `status --json`, with keys that do not depend on Python names."""
+    """Return the arbiter's record of a floating IP for `status --json`.
+
+    The keys are listed explicitly, so that renaming a Python field does not change the output. The
+    `request_*` keys describe an operator's pending failover request.
+    """
     return {
         "resource": address.resource,
         "address": address.ip,
@@ -411,5 +461,6 @@ def _format_address(address: AddressStatus) -> dict[str, Any]:
         "private_ip_index": address.private_ip_index,
         "allocation_id": address.allocation_id,
         "replies": dict(address.replies),
+        # True if the IP is still moving to a node that was last known not to run the resource.
         "target_stopped": address.target_stopped,
     }

@@ -41,8 +41,8 @@ TRUSTED_STATUS_SECONDS = 15.0
 # How long a start waits for a reply before it assumes that the arbiter is down. A claim normally
 # appears in the status within two seconds.
 REPLY_TIMEOUT_SECONDS = 10.0
-# How long a start waits without contact with the arbiter before it yields to a peer. Moving an IP
-# to this node can interrupt its access to AWS for 20 s, after which the agent must reconnect.
+# How long a start waits without contact with the arbiter before it fails so that a peer can try.
+# Moving an IP here can interrupt this node's access to AWS for 20 s, plus the time to reconnect.
 YIELD_AFTER_SECONDS = 23.0
 # How long a node's first report may take to appear in the status.
 REGISTRATION_GRACE_SECONDS = 10.0
@@ -59,7 +59,7 @@ class Decision:
         reason: A message for the operator that explains the outcome.
         term: The term of the grant that the outcome is based on, or None if there is none.
         public_ip: The granted IP that IMDS is expected to show; empty if there is none.
-        table_id: The table that `term` was read from. It is set only for a granted start.
+        table_id: The ID of the DynamoDB table that `term` was read from; set for granted starts.
         unconfirmed: The start is granted on evidence from IMDS, without a reply from the arbiter.
     """
 
@@ -72,7 +72,10 @@ class Decision:
 
 
 def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Decision:
-    """Decide whether a pending start is granted, is refused, must wait or should yield."""
+    """Decide whether a pending start is granted, is refused, must wait or should yield to a peer.
+
+    `lag_seconds` is the longest time that IMDS may take to show a move of the IP.
+    """
     address, reply = snapshot.get_address(resource), snapshot.get_reply(resource)
     table_id = snapshot.arbiter.status.table_id if snapshot.arbiter.status else ""
     if address and (evidence := find_imds_evidence(snapshot, resource, address, lag_seconds)):
@@ -85,14 +88,17 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
         outcome = "yielded" if is_yielding else "waiting"
         return Decision(outcome, explain_missing_reply(snapshot, resource))
     reason = snapshot.format_reply(address, reply)
+    # This node is the holder, and EC2 has finished moving the IP here.
     if reply.reason == ASSOCIATED:
         return Decision("granted", reason, address.term, address.elastic_ip, table_id)
-    # The arbiter allows a start before EC2 has moved the IP. That reply must be fresh, because
-    # IMDS cannot reveal a newer grant to a node that never had the IP.
+    # Any other acceptance allows the start before EC2 has moved the IP, so there is no `public_ip`
+    # to expect in IMDS. The status must be fresh: if the arbiter has since chosen another node,
+    # this node never gets the IP, and so it would not see the IP disappear from IMDS.
     if reply.verdict == ACCEPT and snapshot.now - snapshot.arbiter.read_at < FRESH_STATUS_SECONDS:
         return Decision("granted", reason, address.term, public_ip="", table_id=table_id)
-    # After partitions merge, the holder may be unable to reach AWS and report that it runs the
-    # resource. Refuse without waiting, because a pending start blocks all of Pacemaker's actions.
+    # After partitions merge, Pacemaker may show the resource running on a holder whose reports do
+    # not reach AWS. Refuse the start without waiting for the arbiter to do so, because a pending
+    # start blocks all of Pacemaker's actions. Rely only on a poll made after the start began.
     has_polled = snapshot.poll.read_at > snapshot.last_actions[resource].recorded_at
     if has_polled and is_running_on_holder(snapshot, resource, address) and reply.verdict != REFUSE:
         return Decision("refused", f"{reason}; the resource is already running on that node")
@@ -107,21 +113,26 @@ def find_imds_evidence(
     The reason is a phrase that follows the IP address in a message.
     """
     action = snapshot.last_actions[resource]
+    # IMDS counts as evidence only after this time, when the status was last read.
     status_at = snapshot.arbiter.read_at
     if (
         snapshot.get_reply(resource) is None
         and snapshot.now - action.recorded_at >= REPLY_TIMEOUT_SECONDS
     ):
-        # If Lambda is down but DynamoDB is up, the status is readable but no longer updated.
+        # The reply is overdue. If the arbiter's Lambda function is down but DynamoDB is up, reads
+        # of the status still succeed, but the arbiter no longer updates it.
         is_fresh = snapshot.now - snapshot.arbiter.read_at < FRESH_STATUS_SECONDS
         if address.holder == snapshot.instance_id and address.phase == SETTLED and is_fresh:
             lag_seconds = 0.0  # The status already names this node, so IMDS only has to agree.
-        status_at = NEVER  # An outdated status must not override any IMDS read.
-    # Either the move interrupted this node's access to AWS, or an operator moved the IP.
+        status_at = NEVER  # Even a status that was just read may be outdated, so prefer IMDS.
+    # The IP can arrive without a reply if the move interrupted this node's access to AWS, or if an
+    # operator moved the IP.
     if has_ip_arrived(snapshot, resource, status_at):
         return "has moved to this instance"
     if address.holder != snapshot.instance_id and snapshot.own_node.last_report is None:
-        return ""  # The arbiter has removed this instance, so the missing reply is not an outage.
+        # The status has no report from this instance because the arbiter has removed the instance.
+        # The missing reply therefore does not indicate an outage.
+        return ""
     if has_ip_stayed(snapshot, resource, address.ip, status_at, lag_seconds):
         return "has been on this instance throughout the start, and the arbiter is not responding"
     return ""
@@ -134,6 +145,8 @@ def should_yield(snapshot: NodeState, resource: str) -> bool:
     """
     started_at = snapshot.last_actions[resource].recorded_at
     address = snapshot.get_address(resource)
+    # Without a reply, a successful read does not prove that the arbiter receives this node's
+    # reports, so reads after the start began do not count as contact.
     last_contact_at = (
         snapshot.arbiter.read_at
         if snapshot.get_reply(resource)
@@ -145,6 +158,7 @@ def should_yield(snapshot: NodeState, resource: str) -> bool:
     )
     is_present = address is not None and address.ip in (snapshot.imds.public_ips or ())
     online_peers = snapshot.membership.online - {snapshot.node_name}
+    # `reporting` contains the nodes whose reports reach the arbiter.
     reporting_peers = online_peers & snapshot.membership.reporting
     return has_waited and not is_present and bool(reporting_peers)
 
@@ -169,7 +183,7 @@ def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> De
 
     The outcome `lost` requires evidence from after the grant: another node has a newer grant, EC2
     has denied the association, or two IMDS reads did not show the IP while the status was
-    unavailable.
+    unavailable. `lag_seconds` is the longest time that IMDS may take to show a move of the IP.
     """
     action, address = snapshot.last_actions[resource], snapshot.get_address(resource)
     # A recent status remains valid even if a later read has failed.
@@ -183,8 +197,10 @@ def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> De
             if is_status_trusted:
                 return _decide_monitor_on_holder(snapshot, resource, address)
         elif _is_grant_superseded(snapshot, resource, address):
+            # `UNDECIDED` is used only for its message, "<IP> is on <holder>".
             return Decision("lost", snapshot.format_reply(address, Reply(UNDECIDED)), address.term)
-    # A missing IP is attributed to IMDS lag shortly after a move and while the status is trusted.
+    # Fall back on IMDS. A missing IP counts only after IMDS has had time to show the latest move to
+    # this node, and after the status has become too old to trust.
     after = max(
         action.associated_at + lag_seconds, snapshot.arbiter.read_at + TRUSTED_STATUS_SECONDS
     )
@@ -199,7 +215,10 @@ def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> De
 def _decide_monitor_on_holder(
     snapshot: NodeState, resource: str, address: AddressStatus
 ) -> Decision:
-    """Return `holds`, or `lost` if EC2 denies this node the IP, so that another node can try."""
+    """Decide a monitor action while the status names this node as the holder.
+
+    Return `lost` if EC2 refuses to move the IP here, so that a peer can try; otherwise `holds`.
+    """
     reply = snapshot.get_reply(resource)
     if reply is not None and reply.reason == EC2_DENIED:
         return Decision("lost", snapshot.format_reply(address, reply), address.term)
@@ -211,8 +230,9 @@ def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressSta
     """Return True if the holder's grant is newer than the grant that started the resource here."""
     action = snapshot.last_actions[resource]
     if action.unconfirmed:
-        # The start relied on IMDS, so even a higher term may predate it. Require that the IP has
-        # left, or that it is moving to a node that has reported since the start.
+        # The start relied on IMDS, so `action.term` may have been outdated, and a higher term does
+        # not prove a later grant. Require that the IP has left this instance, or that the IP is
+        # moving to a node that has reported since the start.
         holder_seen_at = snapshot.arbiter.report_seen_at.get(address.holder or "", NEVER)
         is_moving = address.phase != SETTLED and address.term > (action.term or 0)
         return has_ip_left(snapshot, resource) or (
@@ -224,8 +244,8 @@ def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressSta
         return True  # The resource runs without a known grant, so any grant takes precedence.
     if action.table_id == snapshot.arbiter.status.table_id:
         return address.term > action.term
-    # The table was replaced, so the terms are not comparable. The new table applies once it
-    # contains a report from this node and the move has settled.
+    # The DynamoDB table was replaced and terms started over, so they cannot be compared. Accept the
+    # new table's holder once the move has settled and the table has a report from this node.
     return address.phase == SETTLED and snapshot.own_node.last_report is not None
 
 
@@ -246,13 +266,16 @@ def update_imds_observation(
 ) -> ImdsObservation | None:
     """Return the observation of a resource's IP, updated with one more IMDS read.
 
-    `ips` is the result of the read that began at `read_at`, or None if it failed. The return value
-    is None until there has been a usable read since the last action.
+    `ips` is the list of public IPs from the read that began at `read_at`, or None if it failed. An
+    observation is a series of consecutive reads that agree on whether the IP is present. Return
+    None until there has been a usable read since the resource's last start or stop.
     """
     action = snapshot.last_actions[resource]
     address = snapshot.get_address(resource)
     observation = snapshot.imds.observations.get(resource)
-    # If the start was granted before EC2 moved the IP, IMDS is not expected to show the IP yet.
+    # Look for the granted IP, or for the resource's Elastic IP if there is no grant (no term).
+    # "" means that IMDS is not expected to show an IP: the address is unknown or is not an Elastic
+    # IP, or the start was granted before EC2 moved the IP.
     expected_ip = action.public_ip or (
         address.elastic_ip if address and action.term is None else ""
     )
@@ -266,7 +289,8 @@ def update_imds_observation(
             last_read_at=read_at,
             has_changed=observation is not None,
         )
-    # Begin a new series after a gap, so that reads from before a freeze cannot stop the service.
+    # Two reads without the IP can fail the monitor action (see `has_ip_left`). If the previous read
+    # is old, for example because this process was suspended, start counting again.
     continues_series = is_present or snapshot.now - observation.last_read_at < ABSENCE_SECONDS
     return ImdsObservation(
         is_present,
@@ -279,8 +303,11 @@ def update_imds_observation(
 def has_ip_arrived(snapshot: NodeState, resource: str, status_at: float) -> bool:
     """Return True if the IP appeared in IMDS during this start and after `status_at`.
 
-    Nodes cannot move an IP, so either the arbiter granted this node's claim or an operator moved
-    the IP here.
+    `status_at` is when the arbiter's status was last read, or `NEVER` to disregard the status. The
+    IP must have been present for `ARRIVAL_GRACE_SECONDS`.
+
+    An arrival justifies the start because nodes cannot move an IP themselves: either the arbiter
+    granted this node's claim, or an operator moved the IP here.
     """
     observation = snapshot.imds.observations.get(resource, ImdsObservation())
     has_appeared = (
@@ -295,6 +322,8 @@ def has_ip_stayed(
     """Return True if IMDS has shown the IP continuously for `lag_seconds` after `status_at`.
 
     This happens if the holder reboots or restarts its service while the status is unavailable.
+    `status_at` is when the arbiter's status was last read, or `NEVER` to disregard the status.
+    `lag_seconds` is the longest time that IMDS may still show an IP that has moved away.
     """
     observation = snapshot.imds.observations.get(resource, ImdsObservation())
     is_present = observation.is_present and public_ip in (snapshot.imds.public_ips or ())
@@ -313,7 +342,7 @@ def has_ip_left(snapshot: NodeState, resource: str, after: float = NEVER) -> boo
     )
     return (
         not observation.is_present
-        and observation.last_read_at > observation.first_read_at
+        and observation.last_read_at > observation.first_read_at  # There were at least two reads.
         and is_recent
     )
 
@@ -321,27 +350,32 @@ def has_ip_left(snapshot: NodeState, resource: str, after: float = NEVER) -> boo
 def get_resource_state(snapshot: NodeState, resource: str) -> str:
     """Return the state of a local resource for the node report.
 
-    The last action takes precedence over Pacemaker's view, which lags behind running operations.
-    Pacemaker's view adds failures, and is the only source for a resource that uses a different
-    resource agent.
+    The state is `starting`, `started`, `stopped`, `failed` or `unknown`. The last recorded start or
+    stop takes precedence over Pacemaker's view, which lags behind running operations. Pacemaker's
+    view is used to detect failures, and for resources that have no recorded action, such as those
+    that use a different resource agent.
     """
     action = snapshot.last_actions.get(resource)
-    # Until Pacemaker has provided a reliable view, the resource may or may not be running.
+    # The resource's state in Pacemaker's last reliable view, or "unknown" if there has been none.
     role = snapshot.history.last_roles.get(resource, "unknown")
     if action is not None and action.state in ("starting", "stopped"):
         return action.state
     if snapshot.pacemaker.state in ("offline", "unknown"):
+        # Pacemaker is stopped ("offline") or cannot be polled. A resource can outlive Pacemaker, so
+        # it is known to be stopped only if it was stopped before Pacemaker went offline.
         was_stopped = action is None and role == "stopped"
         return "stopped" if was_stopped and snapshot.pacemaker.state == "offline" else "unknown"
     if action is None and role == "stopped" and snapshot.errors.cluster_poll:
-        # Pacemaker may have started it since the last good poll; "stopped" would release the IP.
+        # Polls are failing, and Pacemaker may have started the resource in the meantime. Reporting
+        # "stopped" would allow the arbiter to give the IP to another node.
         return "unknown"
-    # Ignore a failure that was observed before the latest start.
+    # Use Pacemaker's view if no action is recorded, or if a poll after the start shows a failure.
     if action is None or (role == "failed" and snapshot.poll.read_at > action.recorded_at):
         return role
     if _is_stranded(snapshot, resource, action.recorded_at):
         return "failed"
-    # Report "stopped" only after Pacemaker has contradicted the start for `SETTLING_SECONDS`.
+    # The last action is a start. Report "stopped" only if Pacemaker has shown the resource as
+    # stopped for `SETTLING_SECONDS`. If Pacemaker does not show that, the default yields "started".
     stopped_since = max(
         action.recorded_at,
         snapshot.history.shown_stopped_since.get(resource, snapshot.poll.read_at),
@@ -352,10 +386,13 @@ def get_resource_state(snapshot: NodeState, resource: str) -> str:
 def _is_stranded(snapshot: NodeState, resource: str, started_at: float) -> bool:
     """Return True if the IP's resource group has failed here while a peer is unreachable.
 
-    Pacemaker cannot move the group to that peer, but reporting the failure lets the other partition
-    get the IP. The whole group must have run since `started_at`; otherwise a group that fails on
-    every node would move the IP back and forth.
+    Pacemaker cannot move the group to that peer, but reporting the failure lets the arbiter grant
+    the IP to the other partition. All members of the group must have run together at some time
+    after `started_at`, when the IP's resource started. Otherwise, a group that fails on every node
+    would move the IP back and forth.
     """
+    # `top_level` maps a resource to its outermost parent, here its group. During a transition,
+    # Pacemaker may still recover the group.
     is_down = (
         snapshot.resources.top_level.get(resource) in snapshot.resources.failed_groups
         and not snapshot.pacemaker.is_in_transition
@@ -372,8 +409,9 @@ def _is_stranded(snapshot: NodeState, resource: str, started_at: float) -> bool:
 def find_lost_peers(snapshot: NodeState) -> frozenset[str]:
     """Return the names of the peers that Pacemaker has lost or that Corosync cannot reach.
 
-    Peers that shut down cleanly are excluded. A peer that has not been seen since the agent started
-    is included only if Pacemaker expects it to be up.
+    A peer is lost if it has left the cluster although Pacemaker expects it to be up. A Corosync
+    link that is down counts only if the peer has been a member since the agent started, and has not
+    shut down cleanly.
     """
     unreachable = {
         name
@@ -424,8 +462,10 @@ def is_view_current(snapshot: NodeState) -> bool:
 def can_retry_start(snapshot: NodeState, resource: str) -> bool:
     """Return True if a failed start can be cleaned up now, so that Pacemaker may try again."""
     reply = snapshot.get_reply(resource)
+    # Either the reason for the refusal is gone (`UNBLOCKED`), or this node now has the IP.
     is_unblocked = reply is not None and reply.reason in (UNBLOCKED, ASSOCIATED)
-    # Being active on multiple nodes blocks the resource everywhere, so clean up despite a refusal.
+    # Pacemaker blocks a resource that it considers active on multiple nodes, and the failed start
+    # counts as active. In that case, clean up even if the arbiter still refuses this node.
     is_unblocked = is_unblocked or is_multiple_active(snapshot, resource)
     is_arbiter_reachable = (
         snapshot.now - snapshot.arbiter.read_at < TRUSTED_STATUS_SECONDS
@@ -442,15 +482,15 @@ def can_retry_start(snapshot: NodeState, resource: str) -> bool:
 def has_stale_failure(snapshot: NodeState, resource: str) -> bool:
     """Return True if Pacemaker lists an old failure of a resource that now runs here normally.
 
-    A failure record can disappear when a node joins, before it is cleaned up, and reappear at the
-    next join. It must not remain on the holder, or Pacemaker would treat the healthy resource as
-    failed when partitions merge.
+    When a node joins, Pacemaker can drop a failure record before the agent has cleaned it up, and
+    then restore the record at the next join. If the record stayed on the holder, Pacemaker would
+    treat the healthy resource as failed when partitions merge.
     """
     action = snapshot.last_actions.get(resource)
     return (
         action is not None
         and action.state == "started"
-        and action.term is not None
+        and action.term is not None  # The resource runs under a known grant.
         and snapshot.pacemaker.state == "online"
         and is_view_current(snapshot)
         and snapshot.poll.read_at > action.recorded_at
@@ -461,7 +501,10 @@ def has_stale_failure(snapshot: NodeState, resource: str) -> bool:
 
 
 def is_failure_cleared(snapshot: NodeState, resource: str, since: float) -> bool:
-    """Return True if a poll over `SETTLING_SECONDS` after `since` shows no local failure."""
+    """Return True if Pacemaker no longer lists a failure of the resource on this node.
+
+    Pacemaker's view lags, so only a poll more than `SETTLING_SECONDS` after `since` counts.
+    """
     has_settled = snapshot.poll.read_at > since + SETTLING_SECONDS
     is_view_reliable = snapshot.pacemaker.state in ("online", "standby")
     return has_settled and is_view_reliable and resource not in snapshot.resources.failed_here

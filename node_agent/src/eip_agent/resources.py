@@ -76,7 +76,9 @@ class ResourceStateMachine:
         self._store, self._settings = store, settings
         self._system = store.system
         self._reporter, self._on_failure = reporter, on_failure
-        # By resource: the value of `acknowledged_at` in `_await_grant` when a start last yielded.
+        # A start "yields" if it fails early because the arbiter is unreachable, so that a peer can
+        # try. For each resource, this identifies the outage in which a start last yielded, by the
+        # time at which the arbiter last acknowledged a report from this node.
         self._acknowledged_at_last_yield: dict[str, float] = {}
 
     def start(
@@ -88,10 +90,13 @@ class ResourceStateMachine:
         """
         with self._store.changed:
             started_at = self._system.monotonic()
+            # Discard the flag of an earlier stop, which would otherwise undo this start.
             self._store.runtime_files.clear_flag("released", resource)
+            # `claim` is the number of the report that will request the IP. `tick` sends it.
             action = LastAction("starting", started_at, claim=self._reporter.next_report_number)
             self._store.set_last_action(resource, action)
             self._reporter.tick()
+        # Poll the arbiter's status, Pacemaker and IMDS immediately.
         self._store.status_wake.set()
         self._store.cluster_wake.set()
         self._store.metadata_wake.set()
@@ -113,7 +118,8 @@ class ResourceStateMachine:
                 )
                 self._store.set_last_action(resource, action)
             else:
-                # Pacemaker records a failure even for a superseded start, which has timed out.
+                # This includes a superseded start: Pacemaker sends another action only after the
+                # start has timed out, and it records that timeout as a failure.
                 self._on_failure(resource)
                 if decision is not _SUPERSEDED:
                     self._store.set_last_action(resource, LastAction("stopped", now))
@@ -127,6 +133,7 @@ class ResourceStateMachine:
             reason=decision.reason,
             after_seconds=f"{now - started_at:.2f}",
         )
+        # The outcomes `waiting` (the start timed out) and `yielded` are also returned as `refused`.
         return decision if granted else dataclasses.replace(decision, outcome="refused")
 
     def _await_grant(
@@ -134,7 +141,8 @@ class ResourceStateMachine:
     ) -> Decision:
         """Wait until the start is decided or the monotonic time `deadline` has passed.
 
-        A refusal is final only if the next read of the status confirms it.
+        `action` is the record of this start. A refusal ends the wait only if the next read of the
+        arbiter's status confirms it. At the deadline, the outcome may still be `waiting`.
         """
         refused_at = NEVER  # When the status that first showed the current refusal was read.
         while True:
@@ -143,8 +151,10 @@ class ResourceStateMachine:
                 if snapshot.last_actions.get(resource) is not action:
                     return _SUPERSEDED
                 decision = decide_start(snapshot, resource, self._settings.metadata_lag_seconds)
-                # Yield to a peer only once per outage, that is, until the arbiter acknowledges
-                # another report. A second start may be an operator's break-glass failover.
+                # "yielded" means that the arbiter is unreachable and the start should fail so that
+                # a peer can try. Do that only once per outage, because a second start may be an
+                # operator's emergency failover. `acknowledged_at` identifies the outage: it changes
+                # only when the arbiter receives another report from this node.
                 acknowledged_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
                 if (
                     decision.outcome == "yielded"
@@ -167,12 +177,14 @@ class ResourceStateMachine:
     def confirm_routes_moved(self) -> list[str]:
         """Record an operator's confirmation that the routes of overlay IPs point to this node.
 
-        IMDS does not list overlay IPs, so the confirmation is stored as if the IP had appeared
-        there. It applies only to pending starts, and only while the arbiter is unreachable. Return
-        the names of the affected resources.
+        An overlay IP is a floating IP that is moved by changing VPC routes. While the arbiter is
+        unreachable, a pending start waits for its IP to appear in IMDS, but IMDS never lists an
+        overlay IP. This method therefore records the IP as having appeared there. Return the names
+        of the resources whose pending starts are affected.
         """
         with self._store.changed:
             snapshot = self._store.snapshot()
+            # `elastic_ip` is empty for an overlay IP.
             imds_ips = {
                 name: address.elastic_ip
                 for name in snapshot.last_actions
@@ -198,6 +210,7 @@ class ResourceStateMachine:
 
     def stop(self, resource: str) -> None:
         """Record that the resource has stopped, and wait briefly for the report to be sent."""
+        # This stop replaces any earlier stop that was flagged while the agent was unavailable.
         self._store.runtime_files.clear_flag("released", resource)
         self._store.set_last_action(resource, LastAction("stopped", self._system.monotonic()))
         self._reporter.flush(_STOP_REPORT_TIMEOUT_SECONDS)
@@ -205,8 +218,13 @@ class ResourceStateMachine:
     def monitor(self, resource: str, *, has_state_file: bool, is_expected: bool) -> Decision | None:
         """Decide whether a running resource still has its IP; return None if it is stopped.
 
-        The last action determines whether the resource is running. Without a last action, it is
-        running if the resource agent has its state file or the cluster manager expects it to run.
+        The last recorded start or stop determines whether the resource is running. If there is no
+        such record, the resource is running if either Boolean argument is True.
+
+        Args:
+            resource: The name of the Pacemaker resource.
+            has_state_file: The file that the resource agent keeps while the resource runs exists.
+            is_expected: Pacemaker expects the resource to be running on this node.
         """
         with self._store.changed:
             apply_released_flag(self._store, resource, self._system.monotonic())
@@ -215,8 +233,9 @@ class ResourceStateMachine:
             if action is None:
                 is_running = has_state_file or is_expected
             else:
-                # If the state file still exists after a loss, the resource agent has not acted on
-                # the loss, so this monitor must report it again.
+                # `loss_reason` is set if an earlier monitor action found the IP lost. If the state
+                # file still exists, the resource agent has not acted on that result. Treat the
+                # resource as running, so that the loss is reported again.
                 is_running = action.state == "started" or (
                     has_state_file and bool(action.loss_reason)
                 )
@@ -227,6 +246,7 @@ class ResourceStateMachine:
                 and bool(action.loss_reason)
                 and not _has_regained_ip(snapshot, resource, action)
             )
+            # Record a start if the agent had no record of the resource, or if the IP has come back.
             if not has_pending_loss and (action is None or action.state == "stopped"):
                 logger.info(
                     "Resource agent reports that the resource is running", resource=resource
@@ -253,7 +273,8 @@ class ResourceStateMachine:
         return decision
 
     def _evaluate_monitor(self, snapshot: NodeState, resource: str) -> Decision:
-        # A concurrent monitor that Pacemaker has canceled may already have recorded the loss.
+        """Return the loss of the IP that is already recorded, or else make a new decision."""
+        # An earlier monitor action may have recorded the loss, even if Pacemaker canceled it.
         if loss_reason := snapshot.last_actions[resource].loss_reason:
             return Decision("lost", loss_reason)
         return decide_monitor(snapshot, resource, self._settings.metadata_lag_seconds)
@@ -292,7 +313,7 @@ def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
 
 
 def _has_regained_ip(snapshot: NodeState, resource: str, action: LastAction) -> bool:
-    """Return True if a status read after `action` shows this node as the holder."""
+    """Return True if the arbiter has named this node as the holder since `action` was recorded."""
     address = snapshot.get_address(resource)
     return (
         address is not None
@@ -328,6 +349,7 @@ class ImdsPoller:
             self._arbiter.close_ipv4_connections()
         with self._store.changed:
             snapshot = self._store.snapshot()
+            # An observation records whether IMDS lists the resource's IP, and since when.
             observations = {
                 name: observation
                 for name in snapshot.last_actions
@@ -335,6 +357,7 @@ class ImdsPoller:
             }
             self._store.update(imds=ImdsView(public_ips=ips, observations=observations))
         is_ip_absent = any(not observation.is_present for observation in observations.values())
+        # `associated_at` is the time of the resource's latest start, stop or grant.
         has_recent_grant = any(
             snapshot.now - action.associated_at < _FRESH_GRANT_SECONDS
             for action in snapshot.last_actions.values()
@@ -345,6 +368,7 @@ class ImdsPoller:
             or _is_granted_ip_missing(snapshot, ips)
             or _is_started_without_grant(snapshot)
         )
+        # IMDS has no interval settings of its own, so the two report intervals are used.
         should_poll_fast = has_recent_grant or is_any_resource_starting(snapshot) or is_uncertain
         return (
             self._settings.fast_report_seconds
@@ -354,9 +378,9 @@ class ImdsPoller:
 
 
 def _is_started_without_grant(snapshot: NodeState) -> bool:
-    """Return True if a resource is started here although this node is not its holder.
+    """Return True if a resource is started here although its IP is not granted to this node.
 
-    IMDS then reveals whether EC2 has actually moved the IP.
+    The caller then polls IMDS more often, to find out whether EC2 has actually moved the IP.
     """
     addresses = {
         name: snapshot.get_address(name)
@@ -370,9 +394,10 @@ def _is_started_without_grant(snapshot: NodeState) -> bool:
 
 
 def _is_granted_ip_missing(snapshot: NodeState, ips: tuple[str, ...]) -> bool:
-    """Return True if an IP that is granted to this instance is missing from `ips`."""
+    """Return True if an Elastic IP granted to this instance is missing from IMDS's list, `ips`."""
     addresses = snapshot.arbiter.status.addresses.values() if snapshot.arbiter.status else ()
     granted_ips = (
         address.elastic_ip for address in addresses if address.holder == snapshot.instance_id
     )
+    # `ip` is empty for an overlay IP (one that is moved by VPC routes), which IMDS never lists.
     return any(ip and ip not in ips for ip in granted_ips)

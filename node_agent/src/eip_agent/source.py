@@ -30,7 +30,7 @@ class RoleSource(Protocol):
     """Keeps the store's `ClusterView` current, and acts on the cluster manager."""
 
     def run_first_poll(self) -> None:
-        """Fill the store before any task starts, so that the first report is accurate."""
+        """Poll the cluster manager before any task starts, so that the first report is accurate."""
 
     def list_poll_tasks(self) -> Sequence[Task]:
         """Return the tasks that poll the cluster manager."""
@@ -39,9 +39,10 @@ class RoleSource(Protocol):
         """Return the tasks that act on the polled state. They start after all poll tasks."""
 
     def on_failure(self, resource: str) -> None:
-        """Record that the agent has failed a start or monitor action on purpose.
+        """Record that a start was refused or that a monitor action found the floating IP lost.
 
-        The caller may hold the store's lock, so this method must not run a command.
+        The cluster manager counts both as a resource failure, which the role source must clean up
+        later. The caller may hold the `StateStore` lock, so this method must not run a command.
         """
 
     def list_pending_cleanups(self) -> list[str]:
@@ -51,7 +52,7 @@ class RoleSource(Protocol):
         """Return the names of the local health checks that are failing."""
 
     def get_request_progress(self) -> RequestProgress | None:
-        """Return the progress of a failover request that targets this node, if there is one."""
+        """Return the progress of an operator's request to fail over to this node, if any."""
 
     def is_uninstalled(self) -> bool:
         """Return True if the cluster no longer uses the agent. Called at shutdown."""

@@ -5,11 +5,14 @@ threads write their results to the `StateStore`, and the other threads take snap
 module only stores data; `eip_agent.ownership` makes the decisions.
 
 `RuntimeFiles` keeps the resource agent's last actions in the run directory, next to the socket. A
-reboot empties that directory, and it also makes the contents obsolete: no resource is running
-afterward, and Pacemaker discards the failures of a node that has left the cluster.
+reboot empties that directory. Nothing of value is lost, because no resource is running after a
+reboot, and Pacemaker discards the failures of a node that has left the cluster.
 
-All times (`now`, `*_at` and `*_since`) are in seconds on this machine's monotonic clock. See
-`eip_contract.state` for the terms *claim*, *grant*, *holder* and *term*.
+The *arbiter* is the service on AWS that receives each node's reports. A node *claims* (requests) a
+floating IP in its reports, and the arbiter *grants* the IP to one node, the *holder*. Each grant
+increments the IP's *term*. A *watched* resource is one that the `resources` setting lists.
+
+All times (`now`, `*_at` and `*_since`) are in seconds on this machine's monotonic clock.
 """
 
 from __future__ import annotations
@@ -82,16 +85,17 @@ class ResourceStatus:
         top_level: For each watched resource, the outermost group, clone or bundle that contains
             it. A resource that has no parent maps to itself.
         failed_here: The resources, watched or not, whose start, monitor or promotion failed here.
-        partially_started: The watched resources that run only in part on this node, while no other
-            part is starting. Their role is `starting`. The value is the role to assume if the rest
-            never starts: `started` or `stopped`.
+        partially_started: The watched resources, such as groups, of which some members run on this
+            node while the others are neither running nor starting. `roles` shows `starting` for
+            them. The value is the role to use if the others never start: `started` or `stopped`.
         incomplete_groups: The groups in `top_level` that do not run completely on this node.
         failed_groups: The incomplete groups in which a member has failed on this node and is
             stopped. That member is typically the service behind the IP, which is not watched.
         promotable: The clones that have a promoted role.
         externally_managed: The watched resources whose IP is moved by another resource agent, such
             as `awseip`.
-        banned_here: For each top-level resource, its parts that a constraint bans from this node.
+        banned_here: By top-level resource, the resources in it that a location constraint bans
+            from this node.
     """
 
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -135,11 +139,11 @@ class ClusterPoll:
     """Details of the last successful poll of Pacemaker.
 
     Attributes:
-        read_at: When the poll began. This time does not advance while later polls fail, even
-            though the `ClusterView` stays in use for a grace period.
+        read_at: When the poll began. If later polls fail, this time stays the same, and the agent
+            keeps using this poll's `ClusterView` for a grace period.
         crm_mon_xml: The output of `crm_mon`.
         quorum_mode: How Corosync determines quorum: `majority`, `two_node` or `device`. The value
-            is `unknown` if it could not be read, or if the view has expired.
+            is `unknown` if the mode could not be read, or if that grace period has ended.
     """
 
     read_at: float = NEVER
@@ -151,7 +155,8 @@ class ClusterPoll:
 class ClusterHistory:
     """Data accumulated from the polls of Pacemaker since the agent started.
 
-    Only settled views count, which are those in the state `online`, `standby` or `maintenance`.
+    Only settled views are used. A `ClusterView` is settled if this node has joined the cluster, so
+    that its state is `online`, `standby` or `maintenance`.
 
     Attributes:
         seen_nodes: The names of all nodes that have been members.
@@ -159,7 +164,7 @@ class ClusterHistory:
         last_roles: The role of each watched resource in the last settled view.
         shown_stopped_since: By resource, when Pacemaker began to show it as stopped although the
             resource agent had started it on this node.
-        partially_started_since: By resource, when it began to run only in part on this node.
+        partially_started_since: By resource, since when only some of its members have run here.
         fully_started_at: By resource, when it was last seen running here with its entire group.
     """
 
@@ -176,7 +181,8 @@ class CorosyncStatus:
     """The status of Corosync and its links on this node.
 
     Attributes:
-        links: By Corosync node ID, whether a link to that node is up. None if this is not known.
+        links: By Corosync node ID, whether a link to that peer is up. None if this is not known.
+            After a failed query, the previous value is kept for a grace period.
         is_stopped: Corosync is known not to be running. A failed query does not prove that.
         query_failed: The last query for the links failed or is taking too long.
     """
@@ -193,8 +199,8 @@ class ArbiterView:
     Attributes:
         status: The status, or None if it has not been read or the table has no such cluster.
         read_at: When the read began. `NEVER` for a status that was loaded from the cache on disk.
-        unregistered_since: When reads began to show no report from this instance. None if the
-            status has such a report, or before the first read.
+        unregistered_since: Since when the status has contained no report from this instance. None
+            if the status contains such a report, or before the first read.
         report_seen_at: By instance ID, when a read last showed a new report from that instance.
     """
 
@@ -212,7 +218,8 @@ class ImdsObservation:
         is_present: Whether the IP is on this instance.
         first_read_at: When the first read of the series began.
         last_read_at: When the latest read of the series began.
-        has_changed: An earlier read since the resource agent's last action showed the opposite.
+        has_changed: Whether IMDS has shown the IP appear or disappear since the resource's last
+            start or stop.
     """
 
     is_present: bool = False
@@ -244,7 +251,7 @@ class Placement:
             failed. If the IP has no holder, the node that runs the resource is assumed to fail.
             The value is empty if no node would take over, and None if this is not known.
         reason: A message that explains `reason_code`. It is only for display.
-        reason_code: Why one of the two predictions is negative or unknown.
+        reason_code: Why `could_run` is False or None, or why `next_node` is empty or None.
     """
 
     could_run: bool | None = None
@@ -260,8 +267,8 @@ class Readiness:
     Attributes:
         placements: The scheduler's prediction for each watched resource.
         checked_at: When the predictions were last known to be current.
-        ignored_health_failures: The `ClusterView.health_failures` in spite of which Pacemaker would
-            run a watched resource on this node.
+        ignored_health_failures: The messages in `ClusterView.health_failures` that do not prevent
+            Pacemaker from running a watched resource on this node.
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
     """
 
@@ -276,9 +283,10 @@ class QuorumVote:
     """The vote that the agent casts in Corosync when the arbiter is the quorum device.
 
     Attributes:
-        ballot: The request for the vote that reports carry. None if the device is not configured.
-        state: The arbiter's reply to the ballot (see `eip_contract.vote`), `VOTE_PENDING`, or empty
-            if there is no reply.
+        ballot: This node's request for the arbiter's vote, which is sent in its reports. None if
+            the quorum device is not configured.
+        state: The arbiter's reply to the ballot (see `eip_contract.vote`). Without a reply, the
+            value is `VOTE_PENDING` while Corosync has to wait, and otherwise empty.
         is_cast: Whether the quorum device currently votes for this node's partition.
         updated_at: When the quorum device's thread last confirmed these values.
     """
@@ -296,7 +304,7 @@ class CallErrors:
     Attributes:
         cluster_poll: Why Pacemaker cannot be polled.
         publish: Why reports cannot be sent to the arbiter.
-        status_read: Why the arbiter's table cannot be read.
+        status_read: Why the arbiter's DynamoDB table cannot be read.
     """
 
     cluster_poll: str = ""
@@ -311,16 +319,20 @@ class LastAction:
     Attributes:
         state: `starting`, `started` or `stopped`.
         recorded_at: When the action was recorded, or loaded after a restart of the agent.
-        claim: The `(incarnation, seq)` of the first report that can contain the last start's claim.
+        claim: A report number, which is used to ignore the arbiter's replies to earlier starts. It
+            identifies the first report after the latest start began, as `(incarnation, seq)`. The
+            incarnation increases when the agent restarts, and `seq` counts the reports since then.
+            The value is `(0, 0)` if this process has not handled a start.
         term: The term of the grant, or None if no grant is known.
         public_ip: The granted IP that IMDS is expected to show; empty if there is none.
-        table_id: The table that `term` was read from. Terms of different tables are not comparable.
-        granted_at: When the agent first read a grant that is newer than the action, for example
-            because the IP was moved elsewhere and then moved back.
-        unconfirmed: The start was allowed on evidence from IMDS, and no status read since then has
-            shown this node as the holder. In that case, `term` belongs to an earlier grant.
-        loss_reason: Why a monitor reported that the IP is lost; otherwise empty. The resource agent
-            can be killed before it acts on that result, so the next monitor gets it again.
+        table_id: Identifies the DynamoDB table that `term` was read from. Terms start over in a new
+            table, so they can be compared only if this ID is the same.
+        granted_at: When the agent last updated the grant after the start, or `NEVER`. That happens
+            if the arbiter confirms the start, finishes the move, or grants this node the IP again.
+        unconfirmed: The start was allowed because IMDS showed the IP, and the arbiter has not yet
+            named this node as the holder. `term` is then the last term known before the start.
+        loss_reason: Why a monitor action found the IP lost; otherwise empty. The next monitor
+            action repeats the result if the resource agent was killed before it could act on it.
     """
 
     state: str
@@ -335,7 +347,7 @@ class LastAction:
 
     @property
     def associated_at(self) -> float:
-        """Return the latest time at which the IP's current association can have taken effect."""
+        """Return the time of the action or of a later grant. IMDS lag is counted from this time."""
         return max(self.recorded_at, self.granted_at)
 
 
@@ -388,6 +400,7 @@ class NodeState:
         fields = {**vars(self), **changes}
         if len(fields) != len(vars(self)):
             raise TypeError(f"unknown fields: {sorted(changes.keys() - vars(self).keys())}")
+        # Bypass `__init__` and the frozen dataclass's ban on assignment.
         copy = object.__new__(NodeState)
         object.__setattr__(copy, "__dict__", fields)
         return copy
@@ -416,6 +429,7 @@ class NodeState:
             address.resource: address
             for address in (status.addresses.values() if status else ())
             if address.request_target == self.instance_id
+            # Ignore a request whose ID is missing or malformed.
             and NAME_PATTERN.match(address.request_id or "")
         }
 
@@ -429,6 +443,7 @@ class NodeState:
 
         A status that was read before the resource agent's last action does not count.
         """
+        # If no action is recorded, use a placeholder that is older than every status and reply.
         action = self.last_actions.get(resource, LastAction("stopped", NEVER))
         if self.arbiter.status is None or self.arbiter.read_at <= action.recorded_at:
             return None
@@ -439,7 +454,10 @@ class NodeState:
         return reply.format_message(address.ip, self.get_holder_name(address) or "no node")
 
     def get_holder_name(self, address: AddressStatus) -> str:
-        """Return the holder's node name, its instance ID if the name is unknown, or "" if none."""
+        """Return the node name of the IP's holder, or "" if the IP has no holder.
+
+        If the name is unknown, return the holder's instance ID instead.
+        """
         status, holder = self.arbiter.status, address.holder or ""
         return holder if status is None else status.node(holder).name or holder
 
@@ -453,8 +471,8 @@ _STORED_KEYS = {
     "unconfirmed": "unread",
     "loss_reason": "lost",
 }
-"""The key in words.json for each stored field of `LastAction`. The file name and the keys must not
-change, because an upgrade restarts the agent while the resource is running."""
+"""The JSON key of each field of `LastAction` that `RuntimeFiles` saves. The file name (words.json)
+and the keys must not change, because an upgraded agent reads the previous version's file."""
 
 
 def replace_file(path: str, text: str) -> None:
@@ -545,12 +563,14 @@ class RuntimeFiles:
 
     def __init__(self, run_dir: str, files: Files = REAL_FILES) -> None:
         self._run_dir, self._files = run_dir, files
+        # The file that stores the last actions. Its name is kept for compatibility.
         self._path = os.path.join(run_dir, "words.json")
 
     def load(self, now: float) -> dict[str, LastAction]:
-        """Return the stored actions by resource, with `now` as their time.
+        """Return the stored actions by resource, with `recorded_at` set to `now`.
 
-        A start that was still waiting is omitted, because the resource agent has to repeat it.
+        An action in the state `starting` is omitted. The agent's restart interrupted that start, so
+        the resource agent has to request it again.
         """
         return {
             name: LastAction(
@@ -596,15 +616,15 @@ class StateStore:
 
     Attributes:
         changed: The reentrant condition variable that guards the state. Every update notifies it.
-            Hold it from the read to the update when a new value depends on the old one. To wait
-            for a change, hold it from the check to `changed.wait`; otherwise a notification can be
-            lost. Never make a network call while holding it.
+            If a new value depends on the old one, hold this lock across both the read and the
+            update. To wait for a change, check the state and call `changed.wait` without releasing
+            the lock in between, or a notification can be lost. Make no network call under the lock.
         system: The clock, threads and commands for every component that uses this store.
         runtime_files: The files in the run directory.
         report_interval_seconds: The current interval between reports.
         eventbridge_calls: The status of sending reports via EventBridge.
-        function_url_calls: The status of sending reports via the function URL.
-        status_reads: The status of reading the arbiter's table.
+        function_url_calls: The status of sending reports via the arbiter's Lambda function URL.
+        status_reads: The status of reading the arbiter's DynamoDB table.
         cluster_polls: The status of polling Pacemaker.
         imds_reads: The status of reading the public IPs from IMDS.
         credential_refreshes: The status of renewing the AWS credentials.
@@ -632,7 +652,8 @@ class StateStore:
         self.imds_reads = CallStatus("read_instance_metadata", system.monotonic)
         self.credential_refreshes = CallStatus("refresh_credentials", system.monotonic)
         self.cache_writes = CallStatus("write_state_cache", system.monotonic)
-        # A report that could not be sent is due again sooner, so the main thread must wake up.
+        # A failure to send a report makes the next report due sooner. `update` without arguments
+        # wakes the main thread, which schedules the reports.
         self.eventbridge_calls.on_failure = self.function_url_calls.on_failure = self.update
         self.cluster_wake = system.new_event()
         self.status_wake = system.new_event()
@@ -660,12 +681,13 @@ class StateStore:
         """Return why reports cannot be sent, or "" if EventBridge or the function URL works."""
         eventbridge, url = self.eventbridge_calls, self.function_url_calls
         error = eventbridge.error
+        # The function URL counts as working only if it succeeded after EventBridge began to fail.
         if not error or (not url.error and url.succeeded_at > eventbridge.failing_since):
             return ""
         return f"{error}; the function's URL: {url.error}" if url.error else error
 
     def peek(self) -> NodeState:
-        """Return the state without locking, for fast polling. `now` and `errors` are not valid."""
+        """Return the state without locking. Unlike `snapshot`, leave `now` and `errors` stale."""
         return self._state
 
     def update(self, **changes: Any) -> None:
@@ -694,7 +716,8 @@ class StateStore:
         """Record and store an action of the resource agent, and reset its IMDS observation."""
         with self.changed:
             previous = self._state.last_actions.get(resource, action)
-            # Keep the claim after a start has ended, because the reply to it is still needed.
+            # Only a start sets `claim`, the number of its first report. Copy that number to later
+            # actions, because `NodeState.get_reply` still needs it to find the arbiter's reply.
             if action.claim < previous.claim:
                 action = dataclasses.replace(action, claim=previous.claim)
             actions = {**self._state.last_actions, resource: action}
