@@ -188,6 +188,7 @@ def i2_undisturbed_holder(watch: Watch, old: Address, after: Address) -> str | N
         watch.disturbed.get(holder.instance_id, 0.0),
         watch.starts.get((holder.instance_id, old.resource), 0.0),
         weather.struck_at,
+        _get_unknown_state_time(watch, holder, old.resource),
     )
     # One whose claim is kept back may have got the address since, by what it said before.
     unheard = holder.aws_cut or watch.world.region.keeps_back(holder.instance_id)
@@ -201,6 +202,16 @@ def i2_undisturbed_holder(watch: Watch, old: Address, after: Address) -> str | N
     ):
         return None
     return f"{after.rule} took {old.resource} off {holder.key}, which runs it undisturbed"
+
+
+def _get_unknown_state_time(watch: Watch, node: Node, resource: str) -> float:
+    """Return when the node's last report arrived if it has the resource as unknown, or else 0.
+
+    After `crm_mon` recovers, the arbiter sees "unknown" until the node's next report arrives.
+    """
+    received = watch.heard.get(node.instance_id)
+    reported = received.report.resources.get(resource) if received else None
+    return received.at if received and reported and reported.state == "unknown" else 0.0
 
 
 def _has_yet_to_look(node: Node) -> bool:

@@ -28,6 +28,10 @@ def test_no_invariant_breaks(results: list[Result]) -> None:
     assert not broken, "see python -m simulation --first SEED --seeds 1"
 
 
+def test_failover_is_valid_while_the_report_of_a_crm_mon_recovery_is_in_transit() -> None:
+    assert not run(make_setup(400090)).violations
+
+
 def test_seeds_match_their_recorded_digests(results: list[Result]) -> None:
     changes = describe_changes(results, read_digests())
     assert not changes, changes
