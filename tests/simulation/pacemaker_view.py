@@ -61,7 +61,7 @@ def shown(cluster: Transitions, peer: Peer) -> ClusterView:
             for name in side.members
             for resource in peer.resources
         ),
-        health_failures=RED if cluster.configuration.red[peer.name] > 0 else (),
+        health_problems=RED if cluster.configuration.red[peer.name] > 0 else (),
         membership=NodeMembership(
             dc=side.dc,
             quorate=cluster.quorate(side),

@@ -83,12 +83,12 @@ def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
     also empty if Pacemaker tolerates the failures, through `allow-unhealthy-nodes` or
     `node-health-base`. Pacemaker may then run the service here, and the service needs its IP.
     """
-    failures = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_failures
+    failures = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_problems
     # The periodic readiness check asks Pacemaker's scheduler which failures it tolerates. Use that
     # result only if it is recent and covers exactly the current failures.
     is_tolerated = (
         snapshot.now - snapshot.readiness.checked_at <= PLACEMENT_MAX_AGE_SECONDS
-        and failures == snapshot.readiness.ignored_health_failures
+        and failures == snapshot.readiness.ignored_health_problems
     )
     return () if is_tolerated else failures
 

@@ -119,7 +119,7 @@ class ClusterView:
             `offline` (Pacemaker is not running) or `unknown` (the poll failed).
         node_name: This node's name as Pacemaker spells it; empty if Pacemaker does not list it.
         error: A message that explains why `state` is `unknown`.
-        health_failures: Messages that explain why Pacemaker considers this node unhealthy.
+        health_problems: Messages that explain why Pacemaker considers this node unhealthy.
         is_in_transition: Whether Pacemaker is starting, stopping, promoting or moving any resource.
         membership: The cluster's nodes and quorum.
         resources: The cluster's resources.
@@ -128,7 +128,7 @@ class ClusterView:
     state: str = "unknown"
     node_name: str = ""
     error: str = ""
-    health_failures: tuple[str, ...] = ()
+    health_problems: tuple[str, ...] = ()
     is_in_transition: bool = False
     membership: Membership = Membership()
     resources: ResourceStatus = ResourceStatus()
@@ -267,14 +267,14 @@ class Readiness:
     Attributes:
         placements: The scheduler's prediction for each watched resource.
         checked_at: When the predictions were last known to be current.
-        ignored_health_failures: The messages in `ClusterView.health_failures` that do not prevent
+        ignored_health_problems: The messages in `ClusterView.health_problems` that do not prevent
             Pacemaker from running a watched resource on this node.
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
     checked_at: float = NEVER
-    ignored_health_failures: tuple[str, ...] = ()
+    ignored_health_problems: tuple[str, ...] = ()
     cluster_name: str = ""
 
 

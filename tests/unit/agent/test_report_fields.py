@@ -206,7 +206,7 @@ def test_refused_start_causes_fast_reporting_while_the_resource_runs_nowhere(
 
 
 def test_health_failures_are_omitted_after_a_failed_poll() -> None:
-    red = build_node_state(pacemaker=with_view(health_failures=("Pacemaker node health is red",)))
+    red = build_node_state(pacemaker=with_view(health_problems=("Pacemaker node health is red",)))
     assert list_health_failures(red) == ("Pacemaker node health is red",)
     assert list_health_failures(with_fields(red, errors__cluster_poll="no response")) == ()
 
@@ -214,13 +214,13 @@ def test_health_failures_are_omitted_after_a_failed_poll() -> None:
 def test_health_failures_are_omitted_while_pacemaker_tolerates_them() -> None:
     failures = ("Pacemaker node health is red",)
     tolerated = build_node_state(
-        pacemaker=with_view(health_failures=failures),
+        pacemaker=with_view(health_problems=failures),
         readiness__checked_at=99.0,
-        readiness__ignored_health_failures=failures,
+        readiness__ignored_health_problems=failures,
     )
     assert list_health_failures(tolerated) == ()
     assert (
-        list_health_failures(with_fields(tolerated, readiness__ignored_health_failures=()))
+        list_health_failures(with_fields(tolerated, readiness__ignored_health_problems=()))
         == failures
     )
     long_ago = tolerated.now - PLACEMENT_MAX_AGE_SECONDS - 1

@@ -117,7 +117,7 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
     return ClusterView(
         state=_get_node_state(local_node, get_cluster_options(root)),
         node_name=local_name,
-        health_failures=("Pacemaker node health is red",) if is_health_red else (),
+        health_problems=("Pacemaker node health is red",) if is_health_red else (),
         is_in_transition=any(map(_is_in_transition, root.iter("resource"))),
         membership=membership,
         resources=_parse_resources(root, local_name, membership.node_ids, watched),

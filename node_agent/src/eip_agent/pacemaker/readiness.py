@@ -245,7 +245,7 @@ class ReadinessCheck:
     def _update_forecast(self) -> None:
         """Run the scheduler and store its forecast, or unknown results if a tool fails."""
         started_at = self._system.monotonic()
-        health_failures = self._store.peek().pacemaker.health_failures
+        health_problems = self._store.peek().pacemaker.health_problems
         self._forecast_node_state = self._store.peek().pacemaker.state
         cib_xml = ""
         try:
@@ -268,14 +268,14 @@ class ReadinessCheck:
         self._forecast_at = started_at
         self._forecast_cib_version = _parse_cib_version(cib_xml)
         self._max_age_seconds = _choose_max_age_seconds(placements.values(), cib_xml)
-        # `health_failures` lists why Pacemaker considers this node unhealthy. If Pacemaker would
+        # `health_problems` lists why Pacemaker considers this node unhealthy. If Pacemaker would
         # run a resource here anyway, the agent omits those failures from its reports.
         could_run_any = any(placement.could_run for placement in placements.values())
         self._store.update_record(
             "readiness",
             placements=placements,
             checked_at=started_at,
-            ignored_health_failures=health_failures if could_run_any else (),
+            ignored_health_problems=health_problems if could_run_any else (),
         )
 
 

@@ -290,7 +290,7 @@ def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
     yield from describe_problems(
         response, "endangered_ip", "metadata", "credentials", "cache_writes"
     )
-    # `_find_cluster_problems` lists the failing checks that are already in the report.
+    # Skip any text that `_find_cluster_problems` has already listed from the report.
     reported_checks = set(response["report"]["health"]["failing"])
     for check in sorted(set(response["failing_checks"]) - reported_checks):
         yield f"health check is failing: {check}"

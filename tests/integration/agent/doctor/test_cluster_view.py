@@ -19,7 +19,7 @@ def test_node_state_check_passes_only_for_a_healthy_online_node() -> None:
     assert check_state("online") == []
     assert check_state("offline")[0][0] == "failure"
     assert check_state("standby")[0][0] == "warning"
-    assert "red" in check_state("online", health_failures=("x",))[0][1]
+    assert "red" in check_state("online", health_problems=("x",))[0][1]
     unknown = check_state("unknown", error="crm_mon: exit status 4: Permission denied")
     assert unknown[0] == ("failure", unknown[0][1])
     assert "exit status 4: Permission denied" in unknown[0][1]

@@ -227,12 +227,12 @@ def test_bad_health_is_ignored_only_if_resource_could_run(
     red = ("Pacemaker node health is red",)
     harness.run_for(10)
     harness.placements = {"eip": Placement(could_run)}
-    harness.set_crm_mon("red", health_failures=red)
-    assert harness.store.snapshot().readiness.ignored_health_failures == (), (
+    harness.set_crm_mon("red", health_problems=red)
+    assert harness.store.snapshot().readiness.ignored_health_problems == (), (
         "a forecast from before the health failure must not count"
     )
     harness.run_for(10)
-    assert harness.store.snapshot().readiness.ignored_health_failures == (red if could_run else ())
+    assert harness.store.snapshot().readiness.ignored_health_problems == (red if could_run else ())
 
 
 def test_forecast_of_oversized_cluster_is_retried_only_every_minute(harness: Harness) -> None:

@@ -220,8 +220,8 @@ def test_watched_resource_with_third_party_agent_is_externally_managed(
 
 
 def test_red_node_health_is_a_health_failure() -> None:
-    assert build_view("", 'online="true" health="red"').health_failures
-    assert not build_view("", 'online="true" health="green"').health_failures
+    assert build_view("", 'online="true" health="red"').health_problems
+    assert not build_view("", 'online="true" health="green"').health_problems
 
 
 def test_quorum_mode_is_parsed_from_flags() -> None:

@@ -252,7 +252,7 @@ def check_node_state(view: ClusterView) -> Iterator[Finding]:
     elif view.state != "online":
         remediation = _STATE_REMEDIATIONS.get(view.state, "Wait until the node is online.")
         yield warning(check, f"this node cannot take over in the state {view.state}", remediation)
-    elif view.health_failures:
+    elif view.health_problems:
         message = "this node cannot take over because a node health attribute is red"
         yield warning(check, message, "Run: crm_mon -1 -A")
     else:
