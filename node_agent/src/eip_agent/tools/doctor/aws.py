@@ -148,7 +148,9 @@ def check_aws(
 def _check_imds(
     imds: ImdsClient, credential_cache: CredentialCache, settings: Settings
 ) -> tuple[Identity | None, list[Finding]]:
-    """Check the identity, the cluster tag and the credentials, and fill the credential cache.
+    """Check the instance's identity, cluster tag and credentials in the metadata service.
+
+    This function also fills `credential_cache`, which the later checks use to sign requests.
 
     Returns:
         The instance's identity (None if it cannot be read), and the findings.
@@ -225,7 +227,11 @@ def _check_unprivileged_imds_access(endpoint: str) -> Iterator[Finding]:
 
 
 def check_proxy(environment: Mapping[str, str], proxy: str) -> list[Finding]:
-    """Return a note if `proxy` is set, or if the agent ignores proxy environment variables."""
+    """Return a note about this node's proxy configuration, if it has any.
+
+    `proxy` is the agent's setting of that name. The agent uses only that setting, and ignores
+    environment variables such as `https_proxy`.
+    """
     if proxy:
         return [note("Proxy", f"all AWS requests use {proxy}, so a failover depends on the proxy")]
     variables = [name for name in _PROXY_VARIABLES if environment.get(name)]
@@ -238,11 +244,14 @@ def check_proxy(environment: Mapping[str, str], proxy: str) -> list[Finding]:
 
 
 def check_endpoints(settings: Settings) -> tuple[dict[str, HttpConnection], list[Finding]]:
-    """Try the endpoints of EventBridge and of DynamoDB until one responds for each service.
+    """Check that this node can reach EventBridge and DynamoDB.
+
+    A service can have a default endpoint and an IPv6 endpoint. The check stops at the first one
+    that responds. Errors are warnings if an endpoint of the service responds, and failures if none
+    does.
 
     Returns:
-        The working connection for each reachable service, and the findings. An unreachable
-        endpoint is only a warning if another endpoint of the same service responds.
+        The working connection for each reachable service, and the findings.
     """
     connections: dict[str, HttpConnection] = {}
     findings = []
@@ -366,11 +375,11 @@ def _check_table(
 
 
 def _list_cluster_problems(client: AwsArbiterClient, cluster_id: str) -> Iterator[Finding]:
-    """Yield the problems that the arbiter has found in the cluster.
+    """Yield a note for each problem that the arbiter has found in the cluster.
 
-    Each problem becomes a note, which does not affect the exit status, because the problem can be
-    a minute old and may concern another node. A failure to read the problems is also only a note,
-    because a failover does not depend on that read.
+    Notes do not affect the exit status. That is intended, because a problem can be a minute old and
+    may concern another node. An error while reading the problem list is also only a note, because a
+    failover does not need the list.
     """
     try:
         for problem in client.get_problems():
@@ -442,11 +451,11 @@ def _check_report_delivery(
 ) -> Finding:
     """Compare the last report that the arbiter accepted with the last one that the agent sent.
 
-    Reports are ordered by the pair (incarnation, sequence number). The incarnation is a number
-    that increases when the agent restarts, and the sequence number increases with each report.
+    A report's number is the pair (incarnation, sequence). The incarnation increases when the agent
+    restarts, and the sequence increases with each report.
 
     Args:
-        last_accepted: The pair of the last report that the arbiter accepted from this node.
+        last_accepted: The number of the last report that the arbiter accepted from this node.
         agent_status: The running agent's status. Its `report` key holds the agent's last report.
         peer_names: The names of the other registered nodes, which are only used in the message.
     """
@@ -458,8 +467,8 @@ def _check_report_delivery(
     incarnation, sequence = report["incarnation"], report["seq"]
     sent = f"{incarnation}.{sequence}"
     age_seconds = max(0.0, time.time() - report["observed_at_ms"] / 1000)
-    # The agent has kept reporting since the doctor read `agent_status`, so the arbiter may be
-    # slightly ahead. A larger lead means that the accepted report came from another agent process.
+    # The agent has sent more reports since the doctor read `agent_status`, so `last_accepted` may
+    # be slightly higher. A much higher value must have come from another agent process.
     if last_accepted > (incarnation, sequence + _MAX_REPORTS_DURING_RUN):
         message = f"{accepted}, which is ahead of {sent}, so it rejects the agent's current reports"
         remediation = (
@@ -505,29 +514,32 @@ def check_addresses(
             location = f"{address.ip} ({resource}) is on {holder_name}"
             problem = status.interface_problem(instance_id, resource)
             yield _check_interface(location, problem, is_overlay=is_overlay)
-        # An overlay IP's route destination can be a prefix list ("pl-..."). Skip such a list,
-        # because only EC2 knows which addresses it contains.
+        # For an overlay IP, `address.ip` is the destination of a VPC route, which can be the ID of
+        # a prefix list. Skip a prefix list, because only EC2 knows which addresses it contains.
         if is_overlay and not address.ip.startswith("pl-"):
             is_holder = address.holder == instance_id
             yield _check_overlay_ip(address.ip, resource, holder_name, is_holder=is_holder)
     if has_overlay_ip:
         yield from check_network_services()
 
-    # EC2 allows one Elastic IP per private IP, so a floating IP that moves here can displace an
-    # Elastic IP that belongs to this node. `endangered_ip` is the Elastic IP at risk, or "" if
-    # there is none. `describe_problems` returns a message only if the value is not empty.
+    # EC2 allows one Elastic IP per private IP, so a floating IP that moves here can displace this
+    # node's own Elastic IP. `endangered_ip` is the Elastic IP at risk, or "" if there is none.
     endangered_ip = status.node(instance_id).endangered_ip
+    # Reuse the message of `eip-agent status`. `describe_problems` expects a status response and the
+    # key to describe, so wrap the value in a dictionary. An empty value produces no message.
     for message in describe_problems({"endangered_ip": endangered_ip}, "endangered_ip"):
         remediation = f"Associate {endangered_ip} with another private IP address."
         yield failure("Node's Elastic IP", message, remediation)
 
 
 def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Finding:
-    """Report a floating IP's location, and any problem with this instance's network interface.
+    """Return a finding that shows whether this instance's interface can accept a floating IP.
 
-    `location` is a phrase such as "203.0.113.10 (eip) is on n1". `problem` is a phrase that
-    explains why the interface cannot accept the IP, or "" if it can. An overlay IP requires the
-    source/destination check to be off, and an Elastic IP requires a private IP to associate with.
+    Args:
+        location: The start of the message, such as "203.0.113.10 (eip) is on n1".
+        problem: The reason why the network interface cannot accept the IP, or "" if it can.
+        is_overlay: True for an overlay IP, which requires the source/destination check to be off.
+            False for an Elastic IP, which requires a private IP to associate with.
     """
     if not problem:
         return ok("Address", location)
@@ -546,10 +558,10 @@ def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Findin
 
 
 def _check_overlay_ip(ip: str, resource: str, holder_name: str, *, is_holder: bool) -> Finding:
-    """Check that an overlay IP is on a local interface if, and only if, this is the active node.
+    """Check that the local interfaces match the VPC route of an overlay IP.
 
-    `holder_name` is the name of the active node, to which the arbiter routes the IP. `is_holder` is
-    True if that is this node.
+    The route points to the active node, `holder_name`. That node must have the IP on an interface,
+    and the other nodes must not. `is_holder` is True if this node is the active node.
     """
     check = "Overlay IP"
     family = socket.AF_INET6 if ":" in ip else socket.AF_INET
@@ -609,7 +621,7 @@ class RouteFacts:
         cluster_eips: The Elastic IPs that the arbiter moves between the cluster's nodes.
         source_ip: The private source address of traffic to public IPv4 endpoints, or "" if there
             is no such endpoint or no route to it.
-        node_eips: This node's own Elastic IPs, which the arbiter does not move, by private IP.
+        node_eips: Maps private IPs to this node's own Elastic IPs, which the arbiter never moves.
         endangered_eip: The IP in `node_eips` that a failover to this node would displace, or "".
         has_only_overlay_ips: True if all floating IPs are overlay IPs, so that a failover affects
             no public IP.
@@ -638,8 +650,8 @@ def find_source_ip(endpoint_ips: Iterable[str]) -> str:
 def _add_elastic_ips(route: RouteFacts, status: ClusterStatus, instance_id: str) -> RouteFacts:
     """Return a copy of `route` that includes the Elastic IPs from the arbiter's state.
 
-    The node's `own_elastic_ips` are not floating IPs. Its `endangered_ip` is the one among them
-    that EC2 would disassociate if a floating IP moved to the same private IP.
+    `own_elastic_ips` belong to the node and never move. `endangered_ip` is one of them, if its
+    private IP is also the target of a floating IP. EC2 would disassociate it during a failover.
     """
     cluster_eips = frozenset(
         address.elastic_ip for address in status.addresses.values() if address.elastic_ip
@@ -700,7 +712,11 @@ def check_route(route: RouteFacts) -> Finding:  # noqa: PLR0911 - one return per
 
 
 def _describe_independent_route(endpoint_ip: str) -> str:
-    """Name the route to an endpoint if it needs no public IPv4 address. Otherwise return ""."""
+    """Return the name of the route to an endpoint, if the route is independent of Elastic IPs.
+
+    The result is "IPv6" for an IPv6 address, and "VPC endpoints" for an address in the VPC. It is
+    "" for a public IPv4 address, because traffic to such an address may use an Elastic IP.
+    """
     if ":" in endpoint_ip:
         return "IPv6"
     return "VPC endpoints" if is_vpc_address(endpoint_ip) else ""
@@ -732,7 +748,8 @@ def _diagnose_public_ip_loss(route: RouteFacts, public_ips: frozenset[str]) -> F
         "Connect to AWS via IPv6, VPC endpoints (events, dynamodb) or a NAT gateway. See NETWORK"
         " ACCESS in man eip-agent."
     )
-    # `check_route` has already handled an Elastic IP that is safe, so this Elastic IP is at risk.
+    # `check_route` calls this function only if the outbound IP is at risk. That IP is either the
+    # node's own Elastic IP or, in the cases below, an auto-assigned public IP.
     if node_eip := route.node_eips.get(route.source_ip):
         message = (
             f"traffic uses this node's Elastic IP {node_eip}, which EC2 permanently disassociates"

@@ -85,8 +85,9 @@ def check_corosync(
         cmap_output: The output of `corosync-cmapctl`.
         quorum_output: The output of `corosync-quorumtool -s`.
         no_quorum_policy: Pacemaker's `no-quorum-policy`, or "" if it is unknown.
-        has_unit_and_constraint: Whether the quorum device's systemd unit and location constraint
-            exist. This matters only if the arbiter is the quorum device.
+        has_unit_and_constraint: True if both the systemd unit and the location constraint from
+            `eip-agent setup --quorum-device` exist. It is ignored unless the arbiter is the quorum
+            device.
     """
     cmap = dict(_CMAP_ENTRY.findall(cmap_output))
     token_ms = int(cmap.get("runtime.config.totem.token", "0"))
@@ -106,8 +107,8 @@ def check_corosync(
             and no_quorum_policy != "ignore"
         )
         yield from _check_quorum_device(node_count, quorum_output, is_setup_complete)
-    # If the arbiter is the quorum device, the check above replaces the general quorum check. The
-    # general check then runs only if this node has no quorum.
+    # `_check_quorum_device` does not check whether this node has quorum. A cluster with that device
+    # therefore needs the general check only to report a loss of quorum.
     if not is_arbiter_quorum_device or not _is_quorate(quorum_output):
         is_two_node_set = cmap.get("quorum.two_node") == "1"
         yield _check_quorum(node_count, is_two_node_set, quorum_output, no_quorum_policy)
@@ -168,9 +169,10 @@ def _check_quorum_device(
 
 
 def find_nodes_without_device_vote(quorum_output: str) -> list[str]:
-    """Return the members for which `corosync-quorumtool -s` shows no voting quorum device.
+    """Return the names of the members that do not have the quorum device's vote.
 
-    The names are returned as printed, so this node's name ends in " (local)".
+    `quorum_output` is the output of `corosync-quorumtool -s`. That command appends " (local)" to
+    this node's name, and the result keeps the suffix.
     """
     return [row["name"] for row in _MEMBER_ROW.finditer(quorum_output) if not row["voting"]]
 
@@ -208,8 +210,8 @@ def _check_quorum_after_node_loss(
 
     `summary` describes the current quorum, and becomes the first part of the finding's message.
     """
-    # Map each member to whether the cluster would keep quorum without that member. The value is
-    # None if the result depends on more than the vote count, as with auto_tie_breaker.
+    # For each member, predict the effect of its failure. True means that the cluster keeps quorum,
+    # and False that it loses quorum. None means unknown, for example with auto_tie_breaker.
     quorate_without = {
         node_id: is_quorate_without(quorum_output, [node_id])
         for node_id in parse_member_ids(quorum_output)
@@ -218,7 +220,8 @@ def _check_quorum_after_node_loss(
         return note(_QUORUM_CHECK, f"{summary}; quorum after a node failure cannot be predicted")
     member_count = len(quorate_without)
     essential_ids = [str(node_id) for node_id, quorate in quorate_without.items() if not quorate]
-    # If only one member is running, no node would remain to need quorum after that member fails.
+    # A cluster with one running member passes, because its failure leaves no node to take over,
+    # with or without quorum.
     if member_count < TWO_NODES or not essential_ids:
         return ok(_QUORUM_CHECK, summary)
 
@@ -244,8 +247,8 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
 
     Args:
         cib: A copy of the live CIB, on which Pacemaker's tools can run.
-        view: The cluster status that the doctor read.
-        holders: The name of the node that has each resource's floating IP, if it is known.
+        view: The parsed output of `crm_mon`.
+        holders: Maps each resource to the node that has its floating IP. Empty if unknown.
     """
     yield from _warn_on_error("Pacemaker", _check_cluster_options(cib, view))
     yield from _warn_on_error("Node health", _check_health_strategy(cib))
@@ -309,6 +312,7 @@ def _check_fencing(cib: Cib, view: ClusterView) -> Iterator[Finding]:
     enabled = get_cluster_options(cib.status).get(option)
     if enabled == "true" and fencing_errors:
         message = f"Pacemaker will not start resources: {fencing_errors[0]}"
+        # The operator may have set fencing-enabled on a version that knows only stonith-enabled.
         if option != _NEW_FENCING_OPTION and cib.get_option(_NEW_FENCING_OPTION):
             message += f"; {_NEW_FENCING_OPTION} is set, but this Pacemaker version ignores it"
         remediation = f"Configure fencing, or set {option}=false if the nodes share no data."
@@ -349,8 +353,9 @@ def _check_nodes_can_be_fenced(cib: Cib, view: ClusterView) -> Iterator[Finding]
     members = set(view.membership.members)
     fenceable_nodes, failure_reasons, unknown_reasons = set(), set(), set()
     for node in sorted(members):
-        # In this scenario, only `node` fails and the other nodes keep quorum. `can_fence` is None
-        # if the result is unknown. `reason` explains a result of False or None.
+        # Simulate that only `node` fails and that the other nodes keep quorum. `can_fence` is True
+        # if fencing would work, False if it would not, and None if that is unknown. In the last two
+        # cases, `reason` gives the cause.
         can_fence, reason = forecast.predict(Scenario(frozenset({node}), quorate=True), node)
         if can_fence:
             fenceable_nodes.add(node)
@@ -372,8 +377,8 @@ def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
     settings = cib.settings
     if not settings.health_targets:
         return  # No health checks are configured.
-    # Simulate a failed health check in a copy of the CIB (the first "red" is the name of the copy).
-    # `crm_mon` shows the node as red only if node-health-strategy uses the attribute.
+    # A failed health check sets `HEALTH_ATTRIBUTE` to "red". Do the same in a copy of the CIB,
+    # named red.xml. `crm_mon` then shows the node as red, unless node-health-strategy ignores it.
     unhealthy_cib = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
     red_node = unhealthy_cib.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']")
     if red_node is None:

@@ -76,7 +76,7 @@ def get_remediation(code: str, service: str) -> str:
     try:
         template = templates[ErrorCode(code)]
     except (KeyError, ValueError):
-        # The code has no template, or it is unknown because an agent of another version sent it.
+        # KeyError: the code has no template. ValueError: the code is from another agent version.
         return READ_AGENT_LOG
     return template.format(setting=_SERVICE_SETTINGS[service], action=_IAM_ACTIONS[service])
 

@@ -82,7 +82,8 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
     # `view` is the parsed cluster status. The raw XML is not needed.
     view, _xml = crm_mon.poll(settings.node_name)
     try:
-        # Within this block, `query_agent` turns a malformed status into AgentUnavailableError.
+        # The checks run inside the `with` block, where `query_agent` converts errors from a
+        # malformed status, such as KeyError, to AgentUnavailableError.
         with query_agent("status", settings.socket) as agent_status:
             holders = _get_holders(agent_status)
             findings += [
@@ -103,8 +104,8 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
     findings += node.check_node_state(view)
     if is_config_valid:
         findings += aws.check_aws(settings, credentials, agent_status)
-    # Move the cluster-wide problems, which the arbiter on AWS found, to the front (False sorts
-    # first). All other findings keep their order.
+    # List the problems that the arbiter found first. Their sort key is False, which sorts before
+    # True. All other findings keep their order.
     return sorted(findings, key=lambda finding: finding.check != aws.CLUSTER_CHECK)
 
 
@@ -145,8 +146,8 @@ def _run_cluster_checks(
         try:
             cib = Cib.copy_live(settings, directory)
             no_quorum_policy = get_cluster_options(cib.status).get("no-quorum-policy", "")
-            # The quorum device needs this constraint, which bans all resources from a node that has
-            # lost the device's vote.
+            # `eip-agent setup --quorum-device` creates this constraint. It bans all resources from
+            # an outvoted node, which is a node that has lost the quorum device's vote.
             constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
             has_constraint = constraint is not None
             pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders))

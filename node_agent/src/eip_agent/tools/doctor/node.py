@@ -92,8 +92,8 @@ def _check_version(product: str, output: str, package: str) -> Finding:
 def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
     """Check the version of the running agent and the problems that it reports.
 
-    `describe_problems` returns one message if the given status key shows a problem, and otherwise
-    an empty list.
+    Each loop over `describe_problems` runs once if that status key shows a problem, and otherwise
+    not at all.
     """
     check = "Agent"
     if is_outdated(agent_status):
@@ -106,6 +106,8 @@ def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
     else:
         message = f"version {version} is running, but {__version__} is installed"
         yield warning(check, message, RESTART_AGENT)
+    # A conflicting report is one that the arbiter stored for this node, but whose number is higher
+    # than any that this agent had sent.
     for message in describe_problems(agent_status, "conflicting_report"):
         remediation = "Check for a wrong clock or a second agent that reports as this instance."
         yield warning(check, message, remediation)
@@ -121,6 +123,8 @@ def check_agent(agent_status: AgentStatus) -> Iterator[Finding]:
     if unreachable_ids:
         message = f"Corosync cannot reach node {', '.join(unreachable_ids)}"
         yield warning("Corosync links", message, "Run: corosync-cfgtool -n")
+    # A refused start is a Pacemaker start operation that failed because the eip-agent daemon did
+    # not allow this node to run the floating IP's resource.
     for resource in agent_status["refused_starts"]:
         message = (
             f"a start of {resource} was refused on this node; the agent will clean up the failure"
@@ -152,7 +156,8 @@ def _check_aws_calls(agent_status: AgentStatus) -> Iterator[Finding]:
 def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Iterator[Finding]:
     """Check that the running agent and the doctor see the same state and name for this node.
 
-    The agent runs as its own user, so Pacemaker's ACLs can hide data that the doctor can read.
+    `doctor_view` comes from the doctor's own run of `crm_mon`. The agent runs `crm_mon` as a
+    different user, so Pacemaker's ACLs can hide data from the agent that the doctor can read.
     """
     if is_outdated(agent_status):
         return  # The status has an old format, which `check_agent` already reports.
@@ -184,7 +189,7 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
 
 
 def diagnose_unavailable_agent(error: AgentUnavailableError) -> Finding:
-    """Return a failure, or only a warning if this user lacks permission to query the agent."""
+    """Return the finding for a failed status request to the eip-agent daemon."""
     if error.refused:  # Permission was denied, so the agent may be running normally.
         return warning("Agent", str(error), "Run the doctor as root or as a member of haclient.")
     return failure("Agent", str(error), ENABLE_AGENT)
@@ -205,7 +210,10 @@ def check_socket(mode: int, group: str) -> Iterator[Finding]:
 
 
 def check_service(unit_state: str) -> Iterator[Finding]:
-    """Check the output of `systemctl is-enabled`, which is empty on a host without systemd."""
+    """Check that the agent starts at boot.
+
+    `unit_state` is the output of `systemctl is-enabled`, or "" on a host without systemd.
+    """
     if unit_state in ("disabled", "masked"):
         message = f"eip-agent.service is {unit_state}, so the agent will not start after a reboot"
         yield warning("Service", message, ENABLE_AGENT)
@@ -216,10 +224,13 @@ def check_service(unit_state: str) -> Iterator[Finding]:
 def check_node_names(
     view: ClusterView, lookup_error: str, configured_name: str
 ) -> Iterator[Finding]:
-    """Check this node's name, and that the names of all members are valid in a report.
+    """Check the names of this node and of the other cluster members.
+
+    This node's name in Pacemaker should match the configured name. Every member's name must fit the
+    format of the reports that the agent sends to the arbiter.
 
     Args:
-        view: The cluster status that the doctor read.
+        view: The parsed output of `crm_mon`.
         lookup_error: The error from asking Pacemaker for this node's name, or "".
         configured_name: The `node_name` setting.
     """

@@ -65,10 +65,10 @@ _DEFAULT_SOCKET = Settings.socket
 
 
 def try_predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
-    """Ask Pacemaker's scheduler where each watched resource would run after a failover.
+    """Ask Pacemaker's scheduler where each floating IP's resource would run after a failover.
 
-    `holders` maps each resource to the node that has its floating IP. If a command fails, every
-    placement is unknown and has the error as its reason.
+    `holders` maps each resource to the node that has its floating IP. If a Pacemaker command fails,
+    the function returns an unknown placement for each resource, with the error in `reason`.
     """
     try:
         return predict_placements(cib, holders)
@@ -82,10 +82,11 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
     """Check that this node could run a resource, and that a failover would have a target.
 
     Args:
-        resource: The name of the watched resource.
-        placement: The prediction of Pacemaker's scheduler. `could_run` is whether this node could
-            run the resource. `next_node` is the node that would take over if the active node
-            failed, or "" if no node would. Each of the two fields is None if it is unknown.
+        resource: A name from the agent's `resources` setting.
+        placement: The prediction of Pacemaker's scheduler. `could_run` is True if this node could
+            run the resource, False if it could not, and None if that is unknown. `next_node` is
+            the node that would take over from the active node, "" if no node would, and None if
+            that is unknown.
         node: This node's name.
         cluster_nodes: The names of all nodes except Pacemaker Remote nodes. Empty if unknown.
     """
@@ -120,11 +121,11 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
 
 
 def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -> Iterator[Finding]:
-    """Check the configuration of a watched resource and of the other members of its group.
+    """Check the configuration of a resource and of the other members of its group.
 
     Args:
         cib: A copy of the live CIB.
-        resource: The name of the watched resource.
+        resource: A name from the agent's `resources` setting.
         failed_resources: The names of all resources that have failed on this node.
 
     Raises:
@@ -151,6 +152,8 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
     yield from _check_managed(cib, check, members)
     yield from _check_runs_on_one_cluster_node(cib, resource, top_level)
 
+    # Find the members that use this project's resource agent. There may be none, because a floating
+    # IP can also follow an ordinary resource.
     ip_resources = {
         member
         for member, instances in members.items()
@@ -170,11 +173,11 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
 def _find_members(cib: Cib, resource: str, top_level: ET.Element) -> dict[str, list[ET.Element]]:
     """Map the name of each primitive in the resource's group to its `crm_mon` elements.
 
-    The names are in the group's order, and a cloned primitive has one element per instance. A
-    primitive outside a group is the only member.
+    The names are in the group's order, and a cloned primitive has one element per instance. If
+    `resource` is a primitive without a group, the result contains only that primitive.
 
-    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
-    resource, or of the resource itself if it has no parent.
+    `top_level` is the resource's outermost group, clone or bundle in the `crm_mon` XML. For a
+    resource without a parent, it is the resource's own element.
     """
     members: dict[str, list[ET.Element]] = {}
     for instance in find_primitives(top_level, find_group_or_self(cib.status, resource)):
@@ -185,8 +188,8 @@ def _find_members(cib: Cib, resource: str, top_level: ET.Element) -> dict[str, l
 def _check_stickiness(cib: Cib, resource: str, top_level: ET.Element) -> Iterator[Finding]:
     """Warn if resource-stickiness is 0, which lets the resource move back after a failover.
 
-    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
-    resource, or of the resource itself if it has no parent.
+    `top_level` is the resource's outermost group, clone or bundle in the `crm_mon` XML. For a
+    resource without a parent, it is the resource's own element.
     """
     configured = cib.get_meta(resource, "resource-stickiness")
     pacemaker_default = "1" if top_level.tag == "clone" else "0"
@@ -268,10 +271,12 @@ def _build_unmanaged_remediation(cib: Cib, resource: str) -> str:
 
 
 def _find_attribute_owner(cib: Cib, resource: str, attribute: str) -> str:
-    """Return the ID of the primitive, group or clone that sets a resource's meta attribute.
+    """Find where a resource's meta attribute is set, so that a remediation can change it there.
 
-    The result is "" if the value comes from the resource defaults. If the attribute is not found
-    anywhere, the result is `resource`.
+    Returns:
+        The ID of the primitive, group or clone that sets the attribute, or "" if the resource
+        defaults set it. If the search finds neither, the function assumes that `resource` itself
+        sets the attribute, and returns that ID.
     """
     nvpair_path = f"meta_attributes/nvpair[@name='{attribute}']"
     # A primitive's value overrides that of its group or clone. Reverse document order visits
@@ -288,10 +293,10 @@ def _find_attribute_owner(cib: Cib, resource: str, attribute: str) -> str:
 def _check_runs_on_one_cluster_node(
     cib: Cib, resource: str, top_level: ET.Element
 ) -> Iterator[Finding]:
-    """Check that a resource runs neither on multiple nodes nor on a remote or guest node.
+    """Warn if a resource runs on multiple nodes, or on a remote or guest node.
 
-    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
-    resource, or of the resource itself if it has no parent.
+    `top_level` is the resource's outermost group, clone or bundle in the `crm_mon` XML. For a
+    resource without a parent, it is the resource's own element.
     """
     check = f"Resource {resource}"
     condition = "If the agent should watch this resource"
@@ -311,10 +316,12 @@ def _check_runs_on_one_cluster_node(
 
 
 def _build_instance_limit_command(cib: Cib, resource: str, top_level: ET.Element) -> str:
-    """Return the command that limits a clone or bundle to one active node, or "" if not needed.
+    """Return the command that limits a clone or bundle to one active or promoted instance.
 
-    `top_level` is the `crm_mon` element of the outermost group, clone or bundle that contains the
-    resource, or of the resource itself if it has no parent.
+    The result is "" if the resource already has that limit, or is not in a clone or bundle.
+
+    `top_level` is the resource's outermost group, clone or bundle in the `crm_mon` XML. For a
+    resource without a parent, it is the resource's own element.
     """
     top_id = get_base_name(top_level)
     if top_level.tag == "clone" and _count_instances(top_level) > 1:
@@ -331,9 +338,9 @@ def _build_instance_limit_command(cib: Cib, resource: str, top_level: ET.Element
         options = {} if container is None else container.attrib
         # `masters` is the old name of `promoted-max`.
         has_one_promoted = options.get("promoted-max", options.get("masters")) == "1"
-        # Multiple replicas are acceptable if exactly one is promoted and the agent watches the
-        # primitive inside the bundle. If the agent watches the bundle itself (`top_id`), it cannot
-        # see which replica is promoted.
+        # The floating IP can follow the promoted replica if there is exactly one. For that,
+        # `resource` must be the primitive inside the bundle. If `resource` is the bundle itself
+        # (`top_id`), the eip-agent daemon cannot see which replica is promoted.
         if not has_one_promoted or resource == top_id:
             return f"pcs resource bundle update {top_id} container replicas=1"
     return ""
@@ -350,11 +357,12 @@ def _count_instances(clone: ET.Element) -> int:
 
 
 def _check_ip_resource(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
-    """Check the options and operations of a primitive that uses `RESOURCE_AGENT`."""
+    """Check the options and operations of an `ocf:eip-arbiter:eip` primitive."""
     run_update = f"Run: pcs resource update {resource}"
     if cib.get_meta(resource, "multiple-active") != "block":
         message = f"when a partition heals, Pacemaker may restart or move the healthy {resource}"
         yield warning(check, message, f"{run_update} meta multiple-active=block")
+    # A simulation gives the effective timeout and interval, including defaults and rules.
     operations = _simulate_failover_operations(cib, resource)
     if not operations:
         message = f"the start timeout was not checked because no node could take over {resource}"
@@ -432,7 +440,7 @@ def _check_service_multiple_active(cib: Cib, resource: str) -> Iterator[Finding]
 
 
 def _check_constraints(cib: Cib, resources: set[str]) -> Iterator[Finding]:
-    """Report the bans of these resources, and constraints that remain from a manual move.
+    """Report location constraints that ban these resources or were left by a manual move.
 
     `crm_resource --ban` and `--move` create constraints whose IDs start with "cli-ban" and
     "cli-prefer".
@@ -471,7 +479,7 @@ def _find_constraint_id(cib: Cib, ban_id: str) -> str:
 
 
 def check_alerts(alerts: ET.Element | None, socket_path: str) -> Finding:
-    """Check that at least one Pacemaker alert notifies the agent of changes.
+    """Check that at least one Pacemaker alert notifies the eip-agent daemon of cluster events.
 
     Args:
         alerts: The CIB's `alerts` section, or None if the CIB has none.
@@ -499,7 +507,7 @@ def _check_alert(alert: ET.Element, socket_path: str) -> Finding:
         description, command = problem
         message = f"alert {alert_id} {description}; the agent detects changes only at its next poll"
         return warning(_ALERT_CHECK, message, f"Run: {command}")
-    # A recipient's value is the socket to notify. An alert without one uses the default socket.
+    # A recipient's value is the socket to notify. With no recipient, the default socket is used.
     if not alert.findall("recipient") and socket_path != _DEFAULT_SOCKET:
         message = f"alert {alert_id} notifies {_DEFAULT_SOCKET}, but the agent uses {socket_path}"
         remediation = f"Run: pcs alert recipient add {alert_id} value={socket_path}"
@@ -508,7 +516,11 @@ def _check_alert(alert: ET.Element, socket_path: str) -> Finding:
 
 
 def _find_alert_problem(alert: ET.Element) -> tuple[str, str] | None:
-    """Return (description, command to fix it) for the alert's most serious problem, or None."""
+    """Check an alert's path, `enabled` attribute and event filter, in that order.
+
+    Returns:
+        (description, command to fix it) for the first problem, or None if there is no problem.
+    """
     alert_id = alert.get("id", "?")
     path = alert.get("path", "")
     if path != ALERT_AGENT and not os.access(path, os.X_OK):
@@ -525,9 +537,13 @@ def _find_alert_problem(alert: ET.Element) -> tuple[str, str] | None:
 
 
 def _find_recipient_problem(alert: ET.Element, socket_path: str) -> tuple[str, str] | None:
-    """Return (description, command to fix it) if the alert has recipients but none of them works.
+    """Check that one of an alert's enabled recipients is the daemon's socket, `socket_path`.
 
-    The alert agent treats a recipient's value as the path of the agent's socket.
+    The eip-agent-alert script treats a recipient's value as the path of the socket to notify.
+
+    Returns:
+        (description, command to fix it) if the check fails. None if the check passes or the alert
+        has no recipients.
     """
     recipients = alert.findall("recipient")
     enabled_values = [
