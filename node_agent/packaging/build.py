@@ -138,9 +138,9 @@ def write_installer(_work_dir: Path, output_dir: Path, version: str) -> Path:
 
 
 def write_sbom(work_dir: Path, output_dir: Path, version: str) -> Path:
-    """Write a CycloneDX SBOM for both packages, and return its path.
+    """Write one CycloneDX SBOM that covers the .deb and the .rpm, and return its path.
 
-    The SBOM lists only files, because the packages contain no third-party code.
+    The SBOM lists files but no libraries, because the packages contain no third-party code.
     """
     stage_common_files(work_dir / "tree")
     _stage_for_deb(work_dir / "tree", to_package_version(version))
@@ -177,7 +177,7 @@ def write_sbom(work_dir: Path, output_dir: Path, version: str) -> Path:
 
 
 def stage_common_files(tree: Path) -> None:
-    """Write the files that both packages contain into `tree`, which represents a node's /."""
+    """Write the files shared by the .deb and the .rpm into the staging root directory `tree`."""
     for name, (content, mode) in add_manifest(collect_files()).items():
         _write_file(tree / name, _compress(content) if name.endswith(".gz") else content, mode)
 
@@ -202,7 +202,7 @@ def _stage_for_rpm(tree: Path) -> None:
 def _read_changelog_entries(version: str) -> list[str]:
     """Return this version's entries in CHANGELOG.md, each joined into one line."""
     text = (PROJECT_DIR / "CHANGELOG.md").read_text()
-    # A development build uses the entries of the release that it leads up to.
+    # A development build such as 0.3.0~dev1 uses the entries of 0.3.0.
     version = version.partition("~dev")[0]
     # The section extends from the heading "## <version>" to the next heading of that level.
     section = text.partition(f"\n## {version}")[2].partition("\n## ")[0]

@@ -64,9 +64,10 @@ def main() -> None:
     os.umask(0o022)
     os.environ.update(LC_ALL="C", PATH=os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin")
     acquire_lock()
+    # The running script, eip-agent.sh, is also a zip archive that contains the agent.
     with zipfile.ZipFile(sys.argv[0]) as archive:
         files = read_archive_files(archive)
-        # Take the sample out of `files`, so that it never overwrites an existing configuration.
+        # Remove the sample configuration from `files`, so that it cannot overwrite the real one.
         sample_config = files.pop(CONFIG_PATH)[0]
         old_config = CONFIG_PATH.read_bytes() if CONFIG_PATH.exists() else sample_config
         new_config = (
@@ -77,7 +78,7 @@ def main() -> None:
         RESTART_FLAG.touch()
         replace_file(CONFIG_PATH.resolve(), new_config)
         print_line(f"Wrote the configuration to {CONFIG_PATH}.")
-    # If anything changed, restore the SELinux labels of the installed files.
+    # RESTART_FLAG exists if the installer changed any file. Restore the SELinux labels then.
     if RESTART_FLAG.exists() and shutil.which("restorecon"):
         check_command("restorecon", "-R", "-i", LIB_DIR, CONFIG_PATH.parent, *files)
     start_service(should_enable=bool(arguments.settings))
@@ -108,12 +109,13 @@ def read_archive_files(archive: zipfile.ZipFile) -> Files:
 
 
 def apply_settings(config: bytes, assignments: list[str]) -> bytes:
-    """Return the configuration with the `name=value` assignments applied and other lines kept.
+    """Apply `name=value` assignments to the text of a configuration file, and return the new text.
 
-    Nothing is written to the configuration file. Exit if the new agent would reject the result, or
-    if the change would move a node that is still in use to another cluster or arbiter.
+    Other lines are kept, and the file itself is not written. Exit if the new settings are invalid.
+    Also exit if they change `cluster_id` or `table` while this node still uses the agent.
     """
-    # Validate with the version that is being installed, by importing it from the archive.
+    # Import the validation code from the installer's own zip archive (`sys.argv[0]`), so that the
+    # rules of the new version apply.
     sys.path.insert(0, f"{sys.argv[0]}/tree{LIB_DIR}")
     from eip_agent.config import SettingsError, load_settings  # noqa: PLC0415
 
@@ -143,9 +145,9 @@ def apply_settings(config: bytes, assignments: list[str]) -> bytes:
         except SettingsError as error:
             problems = str(error).replace(candidate.name, str(CONFIG_PATH))
             sys.exit(f"eip-agent: invalid configuration. Nothing was changed. {problems}")
-    # These settings tie the node to its cluster and, through the DynamoDB table, to its arbiter
-    # (the AWS stack that moves the floating IP). They may change only if no floating IP resource
-    # is running on this node and the agent's service is disabled or not installed.
+    # `cluster_id` selects the node's cluster. `table` selects its arbiter, the AWS stack that moves
+    # the floating IP. Changing either has two conditions: no floating IP resource is running on
+    # this node, and the agent's service is disabled or not installed.
     for name in ("cluster_id", "table"):
         if old_settings.get(name) and old_settings[name] != new_settings[name]:
             has_running_resource = any(Path("/run/resource-agents").glob("eip-arbiter-*.state"))
@@ -176,8 +178,8 @@ def parse_settings(text: str) -> dict[str, str]:
 
 def set_config_line(text: str, name: str, line: str) -> str:
     """Return the configuration `text` with `line` as the definition of the setting `name`."""
-    # The first match is replaced with a prefix plus `line`. The prefix "{}\n" keeps the matched
-    # text, and the prefix "" drops it.
+    # Use the first pattern that matches. The template "" replaces the matched text with `line`. The
+    # template "{}\n" keeps the matched text and adds `line` below it.
     for pattern, prefix_template in (
         # Replace an existing definition, including its continuation lines.
         (rf"^{name}[ \t]*[=:].*(\n[ \t]+[^#;\s].*)*", ""),
@@ -197,10 +199,12 @@ def set_config_line(text: str, name: str, line: str) -> str:
 
 
 def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool) -> None:
-    """Install the archive's version of the agent, as a package if possible.
+    """Install the archive's version of the agent.
 
-    Without a suitable package in the archive, copy `files` into place. Exit instead if that would
-    overwrite an installed package, or if a newer agent is installed and `may_downgrade` is false.
+    Install the archive's .deb or .rpm if one suits this node. Otherwise, copy `files` into place.
+
+    Exit if copying would overwrite an installed package. Also exit if a newer agent is installed,
+    unless `may_downgrade` is true.
     """
     version = archive.read("version").decode()
     # The format is "deb" or "rpm", or "" if the agent is not installed as a package.
@@ -249,7 +253,7 @@ def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool
 def query_package(name: str) -> tuple[str, str]:
     """Return the format ("deb" or "rpm") and the version of an installed package.
 
-    Both are empty if the package is not installed. Only the version is empty if the package is
+    Return ("", "") if the package is not installed. Return ("deb", "") if dpkg left the package
     partially installed.
     """
     status, output = run_command("dpkg-query", "-W", "-f", "${db:Status-Status} ${Version}", name)
@@ -300,7 +304,7 @@ def install_package(package_format: str, package_path: str) -> None:
 
 
 def install_files(files: Files) -> None:
-    """Install the files without a package manager, and delete those of the previous version.
+    """Install the files without a package manager, and delete obsolete files.
 
     /usr/lib/eip-agent is replaced as a whole, so that an interruption cannot leave modules from two
     versions. Each file outside that directory is then replaced atomically.
@@ -335,9 +339,10 @@ def install_files(files: Files) -> None:
 
 
 def replace_directory(new: Path, old: Path) -> None:
-    """Move the directory `new` to the path `old`, atomically if the system supports that.
+    """Replace the directory `old` with the directory `new`.
 
-    After an atomic swap, the previous content is at `new`, and the caller must delete it.
+    If possible, the two directories are swapped atomically. The previous content then remains at
+    the path `new`, and the caller must delete it.
     """
     at_fdcwd, rename_exchange = -100, 2  # Constants from the Linux headers; see renameat2(2).
     renameat2 = getattr(ctypes.CDLL(None), "renameat2", None)
@@ -371,10 +376,11 @@ def replace_file(path: Path, content: bytes, mode: int | None = None) -> None:
 
 
 def start_service(*, should_enable: bool) -> None:
-    """Restart a running agent if anything changed, and print the next steps.
+    """Start or restart the agent's service as needed, and print the next steps.
 
-    If `should_enable` is true, also enable and start the service. The caller requests that only if
-    settings were given on the command line.
+    A running agent is restarted if the installer changed any file, which `RESTART_FLAG` records. A
+    stopped agent is enabled and started only if `should_enable` is true. The caller sets
+    `should_enable` if settings were given on the command line.
     """
     has_systemd = Path("/run/systemd/system").is_dir()
     if has_systemd and should_enable:
@@ -411,6 +417,7 @@ def run_command(*command: str | Path) -> tuple[int, str]:
         )
     except FileNotFoundError:
         return 127, "command not found"
+    # Multiplying by False yields "", which drops standard error on success.
     return result.returncode, (result.stdout + result.stderr * bool(result.returncode)).strip()
 
 

@@ -71,9 +71,10 @@ def collect_files() -> Files:
 
 
 def add_manifest(files: Files) -> Files:
-    """Return `files` plus the manifest /usr/lib/eip-agent/files, which lists the paths in /usr.
+    """Return `files` with a manifest added at /usr/lib/eip-agent/files.
 
-    The packages and the installer use the manifest to delete files left by another version.
+    The manifest lists every path that the agent installs under /usr. The packages and the installer
+    use it to delete files left by another version.
     """
     names = sorted(name for name in [*files, f"{LIB_DIR}/files"] if name.startswith("usr/"))
     return {**files, f"{LIB_DIR}/files": ("".join(f"/{name}\n" for name in names).encode(), 0o644)}

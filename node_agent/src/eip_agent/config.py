@@ -69,7 +69,7 @@ class SettingsError(ValueError):
 
 
 def _setting(default: Any, is_valid: Callable[[str], object], expected: str) -> Any:
-    """Declare a setting that is a string or a list of strings.
+    """Return a dataclass field with a validator, for a string setting or a list setting.
 
     Args:
         default: The default value. A tuple makes the setting a list.
@@ -91,6 +91,9 @@ def _is_command(text: str) -> bool:
 class Settings:
     """The agent's settings.
 
+    A report is a message with this node's state. The agent sends reports to the arbiter, the
+    service on AWS that decides which node gets each floating IP.
+
     Attributes:
         cluster_id: The cluster's name, which is the value of the tag `eip-arbiter:cluster`.
         bus: The name or ARN of the EventBridge event bus that receives reports.
@@ -104,12 +107,12 @@ class Settings:
         proxy: An HTTP proxy for calls to AWS. It is never used for IMDS.
         function_url: The arbiter's Lambda function URL. If empty, reports only use EventBridge.
         resources: The Pacemaker resources to watch, one for each floating IP.
-        node_name: This node's name until Pacemaker provides it. Defaults to the host name.
+        node_name: The node name to use until Pacemaker reports one. Defaults to the host name.
         report_seconds: The report interval in steady state.
         fast_report_seconds: The report interval while a failover may be needed, for example
             because a node is missing.
-        claim_seconds: The report interval while this node waits for a floating IP.
-        status_seconds: The interval between reads of the cluster's state in steady state.
+        claim_seconds: The report interval while this node is requesting a floating IP.
+        status_seconds: The interval between reads of the DynamoDB table in steady state.
         link_seconds: The interval between polls of Corosync's network links to the other nodes.
         metadata_lag_seconds: How long IMDS may take to show that an IP has moved.
         connect_seconds: The timeout for connecting to AWS.
@@ -117,7 +120,7 @@ class Settings:
         socket: The path of the agent's Unix socket.
         state_dir: The directory for state that must survive a reboot.
         metadata_endpoint: The URL of IMDS.
-        corosync_cfgtool: A command line for polling links. If empty, Corosync's library is used.
+        corosync_cfgtool: A command line that shows Corosync's links. If empty, libcfg is used.
         health_units: The systemd units that must be active.
         health_tcp: The `host:port` pairs that must accept a connection.
         health_http: The URLs that must return a 2xx or 3xx status.
@@ -172,7 +175,7 @@ class Settings:
 
     @property
     def health_targets(self) -> tuple[str, ...]:
-        """The target, such as a unit or a URL, of every configured health check."""
+        """All systemd units, `host:port` pairs and URLs that the health checks monitor."""
         return self.health_units + self.health_tcp + self.health_http
 
     def get_endpoint_url(self, service: str) -> str:
@@ -201,7 +204,8 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
         if name not in fields:
             errors.append(f"{name}: no such setting")
         elif name == "function_url" and text.strip() == NO_URL:
-            values[name] = ""  # The stack outputs "none" if the function URL is disabled.
+            # The arbiter's CloudFormation stack outputs "none" if its function URL is disabled.
+            values[name] = ""
         else:
             values[name] = _parse_value(fields[name], text.strip(), errors)
     settings = Settings(**values)
@@ -245,10 +249,11 @@ def _merge_environment(
 
 
 def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) -> object:
-    """Convert `text` to the type of the field's default, and append any errors to `errors`.
+    """Parse the text of one setting, and append any errors to `errors`.
 
-    A float is a duration, an int is a count, and a tuple is a list separated by commas or spaces.
-    An invalid number is replaced with 1, so that validation can continue.
+    The type of the field's default selects the format. A float is a duration, an int is a count,
+    and a tuple is a list separated by commas or spaces. An invalid number is replaced with 1, so
+    that validation can continue.
     """
     if isinstance(field.default, float):
         return _parse_seconds(field.name, text, errors)
@@ -310,7 +315,7 @@ def _check_intervals(settings: Settings) -> Iterator[str]:
 
 
 def _check_limits(settings: Settings) -> Iterator[str]:
-    """Yield an error for each list or path of invalid length, and for each duplicate resource."""
+    """Yield an error for each setting that violates a size limit, and for duplicate resources."""
     resources = settings.resources
     if not 0 < len(resources) <= MAX_RESOURCES:
         yield f"resources: found {len(resources)} names, expected 1 to {MAX_RESOURCES}"

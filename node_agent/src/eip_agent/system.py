@@ -73,11 +73,16 @@ class System:
         timeout_seconds: float,
         environment: Mapping[str, str] | None = None,
     ) -> CommandResult:
-        """Run a command until it exits or times out. `environment` holds additional variables."""
+        """Run a command until it exits or times out.
+
+        The variables in `environment` are added to the agent's own environment.
+        """
         return run_command(command, timeout_seconds, environment)
 
     def try_command(self, command: Sequence[str], arguments: Sequence[str]) -> str:
-        """Run a Pacemaker tool that changes the cluster; return its error, or "" on success.
+        """Run a Pacemaker tool that changes the cluster.
+
+        Return "" on success, and an error message on failure.
 
         The command line is `command` followed by `arguments`. They are separate parameters so that
         a caller can bind `command` once with `functools.partial`.
@@ -218,9 +223,10 @@ def get_peer_credentials(connection: socket.socket) -> tuple[int, int, int]:
 def read_until(
     delimiter: bytes, connection: socket.socket, timeout_seconds: float, max_bytes: int
 ) -> bytes:
-    """Read until `delimiter` or at least `max_bytes` have arrived, or the peer closes the socket.
+    """Read from a socket until `delimiter` arrives, and return all received data.
 
-    Return all received data, which may extend past the delimiter.
+    The data may extend past the delimiter. Reading stops early if at least `max_bytes` have arrived
+    or the peer closes the socket.
 
     Raises:
         OSError: The connection failed, or all reads together exceeded `timeout_seconds`.
@@ -265,6 +271,7 @@ class HttpHeadReader:
                     return None
                 self._receive()
             status = int(match[1])
+            # 101 Switching Protocols is the only 1xx status that is final.
             if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
                 return status
             self.skip_head()  # Skip this interim (1xx) response. The final response follows.
@@ -323,7 +330,8 @@ class Worker(Generic[Result]):
         """
         try:
             if self._last_call_timed_out:
-                # Discard that call's result. This raises `Empty` if the call is still running.
+                # Discard the late result of the previous call. If that call is still running,
+                # `get_nowait` raises `Empty`, and the new call fails without starting.
                 self._results.get_nowait()
             self._requests.put(function)
             result = self._results.get(timeout=timeout_seconds)

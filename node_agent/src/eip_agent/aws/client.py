@@ -43,9 +43,9 @@ FUNCTION_TIMEOUT_SECONDS = 9
 class AwsClock:
     """The time on AWS, derived from the `Date` headers of responses.
 
-    The node's clock may be wrong. That matters because AWS rejects a signature whose timestamp is
-    too far off, and because the expiration time of an operator's failover request refers to AWS's
-    clock. Until the first response, the node's clock is used.
+    The node's clock may be wrong, and the agent needs the correct time for two reasons. AWS rejects
+    a signature whose timestamp is too far off, and an operator's failover request expires according
+    to AWS's clock. Until the first response, the node's clock is used.
     """
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
@@ -99,7 +99,7 @@ class CredentialProvider(Protocol):
 
 
 class ServiceClient:
-    """A client for one AWS service that uses AWS's JSON protocol. Use it from one thread."""
+    """A JSON client for one AWS service or one Lambda function URL. Use it from one thread."""
 
     def __init__(
         self,
@@ -112,8 +112,8 @@ class ServiceClient:
         """Create a client. It connects on the first call.
 
         Args:
-            service: The name in URLs and signatures, such as "events"; "lambda" for a function URL.
-            version: The JSON protocol version, "1.0" or "1.1"; "" for a function URL's plain JSON.
+            service: The AWS service name, such as "events". Pass "lambda" for a function URL.
+            version: AWS's JSON protocol version, "1.0" or "1.1". Pass "" for a function URL.
             settings: The region, the endpoints and the timeouts.
             credentials: The source of credentials, which is consulted for each call.
             clock: The clock for signatures. Each response synchronizes it.
@@ -131,8 +131,10 @@ class ServiceClient:
     def call(self, target: str, request: Mapping[str, Any]) -> dict[str, Any]:
         """Call an operation, and return the decoded JSON response.
 
-        The fallback endpoint, if there is one, is tried if the preferred endpoint is unreachable,
-        or if it is EventBridge's dual-stack (IPv4 and IPv6) endpoint and returns an error.
+        A service may have two endpoints: a dual-stack endpoint, which the agent reaches over IPv6,
+        and an IPv4 endpoint. If the preferred endpoint is unreachable, the call tries the other.
+        The call also falls back to IPv4 if EventBridge's dual-stack endpoint returns an error,
+        because that endpoint may not support the operation.
 
         Args:
             target: The operation, such as "AWSEvents.PutEvents". Ignored for a function URL.
@@ -147,8 +149,7 @@ class ServiceClient:
         try:
             return self._call_endpoint(preferred, credentials, target, body)
         except AwsError as error:
-            # EventBridge's dual-stack endpoint may not support the operation. `dualstack_error` is
-            # the error response from that endpoint, or None for any other failure.
+            # Remember an error response from EventBridge's dual-stack endpoint for use below.
             dualstack_error = error if self._may_be_unsupported(preferred, error) else None
             should_fall_back = dualstack_error is not None or error.kind in UNREACHABLE_KINDS
             if not fallbacks or not should_fall_back:
@@ -156,11 +157,11 @@ class ServiceClient:
         try:
             response = self._call_endpoint(fallbacks[0], credentials, target, body)
         except AwsError as error:
-            # Both endpoints failed. An error response from the first endpoint explains the failure
-            # best, so raise that if there is one.
+            # Both endpoints failed. Raise the dual-stack endpoint's error response if there was
+            # one, because it explains the failure best.
             raise (dualstack_error or error) from error.__cause__
-        # The IPv4 fallback worked. Prefer it for the next calls if the dual-stack endpoint returned
-        # HTTP 4xx ("refused"). A single HTTP 5xx is no reason to give up IPv6, which keeps working
+        # The fallback worked. If the dual-stack endpoint returned HTTP 4xx ("refused"), prefer IPv4
+        # for the next calls. After HTTP 5xx, keep preferring IPv6, because IPv6 connections survive
         # when an Elastic IP moves.
         if dualstack_error and dualstack_error.kind == "refused":
             self._endpoints.record_failure(preferred)
@@ -172,12 +173,12 @@ class ServiceClient:
             connection.close_ipv4_connections()
 
     def _may_be_unsupported(self, endpoint: Endpoint, error: AwsError) -> bool:
-        """Return True if the call may have failed because `endpoint` does not support it.
+        """Return True if `error` may mean that `endpoint` does not support the operation.
 
-        This applies only to error responses from EventBridge's dual-stack endpoint, because one
-        passage of AWS's documentation states that PutEvents fails there.
+        Only EventBridge's dual-stack endpoint is in doubt. One passage of AWS's documentation
+        states that PutEvents fails on that endpoint.
         """
-        # Only the dual-stack endpoint is ever restricted to IPv6.
+        # The agent sets AF_INET6 only for the dual-stack endpoint, so the family identifies it.
         is_dualstack = endpoint.family == socket.AF_INET6
         # "refused" is an HTTP 4xx response, and "http" is an HTTP 5xx or unreadable response.
         return self._service == "events" and is_dualstack and error.kind in ("refused", "http")

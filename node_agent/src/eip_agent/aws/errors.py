@@ -62,7 +62,7 @@ class ErrorCode(str, Enum):
     NOT_FOUND = "not_found"
     INVALID_REQUEST = "invalid_request"
     SERVER_ERROR = "server_error"
-    STATE_UNREADABLE = "state_unreadable"  # The cluster's state from the arbiter cannot be parsed.
+    STATE_UNREADABLE = "state_unreadable"  # The agent cannot parse the cluster's stored state.
     REPORT_SUPERSEDED = "report_superseded"  # The arbiter already has this report or a newer one.
     REPORT_REJECTED = "report_rejected"  # The arbiter rejected the report for another reason.
 
@@ -174,6 +174,7 @@ def classify_aws_error(status: int, aws_code: str, aws_message: str) -> ErrorCod
     "ThrottlingException", or "" if the response has no error type.
     """
     if code := _BY_AWS_CODE.get(aws_code.removesuffix("Exception")):
+        # Some AWS error types have several causes, which only the message distinguishes.
         for phrase, specific_code in _BY_AWS_MESSAGE.get(code, {}).items():
             if phrase in aws_message.lower():
                 return specific_code
@@ -189,11 +190,14 @@ def classify_aws_error(status: int, aws_code: str, aws_message: str) -> ErrorCod
 
 
 def classify_function_error(status: int, error_type: str, message: str) -> ErrorCode:
-    """Classify an error response of the function URL, which comes from Lambda or the arbiter."""
+    """Classify an error response from the arbiter's Lambda function URL.
+
+    Either the Lambda service rejected the call, or the arbiter's own code returned the error.
+    """
     code = classify_aws_error(status, error_type, message)
     if code is ErrorCode.REFUSED and status == HTTPStatus.BAD_REQUEST:
-        # HTTP 400 with an error type that is not a known AWS error means that the arbiter rejected
-        # the node's report. The error type is then the arbiter's reason.
+        # REFUSED means that the error type is not a known AWS error. With HTTP 400, the type is the
+        # arbiter's reason for rejecting the node's report, such as "duplicate".
         return _BY_REJECTION.get(error_type, ErrorCode.REPORT_REJECTED)
     return code
 

@@ -104,27 +104,27 @@ class Endpoint:
 class EndpointSelector:
     """Ranks the endpoints of one AWS service. Use it from one thread.
 
-    With the setting `endpoints = auto`, a node that has an IPv6 route has two endpoints: the dual-
-    stack endpoint over IPv6, followed by the IPv4 endpoint. The order is reversed if the IPv4 host
-    name resolves to a VPC endpoint. The operator expects a VPC endpoint to be used, and like IPv6
-    it keeps working when an Elastic IP moves.
+    Moving an Elastic IP breaks connections that use the node's public IPv4 address. The agent
+    therefore first tries the dual-stack endpoint, using IPv6, and falls back to the IPv4 endpoint.
+    If the IPv4 host name resolves to a VPC endpoint, that endpoint comes first instead: it also
+    survives a move, and the operator expects the agent to use it.
 
-    In every other case there is only one endpoint, for example if a URL or a proxy is configured. A
-    proxy resolves host names itself, so the agent cannot choose between IPv4 and IPv6.
+    Using two endpoints requires the setting `endpoints = auto` and an IPv6 route. A configured URL
+    or proxy leaves only one endpoint. A proxy resolves host names itself, so the agent cannot
+    choose between IPv4 and IPv6.
     """
 
     def __init__(self, service: str, settings: Settings) -> None:
         self._proxy = settings.proxy
         self._default_url = build_ipv4_url(service, settings)
-        self._ipv6_url = ""  # Stays empty if the settings allow only one endpoint.
+        self._ipv6_url = ""  # The additional URL to try using IPv6, or "" if there is none.
         dualstack_url = build_dualstack_url(service, settings)
         if dualstack_url and not settings.get_endpoint_url(service):
             if settings.endpoints == "dualstack":
                 self._default_url = dualstack_url
             elif settings.endpoints == "auto" and not settings.proxy:
                 self._ipv6_url = dualstack_url
-        # The cached ranking, the monotonic time at which it was set, and whether the node had an
-        # IPv6 route when the ranking was computed.
+        # `order` caches its result here. It uses the next two fields to detect an outdated result.
         self._order: tuple[Endpoint, ...] = ()
         self._ordered_at = 0.0
         self._had_ipv6 = False
@@ -160,31 +160,35 @@ class EndpointSelector:
 
 
 def build_ipv4_url(service: str, settings: Settings) -> str:
-    """Return the configured URL of a service, or else its IPv4-only URL, which every region has.
+    """Return a service's standard IPv4-only URL, which exists in every region.
 
-    `settings.region` must be set.
+    If the settings specify a URL for the service, return that URL instead. `settings.region` must
+    be set.
     """
     domain = settings.domain or get_partition_domain(settings.region)
     return settings.get_endpoint_url(service) or f"https://{service}.{settings.region}.{domain}"
 
 
 def build_dualstack_url(service: str, settings: Settings) -> str:
-    """Return a service's URL for both IPv4 and IPv6, or "" if the AWS partition is unknown."""
+    """Return a service's dual-stack (IPv4 and IPv6) URL, or "" for an unknown AWS partition."""
     ipv4_domain = settings.domain or get_partition_domain(settings.region)
     domain = _DUALSTACK_DOMAIN_BY_IPV4_DOMAIN.get(ipv4_domain)
     return f"https://{service}.{settings.region}.{domain}" if domain else ""
 
 
 def get_partition_domain(region: str) -> str:
-    """Return a region's IPv4 domain. Use it if neither the settings nor IMDS provide a domain."""
-    # The last prefix is "", which matches every region of the remaining partitions.
+    """Return the domain of a region's IPv4 endpoints, such as "amazonaws.com".
+
+    The domain comes from a built-in table. Prefer a domain from the settings or from IMDS.
+    """
+    # There is always a match, because the last prefix in the table is "".
     prefix = next(prefix for prefix in _PARTITION_DOMAINS if region.startswith(prefix))
     ipv4_domain, _ = _PARTITION_DOMAINS[prefix]
     return ipv4_domain
 
 
 def has_ipv6_route() -> bool:
-    """Return True if this node has a route to the internet from a public IPv6 address."""
+    """Return True if this node has a public IPv6 address and an IPv6 route to the internet."""
     source = find_source_address(socket.AF_INET6, _IPV6_PROBE_ADDRESS)
     return source is not None and ipaddress.ip_address(source).is_global
 
@@ -203,7 +207,10 @@ def find_source_address(family: int, peer: tuple[Any, ...]) -> str | None:
 
 
 def is_vpc_endpoint(url: str) -> bool:
-    """Return True if the URL's host resolves only to VPC addresses, like an interface endpoint."""
+    """Return True if the URL appears to point to an interface VPC endpoint.
+
+    The host name of such an endpoint resolves only to private IP addresses.
+    """
     try:
         resolved = socket.getaddrinfo(urlsplit(url).hostname, None, socket.AF_INET)
     except OSError:
@@ -236,7 +243,7 @@ class HttpConnection:
     Attributes:
         host: The value for the `Host` header.
         server_date: The `Date` header of the last response, or "".
-        peer: The IP address of the server or proxy that was last connected to, or "".
+        peer: The server's or proxy's IP address in the most recent connection, or "".
     """
 
     def __init__(
@@ -285,25 +292,30 @@ class HttpConnection:
             self._connection.close()
             if not (is_reused or self._public_ip_changed):
                 raise AwsError("connection", _describe_error(error)) from error
-        # Either a reused connection had broken while idle, or `close_ipv4_connections` interrupted
-        # the request. Retry on a new connection. The recursion ends there, unless the public IP
-        # changes again during the retry.
+        # Either a reused connection broke while it was idle, or `close_ipv4_connections`
+        # interrupted the request. The retry uses a new connection, so it recurses again only if the
+        # public IP changes again.
         return self.request(method, path, body, headers)
 
     def close_ipv4_connections(self) -> None:
-        """Close the connection if it uses IPv4, because the node's public address has changed.
+        """Close the connection if it uses IPv4.
 
-        Any thread may call this method. A request that is waiting for its response is resent.
+        Call this method, from any thread, after the node's public IPv4 address has changed. If that
+        interrupts a request, the request is resent on a new connection.
         """
         self._public_ip_changed = True
         sock = self._connection.sock
         if sock is not None and sock.family == socket.AF_INET:
             with contextlib.suppress(OSError):  # The socket may already be closed.
-                # `SSLSocket.shutdown` would discard TLS state that the requesting thread is using.
+                # Call the base class's method. `SSLSocket.shutdown` would discard TLS state that
+                # another thread may be using for a request.
                 socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
     def _close_if_stale(self) -> None:
-        """Close the connection if it was reset, or if its public or local address has changed."""
+        """Close the connection if it was reset, or if the node's source address has changed.
+
+        The source address is the socket's local IP and, for IPv4, also the node's public IP.
+        """
         public_ip_changed, self._public_ip_changed = self._public_ip_changed, False
         sock = self._connection.sock
         if sock is None:
@@ -336,8 +348,9 @@ class HttpConnection:
             self.server_date = response.getheader("Date", "")
             return response.status, _read_body(response)
         except OSError as error:
-            # Re-raise errors that mean a broken connection. They include the kernel's ETIMEDOUT,
-            # which means that the server did not acknowledge the request (TCP_USER_TIMEOUT).
+            # Two different timeouts arrive here. The kernel's ETIMEDOUT means that the server did
+            # not acknowledge the request (TCP_USER_TIMEOUT). Like any error other than a timeout,
+            # it indicates a broken connection and is re-raised.
             if not isinstance(error, socket.timeout) or error.errno == errno.ETIMEDOUT:
                 raise
             # Python's own socket timeout expired, so the server is reachable but too slow.
@@ -352,7 +365,10 @@ class HttpConnection:
     def _create_response(
         self, sock: socket.socket, *arguments: Any, **options: Any
     ) -> http.client.HTTPResponse:
-        """Create the response object for `http.client`, with the deadline and the size limit."""
+        """Create an `HTTPResponse` that enforces the request's deadline and the size limit.
+
+        `http.client` calls this method as its `response_class`.
+        """
         response = http.client.HTTPResponse(sock, *arguments, **options)
         response.fp = io.BufferedReader(_BoundedStream(sock, response.fp, self._deadline))
         return response
@@ -360,8 +376,8 @@ class HttpConnection:
     def _connect(self) -> None:
         """Open the connection, and convert any failure to an `AwsError` with a specific code."""
         host = f"{self.host} through the proxy" if self._proxy.hostname else self.host
-        # With a proxy, the agent resolves and connects only to the proxy, so such failures mean
-        # that the proxy is unreachable. None makes `AwsError` use its default code.
+        # With a proxy, any DNS or TCP failure concerns the proxy, because the agent contacts no
+        # other host. Without a proxy, None selects the usual code for each failure.
         proxy_code = ErrorCode.PROXY_UNREACHABLE if self._proxy.hostname else None
         try:
             self._connection.sock = self._open()
@@ -479,7 +495,10 @@ class _BoundedStream(io.RawIOBase):
 
 
 def _read_body(response: http.client.HTTPResponse) -> bytes:
-    """Read the body, allocating at most the size limit even if Content-Length is larger."""
+    """Return the response body. Raise `HTTPException` if it exceeds the size limit.
+
+    A plain `read()` would allocate as much memory as the server announces.
+    """
     if response.length is None:  # The body is chunked, or ends when the connection closes.
         body = response.read(_MAX_RESPONSE_BYTES)
         # A chunked response closes itself after its last chunk. If it is still open, unread data
