@@ -58,7 +58,7 @@ _CLIENT_TIMEOUT_SECONDS = 2.0
 _SLOT_TIMEOUT_SECONDS = 0.2
 # The delay between attempts to create the socket.
 _LISTEN_RETRY_SECONDS = 1.0
-# How long a start waits for its IP if the request has no timeout, and the most it may request.
+# The default and the maximum for how long a start action waits for its IP.
 _DEFAULT_START_SECONDS = 18.0
 _MAX_START_SECONDS = 600.0
 # A socket option of Linux 4.13 and later, for which Python has no constant.
@@ -143,13 +143,14 @@ class ControlServer(threading.Thread):
         A healthy client sends its request immediately, so an idle client is probably stuck. The
         evicted client's thread releases the slot. Return True if a slot was acquired.
         """
-        # Use a copy, which may be empty, because other threads remove entries concurrently.
+        # Copy the keys, because other threads remove entries. The loop runs at most once.
         for oldest in list(self._awaiting_request)[:1]:
             with contextlib.suppress(OSError):
                 oldest.shutdown(socket.SHUT_RDWR)
         return self._slots.acquire(timeout=_SLOT_TIMEOUT_SECONDS)
 
     def _serve(self, connection: socket.socket) -> None:
+        """Respond to one request, close the connection and release its slot."""
         try:
             with connection:
                 connection.settimeout(_CLIENT_TIMEOUT_SECONDS)
@@ -184,6 +185,7 @@ class ControlServer(threading.Thread):
             return build_error_response(RequestError.INTERNAL_ERROR, reason)
 
     def _is_authorized(self, connection: socket.socket) -> bool:
+        """Return True if the client's user, or any of its groups, may use the socket."""
         _, uid, gid = get_peer_credentials(connection)
         return uid in self._uids or not self._gids.isdisjoint({gid, *_get_peer_groups(connection)})
 
@@ -244,7 +246,8 @@ class RequestHandler:
 
         - `alert`: Pacemaker has reported an event, so poll the cluster immediately.
         - `status`: Describe the agent's state.
-        - `moved`: An operator confirms that the VPC routes of floating IPs now point to this node.
+        - `moved`: An operator has pointed the VPC routes of floating IPs to this node without the
+          arbiter. The break-glass tool sends this request so that pending starts can succeed.
         - `start`, `stop`, `monitor`: Run that action of the resource agent on `resource`.
         - `recall`: Like `monitor`, but the resource agent has no record that the resource runs.
 
@@ -293,7 +296,7 @@ class RequestHandler:
         """Build the response to a start or a monitor.
 
         The response includes the data that the resource agent needs to monitor the IP by itself
-        while the agent is unavailable.
+        while the daemon is unavailable.
         """
         lag_seconds = self._settings.metadata_lag_seconds
         return {
@@ -350,7 +353,7 @@ class RequestHandler:
             "metadata": store.imds_reads,
             "credentials": store.credential_refreshes,
             "cache_writes": store.cache_writes,
-            # Publishing fails only if no transport works. It then uses EventBridge's error code.
+            # "publishing" appears only if every transport fails. It shows EventBridge's error code.
             **({"publishing": store.eventbridge_calls} if snapshot.errors.publish else {}),
         }
         return {
@@ -359,7 +362,8 @@ class RequestHandler:
             "version": __version__,
             "report": None if last_report is None else last_report.to_detail(),
             "reports_sent": self._publisher.sent_count,
-            # Set if the arbiter had a newer report for this node than this agent had sent.
+            # Normally empty. If the arbiter had a report for this node that was newer than any that
+            # this daemon had sent, this is the number of that report.
             "conflicting_report": self._reporter.conflicting_report,
             "last_sent": self._format_last_sent(snapshot.now),
             "error_codes": {name: call.code for name, call in calls.items() if call.code},
@@ -400,7 +404,8 @@ class RequestHandler:
                 for name in self._settings.resources
                 if status and (problem := status.interface_problem(snapshot.instance_id, name))
             },
-            # This instance's own Elastic IP, if moving a floating IP here would disassociate it.
+            # Another Elastic IP of this instance that EC2 would disassociate if a floating IP moved
+            # here, or "". EC2 allows only one Elastic IP per private IP.
             "endangered_ip": status.node(snapshot.instance_id).endangered_ip if status else "",
             "links": snapshot.corosync.links,
             "last_actions": {
@@ -461,6 +466,7 @@ def _format_address(address: AddressStatus) -> dict[str, Any]:
         "private_ip_index": address.private_ip_index,
         "allocation_id": address.allocation_id,
         "replies": dict(address.replies),
-        # True if the IP is still moving to a node that was last known not to run the resource.
+        # True if a move is unfinished and, as far as the arbiter knows, the target node is not
+        # running the resource.
         "target_stopped": address.target_stopped,
     }

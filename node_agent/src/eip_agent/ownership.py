@@ -34,9 +34,11 @@ ABSENCE_SECONDS = 5.0
 # How long a start still waits for the status after the IP has appeared in IMDS. The agent tries
 # to read the status several times in this period.
 ARRIVAL_GRACE_SECONDS = 1.0
-# The maximum age of a status that allows a start without waiting for EC2 or for the IMDS lag.
+# A start can succeed early, before EC2 or IMDS has caught up, only if the arbiter's status was read
+# within this time.
 FRESH_STATUS_SECONDS = 2.0
-# The maximum age of a status that takes precedence over IMDS or allows a retry of a start.
+# For this long after a read, the arbiter's status takes precedence over IMDS. A failed start is
+# also retried only within this time.
 TRUSTED_STATUS_SECONDS = 15.0
 # How long a start waits for a reply before it assumes that the arbiter is down. A claim normally
 # appears in the status within two seconds.
@@ -57,7 +59,7 @@ class Decision:
             `yielded` (the arbiter does not respond, so a peer should try). For a monitor:
             `holds`, `lost` or `unknown`.
         reason: A message for the operator that explains the outcome.
-        term: The term of the grant that the outcome is based on, or None if there is none.
+        term: The sequence number of the grant behind the outcome, or None if there is no grant.
         public_ip: The granted IP that IMDS is expected to show; empty if there is none.
         table_id: The ID of the DynamoDB table that `term` was read from; set for granted starts.
         unconfirmed: The start is granted on evidence from IMDS, without a reply from the arbiter.
@@ -91,14 +93,14 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
     # This node is the holder, and EC2 has finished moving the IP here.
     if reply.reason == ASSOCIATED:
         return Decision("granted", reason, address.term, address.elastic_ip, table_id)
-    # Any other acceptance allows the start before EC2 has moved the IP, so there is no `public_ip`
-    # to expect in IMDS. The status must be fresh: if the arbiter has since chosen another node,
-    # this node never gets the IP, and so it would not see the IP disappear from IMDS.
+    # The arbiter can also allow the start before EC2 has moved the IP. IMDS cannot show the IP yet,
+    # so `public_ip` is empty. This requires a fresh status, because the arbiter may have chosen
+    # another node since. IMDS would not reveal that change, as the IP would never arrive here.
     if reply.verdict == ACCEPT and snapshot.now - snapshot.arbiter.read_at < FRESH_STATUS_SECONDS:
         return Decision("granted", reason, address.term, public_ip="", table_id=table_id)
-    # After partitions merge, Pacemaker may show the resource running on a holder whose reports do
-    # not reach AWS. Refuse the start without waiting for the arbiter to do so, because a pending
-    # start blocks all of Pacemaker's actions. Rely only on a poll made after the start began.
+    # After partitions merge, Pacemaker may show that the holder already runs the resource. If the
+    # holder's reports do not reach AWS, the arbiter is slow to refuse this start. Refuse it here,
+    # because a pending start blocks all of Pacemaker's actions. Ignore polls from before the start.
     has_polled = snapshot.poll.read_at > snapshot.last_actions[resource].recorded_at
     if has_polled and is_running_on_holder(snapshot, resource, address) and reply.verdict != REFUSE:
         return Decision("refused", f"{reason}; the resource is already running on that node")
@@ -113,7 +115,7 @@ def find_imds_evidence(
     The reason is a phrase that follows the IP address in a message.
     """
     action = snapshot.last_actions[resource]
-    # IMDS counts as evidence only after this time, when the status was last read.
+    # The arbiter's status takes precedence, so IMDS counts only after the status was last read.
     status_at = snapshot.arbiter.read_at
     if (
         snapshot.get_reply(resource) is None
@@ -130,8 +132,8 @@ def find_imds_evidence(
     if has_ip_arrived(snapshot, resource, status_at):
         return "has moved to this instance"
     if address.holder != snapshot.instance_id and snapshot.own_node.last_report is None:
-        # The status has no report from this instance because the arbiter has removed the instance.
-        # The missing reply therefore does not indicate an outage.
+        # The arbiter has removed this instance and its reports from the status. That explains the
+        # missing reply, so do not assume an outage.
         return ""
     if has_ip_stayed(snapshot, resource, address.ip, status_at, lag_seconds):
         return "has been on this instance throughout the start, and the arbiter is not responding"
@@ -141,12 +143,13 @@ def find_imds_evidence(
 def should_yield(snapshot: NodeState, resource: str) -> bool:
     """Return True if a start should fail early so that Pacemaker tries another node.
 
-    This is useful only if the arbiter does not respond to this node while a peer can still report.
+    That helps only if this node has lost contact with the arbiter and a peer has not.
     """
     started_at = snapshot.last_actions[resource].recorded_at
     address = snapshot.get_address(resource)
-    # Without a reply, a successful read does not prove that the arbiter receives this node's
-    # reports, so reads after the start began do not count as contact.
+    # This node sends reports to the arbiter, and reads the arbiter's replies from DynamoDB. Reading
+    # can work while sending fails. During a start, a DynamoDB read therefore counts as contact only
+    # if it contains the reply to that start.
     last_contact_at = (
         snapshot.arbiter.read_at
         if snapshot.get_reply(resource)
@@ -164,7 +167,7 @@ def should_yield(snapshot: NodeState, resource: str) -> bool:
 
 
 def explain_missing_reply(snapshot: NodeState, resource: str) -> str:
-    """Return a message for the operator that explains why a claim has no reply."""
+    """Return a message that explains why the arbiter has not replied to a request for the IP."""
     error = snapshot.errors.publish or snapshot.errors.status_read
     if not error:
         if snapshot.arbiter.status is None:
@@ -181,9 +184,14 @@ def explain_missing_reply(snapshot: NodeState, resource: str) -> str:
 def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> Decision:
     """Decide whether a resource that was started on this node still has its IP.
 
-    The outcome `lost` requires evidence from after the grant: another node has a newer grant, EC2
-    has denied the association, or two IMDS reads did not show the IP while the status was
-    unavailable. `lag_seconds` is the longest time that IMDS may take to show a move of the IP.
+    The outcome is one of:
+
+    - `holds`: A recent status from the arbiter names this node as the holder.
+    - `lost`: Another node has a newer grant, or EC2 refuses to move the IP here. If no recent
+      status is available, two IMDS reads without the IP also count as a loss.
+    - `unknown`: There is no evidence either way. Evidence from before the start does not count.
+
+    `lag_seconds` is the longest time that IMDS may take to show a move of the IP.
     """
     action, address = snapshot.last_actions[resource], snapshot.get_address(resource)
     # A recent status remains valid even if a later read has failed.
@@ -227,12 +235,15 @@ def _decide_monitor_on_holder(
 
 
 def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressStatus) -> bool:
-    """Return True if the holder's grant is newer than the grant that started the resource here."""
+    """Return True if the IP's current grant is newer than the grant that allowed the local start.
+
+    Normally, the newer grant is the one with the higher term (sequence number).
+    """
     action = snapshot.last_actions[resource]
     if action.unconfirmed:
-        # The start relied on IMDS, so `action.term` may have been outdated, and a higher term does
-        # not prove a later grant. Require that the IP has left this instance, or that the IP is
-        # moving to a node that has reported since the start.
+        # The start relied on IMDS, so `action.term` may be outdated. A grant with a higher term
+        # could still predate the start. Require other evidence: either the IP has left this
+        # instance, or it is moving to a node that has sent a report since the start.
         holder_seen_at = snapshot.arbiter.report_seen_at.get(address.holder or "", NEVER)
         is_moving = address.phase != SETTLED and address.term > (action.term or 0)
         return has_ip_left(snapshot, resource) or (
@@ -244,13 +255,16 @@ def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressSta
         return True  # The resource runs without a known grant, so any grant takes precedence.
     if action.table_id == snapshot.arbiter.status.table_id:
         return address.term > action.term
-    # The DynamoDB table was replaced and terms started over, so they cannot be compared. Accept the
-    # new table's holder once the move has settled and the table has a report from this node.
+    # The DynamoDB table was replaced and terms started over, so they cannot be compared. Trust the
+    # new table once EC2 has finished the move and the table has a report from this node.
     return address.phase == SETTLED and snapshot.own_node.last_report is not None
 
 
 def has_lost_grant(snapshot: NodeState, resource: str) -> bool:
-    """Return True if the resource was started under a grant and another node has a newer one."""
+    """Return True if the arbiter has granted the IP to another node since the local start.
+
+    Return False if the resource is not started here, or if it runs without a known grant.
+    """
     action, address = snapshot.last_actions.get(resource), snapshot.get_address(resource)
     if action is None or action.state != "started" or action.term is None or address is None:
         return False
@@ -264,11 +278,13 @@ def has_lost_grant(snapshot: NodeState, resource: str) -> bool:
 def update_imds_observation(
     snapshot: NodeState, resource: str, ips: tuple[str, ...] | None, read_at: float
 ) -> ImdsObservation | None:
-    """Return the observation of a resource's IP, updated with one more IMDS read.
+    """Add one IMDS read to a resource's observation, and return the result.
 
-    `ips` is the list of public IPs from the read that began at `read_at`, or None if it failed. An
-    observation is a series of consecutive reads that agree on whether the IP is present. Return
-    None until there has been a usable read since the resource's last start or stop.
+    An observation is a series of consecutive reads that agree on whether the resource's IP is on
+    this instance. The result is None if no read has been usable since the last start or stop.
+
+    `ips` lists the public IPs that IMDS returned, or is None if the read failed. `read_at` is when
+    the read began.
     """
     action = snapshot.last_actions[resource]
     address = snapshot.get_address(resource)
@@ -321,7 +337,7 @@ def has_ip_stayed(
 ) -> bool:
     """Return True if IMDS has shown the IP continuously for `lag_seconds` after `status_at`.
 
-    This happens if the holder reboots or restarts its service while the status is unavailable.
+    This lets the holder start again after a reboot or restart, even if the arbiter is unreachable.
     `status_at` is when the arbiter's status was last read, or `NEVER` to disregard the status.
     `lag_seconds` is the longest time that IMDS may still show an IP that has moved away.
     """
@@ -375,7 +391,8 @@ def get_resource_state(snapshot: NodeState, resource: str) -> str:
     if _is_stranded(snapshot, resource, action.recorded_at):
         return "failed"
     # The last action is a start. Report "stopped" only if Pacemaker has shown the resource as
-    # stopped for `SETTLING_SECONDS`. If Pacemaker does not show that, the default yields "started".
+    # stopped for `SETTLING_SECONDS`. If it is not shown as stopped, the default makes that time
+    # zero.
     stopped_since = max(
         action.recorded_at,
         snapshot.history.shown_stopped_since.get(resource, snapshot.poll.read_at),
@@ -437,10 +454,10 @@ def is_running_on_holder(snapshot: NodeState, resource: str, address: AddressSta
 
 
 def is_multiple_active(snapshot: NodeState, resource: str) -> bool:
-    """Return True if the resource is active both on this node and on a reachable holder.
+    """Return True if the resource is active both here and on a reachable peer that holds the IP.
 
-    A failed resource counts as active: with `multiple-active=block`, Pacemaker stops it on neither
-    node.
+    A resource that has failed here counts as active. With `multiple-active=block`, Pacemaker then
+    does not stop the resource on either node.
     """
     address, local_role = snapshot.get_address(resource), snapshot.resources.roles.get(resource)
     runs_on_holder = address is not None and is_running_on_holder(snapshot, resource, address)
@@ -448,7 +465,7 @@ def is_multiple_active(snapshot: NodeState, resource: str) -> bool:
 
 
 def is_holder_unreachable(snapshot: NodeState, resource: str) -> bool:
-    """Return True if the holder is unknown, is not a cluster member or is a lost peer."""
+    """Return True if the IP's holder is unknown, is outside this partition or cannot be reached."""
     address = snapshot.get_address(resource)
     holder = "" if address is None else snapshot.get_holder_name(address)
     return holder not in snapshot.membership.members or holder in find_lost_peers(snapshot)
@@ -482,9 +499,9 @@ def can_retry_start(snapshot: NodeState, resource: str) -> bool:
 def has_stale_failure(snapshot: NodeState, resource: str) -> bool:
     """Return True if Pacemaker lists an old failure of a resource that now runs here normally.
 
-    When a node joins, Pacemaker can drop a failure record before the agent has cleaned it up, and
-    then restore the record at the next join. If the record stayed on the holder, Pacemaker would
-    treat the healthy resource as failed when partitions merge.
+    When a node joins, Pacemaker can drop a failure record before the daemon has cleaned it up. The
+    record can reappear at the next join. It must then be removed, or Pacemaker would treat the
+    healthy resource as failed when partitions merge.
     """
     action = snapshot.last_actions.get(resource)
     return (
@@ -511,5 +528,5 @@ def is_failure_cleared(snapshot: NodeState, resource: str, since: float) -> bool
 
 
 def is_any_resource_starting(snapshot: NodeState) -> bool:
-    """Return True if a start action is waiting for its grant on this node."""
+    """Return True if a start action on this node is waiting for its floating IP."""
     return any(action.state == "starting" for action in snapshot.last_actions.values())

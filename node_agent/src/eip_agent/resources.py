@@ -76,21 +76,22 @@ class ResourceStateMachine:
         self._store, self._settings = store, settings
         self._system = store.system
         self._reporter, self._on_failure = reporter, on_failure
-        # A start "yields" if it fails early because the arbiter is unreachable, so that a peer can
-        # try. For each resource, this identifies the outage in which a start last yielded, by the
-        # time at which the arbiter last acknowledged a report from this node.
+        # If the arbiter is unreachable, a start fails early ("yields") so that a peer can try. Each
+        # resource yields only once per outage, so this maps it to the outage of its last yield. An
+        # outage is identified by when the arbiter last acknowledged a report from this node.
         self._acknowledged_at_last_yield: dict[str, float] = {}
 
     def start(
         self, resource: str, timeout_seconds: float, is_connected: Callable[[], bool]
     ) -> Decision:
-        """Claim the resource's floating IP, and return a `granted` or `refused` decision.
+        """Request the floating IP from the arbiter, and wait until it is `granted` or `refused`.
 
         The wait ends early if `is_connected` reports that the resource agent has disconnected.
         """
         with self._store.changed:
             started_at = self._system.monotonic()
-            # Discard the flag of an earlier stop, which would otherwise undo this start.
+            # The "released" flag marks a stop that ran while the daemon was unavailable. Clear it,
+            # or that old stop would be applied later and undo this start.
             self._store.runtime_files.clear_flag("released", resource)
             # `claim` is the number of the report that will request the IP. `tick` sends it.
             action = LastAction("starting", started_at, claim=self._reporter.next_report_number)
@@ -118,8 +119,8 @@ class ResourceStateMachine:
                 )
                 self._store.set_last_action(resource, action)
             else:
-                # This includes a superseded start: Pacemaker sends another action only after the
-                # start has timed out, and it records that timeout as a failure.
+                # A start that a later action superseded is a failure too. Pacemaker sends another
+                # action only after the start has timed out, and it records that timeout.
                 self._on_failure(resource)
                 if decision is not _SUPERSEDED:
                     self._store.set_last_action(resource, LastAction("stopped", now))
@@ -164,6 +165,7 @@ class ResourceStateMachine:
                     return decision
                 if decision.outcome == "granted" or snapshot.now >= deadline:
                     return decision
+                # Return a refusal only after a second read of the status has shown it too.
                 if decision.outcome != "refused":
                     refused_at = NEVER
                 elif refused_at == NEVER:
@@ -210,7 +212,7 @@ class ResourceStateMachine:
 
     def stop(self, resource: str) -> None:
         """Record that the resource has stopped, and wait briefly for the report to be sent."""
-        # This stop replaces any earlier stop that was flagged while the agent was unavailable.
+        # The "released" flag marks an earlier stop that the daemon missed. This stop replaces it.
         self._store.runtime_files.clear_flag("released", resource)
         self._store.set_last_action(resource, LastAction("stopped", self._system.monotonic()))
         self._reporter.flush(_STOP_REPORT_TIMEOUT_SECONDS)
@@ -223,7 +225,8 @@ class ResourceStateMachine:
 
         Args:
             resource: The name of the Pacemaker resource.
-            has_state_file: The file that the resource agent keeps while the resource runs exists.
+            has_state_file: Whether the resource agent's state file exists. The resource agent keeps
+                that file while the resource runs.
             is_expected: Pacemaker expects the resource to be running on this node.
         """
         with self._store.changed:
@@ -246,7 +249,7 @@ class ResourceStateMachine:
                 and bool(action.loss_reason)
                 and not _has_regained_ip(snapshot, resource, action)
             )
-            # Record a start if the agent had no record of the resource, or if the IP has come back.
+            # Record a start if the daemon had no record of the resource, or if the IP is back.
             if not has_pending_loss and (action is None or action.state == "stopped"):
                 logger.info(
                     "Resource agent reports that the resource is running", resource=resource
@@ -273,14 +276,14 @@ class ResourceStateMachine:
         return decision
 
     def _evaluate_monitor(self, snapshot: NodeState, resource: str) -> Decision:
-        """Return the loss of the IP that is already recorded, or else make a new decision."""
+        """Return `lost` if the loss is already recorded; otherwise call `decide_monitor`."""
         # An earlier monitor action may have recorded the loss, even if Pacemaker canceled it.
         if loss_reason := snapshot.last_actions[resource].loss_reason:
             return Decision("lost", loss_reason)
         return decide_monitor(snapshot, resource, self._settings.metadata_lag_seconds)
 
     def _confirm_loss(self, resource: str) -> Decision:
-        """Wait for a new read of the status, and then evaluate the monitor action again.
+        """Wait for a new read of the arbiter's status, and check again whether the IP is lost.
 
         If the read takes too long, ignore the previous status and decide from IMDS alone.
         """
@@ -302,7 +305,7 @@ class ResourceStateMachine:
 
 
 def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
-    """Record a stop action that ran while the agent was unavailable, if there was one.
+    """Record a stop action that ran while the daemon was unavailable, if there was one.
 
     The resource agent sets the "released" flag if its stop action cannot reach the socket. The
     caller must hold `store.changed`. `now` is in monotonic seconds.
@@ -313,7 +316,10 @@ def apply_released_flag(store: StateStore, resource: str, now: float) -> None:
 
 
 def _has_regained_ip(snapshot: NodeState, resource: str, action: LastAction) -> bool:
-    """Return True if the arbiter has named this node as the holder since `action` was recorded."""
+    """Return True if the arbiter's status names this node as the IP's holder again.
+
+    `action` is the record of the loss. A status that was read before the loss does not count.
+    """
     address = snapshot.get_address(resource)
     return (
         address is not None

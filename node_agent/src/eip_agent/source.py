@@ -27,7 +27,11 @@ class Task(NamedTuple):
 
 
 class RoleSource(Protocol):
-    """Keeps the store's `ClusterView` current, and acts on the cluster manager."""
+    """The daemon's interface to the cluster manager, which is Pacemaker.
+
+    An implementation polls the cluster, writes the result to the `StateStore`, and runs commands
+    such as resource cleanups.
+    """
 
     def run_first_poll(self) -> None:
         """Poll the cluster manager before any task starts, so that the first report is accurate."""
@@ -36,7 +40,7 @@ class RoleSource(Protocol):
         """Return the tasks that poll the cluster manager."""
 
     def list_action_tasks(self) -> Sequence[Task]:
-        """Return the tasks that act on the polled state. They start after all poll tasks."""
+        """Return the tasks that act on the poll results. The daemon starts the poll tasks first."""
 
     def on_failure(self, resource: str) -> None:
         """Record that a start was refused or that a monitor action found the floating IP lost.
@@ -46,7 +50,7 @@ class RoleSource(Protocol):
         """
 
     def list_pending_cleanups(self) -> list[str]:
-        """Return the resources that have a failure from `on_failure` left to clean up."""
+        """Return the resources that were passed to `on_failure` and still need a cleanup."""
 
     def list_failing_checks(self) -> list[str]:
         """Return the names of the local health checks that are failing."""
@@ -55,4 +59,7 @@ class RoleSource(Protocol):
         """Return the progress of an operator's request to fail over to this node, if any."""
 
     def is_uninstalled(self) -> bool:
-        """Return True if the cluster no longer uses the agent. Called at shutdown."""
+        """Return True if no cluster resource uses this project's resource agent anymore.
+
+        The daemon checks this at shutdown, and sends the result to the arbiter in its final report.
+        """

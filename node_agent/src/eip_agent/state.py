@@ -57,7 +57,7 @@ class Membership:
         node_ids: The Corosync ID of each configured node, by node name.
         invalid_names: The nodes whose names are not valid in a report. The other fields omit them.
         instance_ids: The EC2 instance IDs that the members' agents published in a node attribute.
-        reporting: The members whose node attribute shows that the arbiter receives their reports.
+        reporting: The members whose reports reach the arbiter, according to a node attribute.
     """
 
     dc: str | None = None
@@ -85,17 +85,17 @@ class ResourceStatus:
         top_level: For each watched resource, the outermost group, clone or bundle that contains
             it. A resource that has no parent maps to itself.
         failed_here: The resources, watched or not, whose start, monitor or promotion failed here.
-        partially_started: The watched resources, such as groups, of which some members run on this
-            node while the others are neither running nor starting. `roles` shows `starting` for
-            them. The value is the role to use if the others never start: `started` or `stopped`.
+        partially_started: The watched resources that run only in part on this node, such as a group
+            with a stopped member. `roles` shows them as `starting`. Each maps to the state to
+            assume if the remaining members never start: `started` or `stopped`.
         incomplete_groups: The groups in `top_level` that do not run completely on this node.
         failed_groups: The incomplete groups in which a member has failed on this node and is
             stopped. That member is typically the service behind the IP, which is not watched.
         promotable: The clones that have a promoted role.
         externally_managed: The watched resources whose IP is moved by another resource agent, such
             as `awseip`.
-        banned_here: By top-level resource, the resources in it that a location constraint bans
-            from this node.
+        banned_here: The resources that a location constraint bans from this node. They are grouped
+            by their outermost parent (see `top_level`).
     """
 
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -155,16 +155,17 @@ class ClusterPoll:
 class ClusterHistory:
     """Data accumulated from the polls of Pacemaker since the agent started.
 
-    Only settled views are used. A `ClusterView` is settled if this node has joined the cluster, so
-    that its state is `online`, `standby` or `maintenance`.
+    A poll counts only if this node had joined the cluster, which means that its state was `online`,
+    `standby` or `maintenance`.
 
     Attributes:
         seen_nodes: The names of all nodes that have been members.
         peer_instance_ids: The instance IDs of the peers that have been members, most recent first.
-        last_roles: The role of each watched resource in the last settled view.
+        last_roles: By resource, its state on this node (such as `started`) in the last such poll.
         shown_stopped_since: By resource, when Pacemaker began to show it as stopped although the
             resource agent had started it on this node.
-        partially_started_since: By resource, since when only some of its members have run here.
+        partially_started_since: By resource, when it began to run only in part on this node. An
+            example is a group with a stopped member.
         fully_started_at: By resource, when it was last seen running here with its entire group.
     """
 
@@ -183,7 +184,7 @@ class CorosyncStatus:
     Attributes:
         links: By Corosync node ID, whether a link to that peer is up. None if this is not known.
             After a failed query, the previous value is kept for a grace period.
-        is_stopped: Corosync is known not to be running. A failed query does not prove that.
+        is_stopped: Corosync is definitely not running. A failed query alone does not set this.
         query_failed: The last query for the links failed or is taking too long.
     """
 
@@ -199,8 +200,8 @@ class ArbiterView:
     Attributes:
         status: The status, or None if it has not been read or the table has no such cluster.
         read_at: When the read began. `NEVER` for a status that was loaded from the cache on disk.
-        unregistered_since: Since when the status has contained no report from this instance. None
-            if the status contains such a report, or before the first read.
+        unregistered_since: When the agent first found that the status has no report from this
+            instance. None if the status has such a report, or before the first read.
         report_seen_at: By instance ID, when a read last showed a new report from that instance.
     """
 
@@ -234,7 +235,8 @@ class ImdsView:
 
     Attributes:
         public_ips: The result of the last read. None if that read failed, or before the first one.
-        observations: By resource, the reads since the resource agent's last action.
+        observations: By resource, whether IMDS lists its floating IP, and since when. Each start or
+            stop of the resource resets its entry.
     """
 
     public_ips: tuple[str, ...] | None = None
@@ -247,11 +249,11 @@ class Placement:
 
     Attributes:
         could_run: Whether the resource could run on this node. None if this is not known.
-        next_node: The node on which the resource would run or be promoted if the IP's holder
-            failed. If the IP has no holder, the node that runs the resource is assumed to fail.
-            The value is empty if no node would take over, and None if this is not known.
+        next_node: The node that would take over the resource if the active node failed. The value
+            is "" if no node would, and None if this is not known. The active node is the IP's
+            holder or, if there is no holder, the node that runs the resource.
         reason: A message that explains `reason_code`. It is only for display.
-        reason_code: Why `could_run` is False or None, or why `next_node` is empty or None.
+        reason_code: Why either prediction is negative or unknown.
     """
 
     could_run: bool | None = None
@@ -285,8 +287,8 @@ class QuorumVote:
     Attributes:
         ballot: This node's request for the arbiter's vote, which is sent in its reports. None if
             the quorum device is not configured.
-        state: The arbiter's reply to the ballot (see `eip_contract.vote`). Without a reply, the
-            value is `VOTE_PENDING` while Corosync has to wait, and otherwise empty.
+        state: `VOTE_PENDING` while Corosync has to wait for the arbiter. Otherwise, the arbiter's
+            reply to the ballot (see `eip_contract.vote`), or "" if there is no reply.
         is_cast: Whether the quorum device currently votes for this node's partition.
         updated_at: When the quorum device's thread last confirmed these values.
     """
@@ -319,20 +321,20 @@ class LastAction:
     Attributes:
         state: `starting`, `started` or `stopped`.
         recorded_at: When the action was recorded, or loaded after a restart of the agent.
-        claim: A report number, which is used to ignore the arbiter's replies to earlier starts. It
-            identifies the first report after the latest start began, as `(incarnation, seq)`. The
-            incarnation increases when the agent restarts, and `seq` counts the reports since then.
-            The value is `(0, 0)` if this process has not handled a start.
-        term: The term of the grant, or None if no grant is known.
+        claim: The number of the first report that requested the IP for the latest start. The agent
+            ignores the arbiter's replies to older reports. The number is `(incarnation, seq)`: the
+            incarnation increases when the daemon restarts, and `seq` counts the reports since then.
+            It is `(0, 0)` if this process has not handled a start.
+        term: The sequence number of the arbiter's grant of the IP, or None if no grant is known.
         public_ip: The granted IP that IMDS is expected to show; empty if there is none.
         table_id: Identifies the DynamoDB table that `term` was read from. Terms start over in a new
             table, so they can be compared only if this ID is the same.
-        granted_at: When the agent last updated the grant after the start, or `NEVER`. That happens
-            if the arbiter confirms the start, finishes the move, or grants this node the IP again.
+        granted_at: When the arbiter's status last changed this record, or `NEVER`. The record
+            changes if the arbiter confirms the start, finishes the move, or grants the IP again.
         unconfirmed: The start was allowed because IMDS showed the IP, and the arbiter has not yet
             named this node as the holder. `term` is then the last term known before the start.
-        loss_reason: Why a monitor action found the IP lost; otherwise empty. The next monitor
-            action repeats the result if the resource agent was killed before it could act on it.
+        loss_reason: Why a monitor action found the IP lost; otherwise empty. It is kept for the
+            next monitor action, in case the resource agent is killed before it reports the loss.
     """
 
     state: str
@@ -347,7 +349,10 @@ class LastAction:
 
     @property
     def associated_at(self) -> float:
-        """Return the time of the action or of a later grant. IMDS lag is counted from this time."""
+        """Return when the action was recorded or the IP was last granted, whichever is later.
+
+        IMDS may not show the IP until some seconds after this time.
+        """
         return max(self.recorded_at, self.granted_at)
 
 
@@ -369,8 +374,8 @@ class NodeState:
         quorum_vote: The quorum device's vote.
         errors: The errors of the calls to Pacemaker and the arbiter.
         last_actions: The resource agent's last action, by resource.
-        pending_cleanups: The resources for which the agent caused a failure, such as a refused
-            start, that still has to be cleaned up in Pacemaker.
+        pending_cleanups: The resources whose start the daemon refused, or whose IP it found lost.
+            Pacemaker records both as failures, which the daemon has yet to clean up.
     """
 
     node_name: str
@@ -439,9 +444,10 @@ class NodeState:
         return None if status is None else status.addresses.get(resource)
 
     def get_reply(self, resource: str) -> Reply | None:
-        """Return the arbiter's reply to the last start on this node, or None if there is none yet.
+        """Return the arbiter's reply to this node's latest request for the resource's IP.
 
-        A status that was read before the resource agent's last action does not count.
+        The reply is part of the arbiter's status. Return None if the arbiter has not replied yet,
+        or if the status was read before the resource's last start or stop.
         """
         # If no action is recorded, use a placeholder that is older than every status and reply.
         action = self.last_actions.get(resource, LastAction("stopped", NEVER))
@@ -515,10 +521,10 @@ def read_json(path: str) -> dict[str, Any]:
 
 
 class Files:
-    """The file operations that the daemon uses. The simulation replaces them with a fake."""
+    """The file operations that the daemon uses. Simulation tests replace them with a fake."""
 
     def make_directory(self, path: str) -> None:
-        """Create a directory and its parents. Errors are reported later, by the first write."""
+        """Create a directory and its parents. Ignore errors, which the first write will reveal."""
         with contextlib.suppress(OSError):
             os.makedirs(path, exist_ok=True)
 
@@ -535,7 +541,7 @@ class Files:
         return os.path.isfile(path)
 
     def touch(self, path: str) -> None:
-        """Create an empty file, unless it exists or the disk is full."""
+        """Create an empty file if it does not exist. Ignore errors, such as a full disk."""
         with contextlib.suppress(OSError):
             open(path, "xb").close()
 
@@ -555,10 +561,13 @@ class RuntimeFiles:
     """The files in the run directory: the resource agent's last actions, and flags.
 
     A flag is an empty file named `<kind>.<resource>`, which the daemon or the resource agent
-    creates. There are two kinds:
+    creates. There are three kinds:
 
     - `released`: The resource was stopped while the daemon was unavailable.
-    - `failed`: Pacemaker has recorded a failure that the agent caused and still has to clean up.
+    - `failed`: A start was refused or the IP was lost. Pacemaker records that as a failure, which
+      the daemon has yet to clean up.
+    - `away`: The `unreachable_command` has announced an outage of the arbiter, but not yet its end.
+      This flag uses the name `arbiter` in place of a resource.
     """
 
     def __init__(self, run_dir: str, files: Files = REAL_FILES) -> None:
@@ -569,8 +578,8 @@ class RuntimeFiles:
     def load(self, now: float) -> dict[str, LastAction]:
         """Return the stored actions by resource, with `recorded_at` set to `now`.
 
-        An action in the state `starting` is omitted. The agent's restart interrupted that start, so
-        the resource agent has to request it again.
+        An action in the state `starting` is omitted. The daemon's restart interrupted that start,
+        so the resource agent has to request it again.
         """
         return {
             name: LastAction(
@@ -687,7 +696,10 @@ class StateStore:
         return f"{error}; the function's URL: {url.error}" if url.error else error
 
     def peek(self) -> NodeState:
-        """Return the state without locking. Unlike `snapshot`, leave `now` and `errors` stale."""
+        """Return the latest state without taking the lock or making a copy.
+
+        The fields `now` and `errors` are not current. Use `snapshot` if you need them.
+        """
         return self._state
 
     def update(self, **changes: Any) -> None:
@@ -713,7 +725,10 @@ class StateStore:
             self.update(**{name: dataclasses.replace(getattr(self._state, name), **changes)})
 
     def set_last_action(self, resource: str, action: LastAction) -> None:
-        """Record and store an action of the resource agent, and reset its IMDS observation."""
+        """Record a resource's start or stop, both in memory and in the run directory.
+
+        Earlier IMDS results for the resource are discarded, because they predate the action.
+        """
         with self.changed:
             previous = self._state.last_actions.get(resource, action)
             # Only a start sets `claim`, the number of its first report. Copy that number to later
