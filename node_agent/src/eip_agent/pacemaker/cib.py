@@ -55,11 +55,11 @@ _RC_PENDING = "193"
 
 
 class ClusterTooLargeError(CommandError):
-    """The CIB has too many related resources to simulate it in reasonable time."""
+    """Too many resources can affect the watched resources to simulate them in reasonable time."""
 
 
 class Cib:
-    """A copy of the CIB in a file. The directory must be private, because a CIB holds passwords.
+    """A copy of the CIB in a file. `folder` must be private, because a CIB can hold passwords.
 
     Attributes:
         settings: The agent's settings, which name this node and the resources that it watches.
@@ -86,7 +86,10 @@ class Cib:
 
     @cached_property
     def root(self) -> ET.Element:
-        """The raw `<cib>` element, for data that no Pacemaker tool can query."""
+        """The `<cib>` element, for data that no Pacemaker tool can query.
+
+        If the constructor received no `root`, it is read from the file that `crm_simulate` wrote.
+        """
         return _read_simulation_output(self.path)
 
     @cached_property
@@ -125,7 +128,10 @@ class Cib:
         return self.get_parameter(resource, name, "--meta")
 
     def with_attributes(self, name: str, values: Mapping[str, Mapping[str, str]]) -> Cib:
-        """Return a new copy, `<name>.xml`, with node attributes set: {node: {attribute: value}}."""
+        """Return a new copy of this CIB in which the given node attributes are set.
+
+        `values` has the form {node: {attribute: value}}. The copy is saved as `<name>.xml`.
+        """
         root = copy.deepcopy(self.root)
         for node, attributes in values.items():
             _set_node_attributes(root, node, attributes, set_id=f"eip-agent-{name}-{node}")
@@ -134,8 +140,8 @@ class Cib:
     def simulate(self, failed_nodes: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
         """Simulate node failures, and yield the CIB after each resulting transition.
 
-        `quorate` is whether the remaining nodes have quorum. The results alternate between two
-        files, so read each result before requesting the next.
+        `quorate` is whether the remaining nodes have quorum. Read each yielded CIB before
+        requesting the next, because later transitions overwrite its file.
 
         Raises:
             ClusterTooLargeError: The simulation would take too long.
@@ -158,7 +164,7 @@ class Cib:
             failure_options = []  # The nodes fail only in the first transition.
 
     def read_graph(self) -> ET.Element:
-        """Return the transition graph that led to this copy. Only `simulate` results have one."""
+        """Return the graph of the transition that produced this CIB. Use on `simulate` results."""
         return _read_simulation_output(f"{self.path}.graph")
 
     def _query(self, program: str, *arguments: str) -> str:
@@ -175,7 +181,7 @@ class Scenario:
         failed: The cluster nodes that fail.
         quorate: Whether the remaining nodes have quorum.
         standby_nodes: The nodes to put in standby mode, so that they run no resources.
-        banned: (resource, node) pairs for starts that fail permanently.
+        banned: (resource, node) pairs. Each resource is treated as unable to start on that node.
     """
 
     failed: frozenset[str]
@@ -224,7 +230,7 @@ class Simulation:
         return self._results[scenario]
 
     def _run_uncached(self, scenario: Scenario) -> SimulationResult:
-        """Apply a scenario's standby nodes and bans as node attributes, then simulate it."""
+        """Simulate a scenario. Standby mode and bans are applied by setting node attributes."""
         attributes = {node: {"standby": "on"} for node in scenario.standby_nodes}
         for name, node in scenario.banned:
             # An infinite fail count for the start bans the resource from the node.
@@ -263,8 +269,8 @@ class Simulation:
         Return `cib` unchanged if there are no such instances, or if all resources already run.
         """
         scores: dict[str, dict[str, str]] = {}
-        # An instance that has become unpromoted was either newly started or demoted. For a
-        # promotable clone, `find_running_nodes` returns the nodes where it is promoted.
+        # Find the instances that are unpromoted now, but were not before the simulation. Each was
+        # either newly started or demoted. `find_running_nodes` shows where a clone was promoted.
         for name, node in find_unpromoted(cib.status) - find_unpromoted(self.initial_status):
             was_demoted = node in find_running_nodes(self.initial_status, name)
             if not was_demoted:
@@ -308,7 +314,7 @@ def check_cib_complete(cib: ET.Element) -> None:
 
 
 def get_fencing_option_name(crm_mon: ET.Element) -> str:
-    """Return the name of the option that enables fencing, which newer versions renamed."""
+    """Return `fencing-enabled` if Pacemaker uses that newer option name, else `stonith-enabled`."""
     has_new_name = "fencing-enabled" in get_cluster_options(crm_mon)
     return "fencing-enabled" if has_new_name else "stonith-enabled"
 
@@ -327,9 +333,10 @@ def find_remote_nodes(crm_mon: ET.Element) -> frozenset[str]:
 
 
 def find_failed_starts(crm_mon: ET.Element) -> frozenset[tuple[str, str]]:
-    """Return the (resource, node) pairs with a fail count whose last start or promotion failed.
+    """Return a (resource, node) pair for each failed start or promotion.
 
-    An expired failure is included until Pacemaker clears it and retries the operation.
+    A failure counts only if it was the latest attempt and the resource still has a fail count on
+    that node. A failure that is older than `failure-timeout` counts until Pacemaker clears it.
     """
     return frozenset(
         (get_base_name(history), node.get("name", ""))
@@ -380,7 +387,8 @@ def _prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
     sections = [
         child for child in cib.iterfind("configuration/*") if child.tag in _PRUNABLE_SECTIONS
     ]
-    # Every entry starts as a candidate for removal, with the IDs that it defines or refers to.
+    # An entry is a top-level resource, a constraint or a tag. `candidates` maps each entry that may
+    # still be removed to the IDs that the entry defines or refers to.
     candidates = {
         entry: {element.get(key, "") for element in entry.iter() for key in _ID_ATTRIBUTES} - {""}
         for section in sections
@@ -413,7 +421,10 @@ def _read_simulation_output(path: str) -> ET.Element:
 def _set_node_attributes(
     cib: ET.Element, node: str, values: Mapping[str, str], set_id: str
 ) -> None:
-    """Set a node's attributes, replacing permanent and transient attributes of the same names."""
+    """Set a node's attributes, replacing permanent and transient attributes of the same names.
+
+    `set_id` is the XML ID of the new `<instance_attributes>` element.
+    """
     section = cib.find("configuration/nodes")
     all_entries = cib.iterfind("configuration/nodes/node")
     entries = [entry for entry in all_entries if entry.get("uname") == node]

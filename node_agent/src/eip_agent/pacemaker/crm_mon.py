@@ -62,7 +62,7 @@ _STATE_BY_ROLE = {
     "Promoting": "starting",
 }
 _PARTIAL_GROUP = "partial_group"
-"""The state of a group whose first members are running while the others are not starting."""
+"""The state of a group in which the first member runs, another is stopped, and none is starting."""
 _PARTIAL_REPLICA = "partial_replica"
 """The state of a bundle replica that is running only in part, such as an empty container."""
 _FINAL_STATE_BY_PARTIAL_STATE = {_PARTIAL_GROUP: "started", _PARTIAL_REPLICA: "stopped"}
@@ -73,9 +73,10 @@ _STATES_BEST_FIRST = ("started", "starting", _PARTIAL_GROUP, _PARTIAL_REPLICA, "
 
 @dataclass(frozen=True)
 class InstanceSet:
-    """The primitives that must all run on a node for a resource to count as started there.
+    """The `<resource>` elements (instances) that make up one resource, or one replica of a bundle.
 
-    A bundle has one set for each replica. Any other resource has exactly one set.
+    For example, the set of a cloned group holds every clone instance of every group member. The
+    resource counts as started on a node if each enabled member has a started instance there.
 
     Attributes:
         members: The instances of each primitive, by primitive name, in the order of the XML.
@@ -88,7 +89,7 @@ class InstanceSet:
     hosts: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     def get_nodes(self, instance: ET.Element) -> list[str]:
-        """Return the nodes where an instance is active, replacing containers with their hosts."""
+        """Return the nodes where an instance is active. A container counts as its host node."""
         names = [node.get("name", "") for node in instance.iterfind("node")]
         return [self.hosts.get(name, name) for name in names]
 
@@ -125,7 +126,11 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
 
 
 def parse_quorum_mode(text: str) -> str:
-    """Return `device`, `two_node`, `majority` or `unknown` for `corosync-quorumtool -s` output."""
+    """Return the quorum mode shown in the output of `corosync-quorumtool -s`.
+
+    The mode is `device` (a quorum device is in use), `two_node` or `majority`. It is `unknown` if
+    the output has no `Flags:` line.
+    """
     for line in text.splitlines():
         if line.startswith("Flags:"):
             flags = line.split()[1:]
@@ -145,7 +150,7 @@ def is_xml(text: str) -> bool:
 
 
 def list_cluster_nodes(text: str) -> tuple[str, ...]:
-    """Return the names of the full cluster nodes in `crm_mon` output, or () if it is not XML."""
+    """Return the names of the Corosync nodes in `crm_mon` output, or () if it is not XML."""
     try:
         return tuple(_find_cluster_nodes(ET.fromstring(text)))  # noqa: S314 - trusted output
     except ET.ParseError:
@@ -169,7 +174,11 @@ def is_true(element: ET.Element, attribute: str) -> bool:
 def _parse_membership(
     root: ET.Element, local_name: str, valid_nodes: Mapping[str, ET.Element]
 ) -> Membership:
-    """Return the nodes and quorum. `valid_nodes` omits names that the arbiter would reject."""
+    """Return the cluster's membership and quorum as seen from this node, `local_name`.
+
+    `valid_nodes` holds the `<node>` elements by name. It omits nodes whose names are not allowed
+    in reports to the arbiter.
+    """
     dc = root.find("summary/current_dc")
     members = sorted(name for name, node in valid_nodes.items() if is_true(node, "online"))
     offline_peers = frozenset(valid_nodes) - {*members, local_name}
@@ -187,8 +196,8 @@ def _parse_membership(
         dc=dc.get("name") if dc is not None and dc.get("name") in valid_nodes else None,
         quorate=dc is not None and is_true(dc, "with_quorum"),
         members=tuple(members),
-        # Pass no cluster options, so that cluster-wide maintenance mode does not exclude every
-        # node.
+        # With empty `cluster_options`, a node counts as online even while the whole cluster is in
+        # maintenance mode.
         online=frozenset(
             name
             for name, node in valid_nodes.items()
@@ -219,7 +228,7 @@ def _find_cluster_nodes(root: ET.Element) -> dict[str, ET.Element]:
 
 
 def _match_node_name(name: str, nodes: Iterable[str]) -> str:
-    """Return Pacemaker's spelling of a node name, or "" if unknown. Pacemaker ignores case."""
+    """Return the entry of `nodes` that matches `name`, or "". Like Pacemaker, ignore case."""
     matches = [node for node in nodes if node.lower() == name.lower()]
     return name if name in matches else next(iter(matches), "")
 
@@ -242,7 +251,7 @@ def _explain_missing_node(node_name: str, root: ET.Element, nodes: Collection[st
 
 
 def _get_node_state(node: ET.Element, cluster_options: Mapping[str, str]) -> str:
-    """Return `online`, `standby`, `maintenance`, or `pending` if the node is down or joining."""
+    """Return a node's state: `online`, `standby`, `maintenance` or `pending` (down or joining)."""
     if not is_true(node, "online") or is_true(node, "pending"):
         return "pending"
     if cluster_options.get("maintenance-mode") == "true" or is_true(node, "maintenance"):
@@ -256,15 +265,17 @@ def _get_node_state(node: ET.Element, cluster_options: Mapping[str, str]) -> str
 def _parse_resources(
     root: ET.Element, local_name: str, nodes: Collection[str], watched: Iterable[str]
 ) -> ResourceStatus:
-    """Return the status of the watched resources as seen from this node, `local_name`."""
-    # By watched resource: its state on this node, the nodes where it is started, and its outermost
-    # parent (or the resource itself if it has no parent).
+    """Return the status of the `watched` resources as seen from this node, `local_name`."""
+    # The state of each watched resource on this node.
     roles: dict[str, str] = {}
+    # The nodes on which each watched resource is started.
     running_on: dict[str, frozenset[str]] = {}
+    # The outermost group, clone or bundle around each watched resource, or the resource itself.
     top_level: dict[str, str] = {}
-    # By resource that runs only in part here, the state to assume if the rest never starts.
+    # If only some members of a resource run on this node, `roles` shows "starting". This maps the
+    # resource to the state to assume if its other members never start.
     partially_started: dict[str, str] = {}
-    # By outermost parent, the parts that a constraint bans from this node.
+    # For each top-level resource, the resources in it that a constraint bans from this node.
     banned_here: dict[str, frozenset[str]] = {}
     bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{local_name}']")}
     for name in watched:
@@ -282,7 +293,7 @@ def _parse_resources(
             partially_started[name] = final_state
 
     failed_here = _find_failed_resources(root, local_name)
-    # The groups that are or contain a watched resource, and are not fully started on this node.
+    # The top-level groups of the watched resources, if they are not fully started on this node.
     incomplete_groups = frozenset(
         name
         for group in root.iterfind("resources/group")
@@ -325,17 +336,19 @@ def _find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
 def get_state_on_node(node: str, instance_sets: Iterable[InstanceSet], root: ET.Element) -> str:
     """Return a resource's state on a node, which is one of `_STATES_BEST_FIRST`.
 
-    For a bundle, the replica with the best state determines the result.
+    `instance_sets` holds the resource's `<resource>` elements, as `find_instance_sets` returns
+    them. A bundle has one set per replica, and the replica with the best state decides.
     """
     states = (_get_set_state(node, instance_set, root) for instance_set in instance_sets)
     return min(states, key=_STATES_BEST_FIRST.index, default="stopped")
 
 
 def _get_set_state(node: str, instance_set: InstanceSet, root: ET.Element) -> str:
-    """Combine the states of a set's members on a node into one state."""
+    """Combine the states of a resource's primitives on a node into one of `_STATES_BEST_FIRST`."""
     members = instance_set.members.values()
     all_states = [_get_member_state(node, instance_set, instances, root) for instances in members]
-    # Pacemaker runs only the members that precede the first disabled member.
+    # In a group, a disabled member (`target-role=Stopped`) also stops all later members. Ignore
+    # that member and the later ones.
     enabled_states = all_states
     for index, instances in enumerate(members):
         if any(instance.get("target_role", "").lower() == "stopped" for instance in instances):
@@ -358,7 +371,10 @@ def _get_set_state(node: str, instance_set: InstanceSet, root: ET.Element) -> st
 def _get_member_state(
     node: str, instance_set: InstanceSet, instances: Iterable[ET.Element], root: ET.Element
 ) -> str:
-    """Return one primitive's state on a node: `started`, `starting`, `failed` or `stopped`."""
+    """Return one primitive's state on a node: `started`, `starting`, `failed` or `stopped`.
+
+    `instances` are the primitive's `<resource>` elements. An unpromoted instance counts as stopped.
+    """
     for instance in instances:
         active_nodes = instance_set.get_nodes(instance)
         if node not in active_nodes:
@@ -375,11 +391,11 @@ def _get_member_state(
 
 
 def _get_state_from_history(node: str, instance_id: str, root: ET.Element) -> str:
-    """Return the state on one node of an instance that is active on multiple nodes.
+    """Return a resource instance's state on `node`, based on that node's failures and operations.
 
-    This happens after a network partition heals. `crm_mon` then shows a single role and `failed`
-    flag for all nodes, so a pending or failed start on another node would appear to be local. Only
-    the operation history distinguishes the nodes.
+    This is needed if the instance is active on multiple nodes, as after a network partition heals.
+    `crm_mon` then shows a single role and `failed` flag for all nodes, so a pending or failed start
+    on another node would appear to be on `node`.
     """
     for failure in root.iterfind("failures/failure"):
         operation = _OPERATION_KEY.match(failure.get("op_key", ""))
@@ -394,12 +410,15 @@ def _get_state_from_history(node: str, instance_id: str, root: ET.Element) -> st
 
 
 def _is_in_transition(instance: ET.Element) -> bool:
-    """Return True if Pacemaker is changing an instance's role or node. Monitors do not count."""
+    """Return True if a resource is being started, stopped, promoted, demoted or migrated."""
     return any(instance.get(name, "") in _TRANSITIONAL_ROLES for name in ("role", "pending"))
 
 
 def find_running_nodes(root: ET.Element, name: str) -> frozenset[str]:
-    """Return the nodes, including remote and guest nodes, on which a resource is `started`."""
+    """Return the nodes on which a resource is started, including remote and guest nodes.
+
+    For a promotable clone, return only the nodes on which it is promoted.
+    """
     instance_sets = find_instance_sets(root, name)
     nodes = {node.get("name", "") for node in root.iterfind("nodes/node")}
     return frozenset(
@@ -441,7 +460,11 @@ def is_unpromoted(instance: ET.Element) -> bool:
 
 
 def find_instance_sets(root: ET.Element, name: str) -> list[InstanceSet]:
-    """Return the instance sets of a resource, or [] if the resource does not exist."""
+    """Return the `<resource>` elements that make up the named resource.
+
+    The result has one `InstanceSet` per replica for a bundle or a resource in a bundle, and a
+    single set for any other resource. It is empty if the resource does not exist.
+    """
     return [
         instance_set
         for top_level in root.iterfind("resources/*")
@@ -450,7 +473,11 @@ def find_instance_sets(root: ET.Element, name: str) -> list[InstanceSet]:
 
 
 def find_instance_sets_in(top_level: ET.Element, name: str) -> list[InstanceSet]:
-    """Return the instance sets of a resource within one child element of `<resources>`."""
+    """Return the `<resource>` elements within `top_level` that make up the named resource.
+
+    `top_level` is a child of `<resources>`. The result has one `InstanceSet` per replica if that
+    child is a bundle, and a single set otherwise. It is empty if the resource is not found.
+    """
     replicas = top_level.findall("replica")
     # Only a bundle has replicas.
     if not replicas:
@@ -461,8 +488,8 @@ def find_instance_sets_in(top_level: ET.Element, name: str) -> list[InstanceSet]
     for replica in replicas:
         parts = list(replica.iter("resource"))
         instances = [part for part in parts if is_whole_bundle or get_base_name(part) == name]
-        # A container's connection resource is named like the container's node, and runs on the
-        # host.
+        # Pacemaker treats each container as a node. The `ocf:pacemaker:remote` resource that
+        # connects to the container has that node's name, and runs on the container's host.
         hosts = {
             part.get("id", ""): node.get("name", "")
             for part in parts
@@ -476,7 +503,7 @@ def find_instance_sets_in(top_level: ET.Element, name: str) -> list[InstanceSet]
 
 
 def find_primitives(element: ET.Element, name: str) -> list[ET.Element]:
-    """Return the instances within `element` that belong to the named primitive, group or clone."""
+    """Return the `<resource>` elements of the named primitive, group or clone in `element`."""
     if get_base_name(element) == name:
         return list(element.iter("resource"))
     children = (child for child in element if child.tag != "node")
@@ -496,7 +523,7 @@ def find_group_or_self(root: ET.Element, name: str) -> str:
 
 
 def find_related_names(root: ET.Element, name: str) -> frozenset[str]:
-    """Return the names of a resource, its parents and all their members.
+    """Return the names of a resource, its enclosing group, clone or bundle, and all their members.
 
     A constraint on any of these names can affect the resource.
     """
@@ -505,7 +532,7 @@ def find_related_names(root: ET.Element, name: str) -> frozenset[str]:
 
 
 def find_other_ip_agents(root: ET.Element) -> dict[str, str]:
-    """Map each resource that moves an IP with a third-party resource agent to that agent's name."""
+    """Find IP resources that use a third-party resource agent. Return {resource: agent name}."""
     return {
         get_base_name(instance): agent
         for instance in root.iterfind("resources//resource")

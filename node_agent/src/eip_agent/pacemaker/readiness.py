@@ -2,7 +2,7 @@
 
 The *forecast* predicts where each resource would run if its *holder*, the node that has its
 floating IP, failed. The agent reports it to the arbiter, the service on AWS that moves the IPs.
-A forecast is expensive, so it is repeated when one of these inputs changes:
+A forecast is expensive, so it is normally repeated only when one of these inputs changes:
 
 - The output of `crm_mon`, which the agent polls anyway.
 - A holder.
@@ -72,8 +72,9 @@ class CibCopy:
 
     Attributes:
         root: The `cib` element.
-        forecast: Takes the holder of each resource, and returns where the scheduler would
-            place each resource. Raises `CommandError` or `OSError` if a tool fails.
+        forecast: A function that runs the scheduler on this copy and returns a prediction for
+            each resource. Its argument maps each resource to the node that has its floating IP.
+            It raises `CommandError` or `OSError` if a tool fails.
     """
 
     root: ET.Element
@@ -106,7 +107,12 @@ def _remove_directory(path: str) -> None:
 
 
 class ReadinessCheck:
-    """Maintains the forecast in the state store's `readiness` record. All times are monotonic."""
+    """Keeps the failover forecast current in the state store's `readiness` record.
+
+    The forecast predicts where Pacemaker would run each resource after a node failure. It is
+    computed when an input changes, and again `_FOLLOW_UP_SECONDS` later (the follow-up). After each
+    computation, a pause (the cooldown) limits CPU use. All times are monotonic.
+    """
 
     def __init__(
         self, store: StateStore, settings: Settings, copy: Callable[[Settings], CibCopy]
@@ -118,10 +124,10 @@ class ReadinessCheck:
         # Logs failed forecasts, and keeps the error until a forecast succeeds.
         self._call_status = CallStatus("query_scheduler", store.system.monotonic)
 
-        # The inputs, as last observed.
+        # The forecast's inputs, as last observed.
         self._crm_mon_xml = ""
         self._xml_without_timestamps = ""
-        self._holders: dict[str, str] = {}
+        self._holders: dict[str, str] = {}  # By resource, the node that has its floating IP.
         self._votes: tuple[object, ...] = ()
         self._has_device_vote = False  # Whether the quorum device votes for this partition.
         self._votes_polled_at = NEVER
@@ -152,8 +158,8 @@ class ReadinessCheck:
         return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
 
     def _detect_changes(self, snapshot: NodeState, now: float) -> None:
-        """Set `_changed_at` if the output of `crm_mon` or the holder of an IP has changed."""
-        # The identity test avoids processing the output of the same poll twice.
+        """Set `_changed_at` if the output of `crm_mon` has changed or a floating IP has moved."""
+        # Each poll stores a new string object, so `is not` skips output that was already processed.
         if snapshot.poll.crm_mon_xml is not self._crm_mon_xml:
             self._crm_mon_xml = snapshot.poll.crm_mon_xml
             xml = _TIMESTAMP_ELEMENTS.sub("", self._crm_mon_xml)
@@ -171,23 +177,30 @@ class ReadinessCheck:
         return now - self._changed_at < SETTLING_SECONDS
 
     def _should_postpone(self, snapshot: NodeState, now: float) -> bool:
-        """Return True if a forecast now would delay a start or use an unreliable cluster state."""
+        """Return True if the forecast must wait.
+
+        It waits while it could slow down a resource start, and while the cluster state is
+        unavailable or still changing.
+        """
         view = snapshot.pacemaker
-        # The report interval is below `fast_report_seconds` only while the agent requests an IP
-        # from the arbiter, and for at most 30 s. That request has priority for the CPU.
+        # An interval below `fast_report_seconds` shows that this node is requesting an IP from the
+        # arbiter. That lasts at most 30 s, and a forecast must not compete with it for the CPU.
         is_requesting_ip = self._store.report_interval_seconds < self._settings.fast_report_seconds
         # Outside `SETTLED_STATES`, Pacemaker is stopped, is still joining, or cannot be polled.
         if is_requesting_ip or view.state not in SETTLED_STATES:
             return True
-        # A forecast made in standby mode states that this node can run nothing. Replace it even
-        # during a transition: a start on another node may be waiting for the arbiter to receive
-        # the new forecast.
+        # This node has left standby mode, but its last forecast still states that it can run
+        # nothing. Replace that forecast even during a transition: a start on another node may be
+        # waiting for the arbiter to receive the new forecast.
         if self._forecast_node_state == "standby" and view.state == "online":
             return False
         return view.is_in_transition and self._has_recent_change(now)
 
     def _poll_votes(self, now: float) -> None:
-        """Check Corosync's votes periodically, and whenever the quorum device changes its vote."""
+        """Set `_changed_at` if Corosync's votes have changed.
+
+        The votes are read periodically, and whenever the quorum device changes its vote.
+        """
         has_device_vote = self._store.peek().quorum_vote.is_cast
         is_fresh = now - self._votes_polled_at < _VOTES_POLL_SECONDS
         if is_fresh and has_device_vote == self._has_device_vote:
@@ -202,16 +215,18 @@ class ReadinessCheck:
             self._votes = votes
 
     def _poll_cib_version(self, now: float) -> None:
-        """Check whether the CIB has changed since the last forecast.
+        """Set `_changed_at` if the CIB's version differs from the one that the last forecast used.
 
-        This check runs periodically. It runs one extra time after each follow-up forecast, because
-        that forecast may have used a short-lived state that no poll of `crm_mon` saw. The extra
-        check is skipped after a hidden change (a CIB change that `crm_mon` does not show).
-        Otherwise, a constantly changing CIB would cause endless forecasts.
+        The version is read periodically. It is also read once after the follow-up, which is the
+        second forecast after a change. The follow-up may have copied the CIB in a short-lived state
+        that fell between two polls of `crm_mon`.
+
+        That extra read is skipped if only the version revealed the last change
+        (`_has_hidden_changes`). Otherwise, a constantly changing CIB would cause endless forecasts.
         """
         is_follow_up_done = self._forecast_at >= self._changed_at + _FOLLOW_UP_SECONDS
-        # True if `crm_mon` has been polled (`poll.read_at`) since the cooldown ended, but the CIB's
-        # version has not.
+        # The cooldown is the pause after the last forecast. This is True if, since that pause
+        # ended, `crm_mon` has been polled (`poll.read_at`) but the version has not been read.
         is_first_poll_after_cooldown = (
             self._version_polled_at < self._cooldown_until <= self._store.peek().poll.read_at
         )
@@ -227,14 +242,19 @@ class ReadinessCheck:
         self._version_polled_at = now
         command = ["cibadmin", "--query", "--no-children"]
         version = _parse_cib_version(self._system.run(command, QUERY_TIMEOUT_SECONDS).output)
-        # If `_changed_at` equals `now`, this step already found a change in another input, so the
-        # new version does not count as a hidden change.
+        # If `_changed_at` equals `now`, another input has just changed and will cause a forecast
+        # anyway.
         if version and version != self._forecast_cib_version and self._changed_at < now:
             self._changed_at = now
             self._has_hidden_changes = True
 
     def _is_forecast_due(self, now: float) -> bool:
-        """Return True if the cooldown is over and a change, follow-up, expiry or retry is due."""
+        """Return True if a new forecast should be computed now.
+
+        A forecast is due when an input changes, and again `_FOLLOW_UP_SECONDS` later. It is also
+        due when the last forecast has expired or needs a retry. No forecast starts before
+        `_cooldown_until`, the end of the pause after the last forecast.
+        """
         expires_at = self._forecast_at + self._max_age_seconds
         due_times = [self._changed_at, self._changed_at + _FOLLOW_UP_SECONDS, expires_at]
         if self._should_retry:
@@ -243,7 +263,7 @@ class ReadinessCheck:
         return is_due and now >= self._cooldown_until
 
     def _update_forecast(self) -> None:
-        """Run the scheduler and store its forecast, or unknown results if a tool fails."""
+        """Run the scheduler and store its predictions. If a tool fails, store them as unknown."""
         started_at = self._system.monotonic()
         health_problems = self._store.peek().pacemaker.health_problems
         self._forecast_node_state = self._store.peek().pacemaker.state
@@ -269,7 +289,7 @@ class ReadinessCheck:
         self._forecast_cib_version = _parse_cib_version(cib_xml)
         self._max_age_seconds = _choose_max_age_seconds(placements.values(), cib_xml)
         # `health_problems` lists why Pacemaker considers this node unhealthy. If Pacemaker would
-        # run a resource here anyway, the agent omits those failures from its reports.
+        # run a resource here anyway, the agent omits those problems from its reports.
         could_run_any = any(placement.could_run for placement in placements.values())
         self._store.update_record(
             "readiness",
@@ -290,7 +310,7 @@ def _choose_max_age_seconds(placements: Iterable[Placement], cib_xml: str) -> fl
 
 
 def _get_cluster_name(cib: ET.Element) -> str:
-    """Return the name of the Corosync cluster from the CIB, or "unnamed" if none is valid."""
+    """Return the CIB's `cluster-name` option, or "unnamed" if the name is missing or invalid."""
     pairs = cib.iterfind("configuration/crm_config//nvpair[@name='cluster-name']")
     return next(filter(NAME_PATTERN.match, (pair.get("value", "") for pair in pairs)), "unnamed")
 
@@ -302,6 +322,9 @@ def _parse_cib_version(cib_xml: str) -> list[str]:
 
 
 def _get_holders(snapshot: NodeState, resources: Iterable[str]) -> dict[str, str]:
-    """Map each resource that has a floating IP to its holder's name, or "" if it has no holder."""
+    """Map each resource to the node that has its floating IP, or to "" if no node has the IP.
+
+    Resources without a floating IP are omitted.
+    """
     addresses = {name: snapshot.get_address(name) for name in resources}
     return {name: snapshot.get_holder_name(ip) for name, ip in addresses.items() if ip}

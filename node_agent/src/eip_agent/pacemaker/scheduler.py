@@ -13,8 +13,8 @@ exclude a node, use a Pacemaker constraint or the `nofailover` tag (see the arbi
 - Show the node as not ready or degraded in status and alerts, detect outages, and choose the advice
   for operators. It also skips its EC2 dry runs for a standby node that is not ready.
 - Predict the outcome of a node failure for an operator, if `next_node` names no node.
-- Refuse an operator's failover request to the node, unless the request is forced or would lift a
-  ban that the arbiter caused by refusing a start.
+- Refuse an operator's failover request to the node. A forced request is still accepted. So is a
+  request that would lift a ban, if the arbiter caused that ban by refusing a start.
 - Decide whether another node could serve after EC2 has denied a move. Only then does the arbiter
   fail the start on the move's target, so that Pacemaker tries another node.
 - Decide whether to recall its vote from the node, when the arbiter is the quorum device of a
@@ -114,7 +114,8 @@ class Reason(NamedTuple):
 
 
 FenceResult = tuple[Optional[bool], Optional[Reason]]
-"""(True, None) if fencing would succeed, (False, reason) if not, and (None, reason) if unknown."""
+"""A pair (can_fence, reason). `can_fence` is True if fencing would succeed, False if it would fail,
+and None if the outcome is unknown. `reason` explains a result of False or None."""
 
 _PROMOTION_UNKNOWN = Reason(
     ReasonCode.PROMOTION_UNKNOWN,
@@ -124,10 +125,10 @@ _LEFT_STOPPED = Reason(ReasonCode.LEFT_STOPPED, "Pacemaker's scheduler would lea
 
 
 def predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placement]:
-    """Return the prediction for each resource in `cib.settings.resources`.
+    """Predict for each watched resource whether it could run here, and where it would fail over.
 
     Args:
-        cib: A copy of the live CIB.
+        cib: A copy of the live CIB. `cib.settings.resources` lists the watched resources.
         holders: By resource, the node that has its floating IP. Missing or "" if there is none.
 
     Raises:
@@ -140,7 +141,7 @@ def predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placem
 
 
 def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict[str, Placement]:
-    """Return an unknown result for each resource, with the error as its reason."""
+    """Return a `Placement` for each resource stating that `error` prevented a prediction."""
     is_too_large = isinstance(error, ClusterTooLargeError)
     code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
     return dict.fromkeys(resources, Placement(reason=_sanitize(str(error)), reason_code=code))
@@ -153,7 +154,7 @@ class _PlacementForecast:
         _holders: By resource, the node that has its floating IP. Missing or "" if there is none.
         _status: The parsed output of `crm_mon` before any simulated failure.
         _membership: The current quorum and nodes. Its `members` are the nodes in this partition.
-        _required: By watched resource, all resources that must run on a node to serve there.
+        _required: Maps each watched resource to all resources that its service needs on one node.
     """
 
     def __init__(self, cib: Cib, holders: Mapping[str, str]) -> None:
@@ -174,7 +175,7 @@ class _PlacementForecast:
         ).output
 
     def predict(self, name: str) -> Placement:
-        """Return the prediction for one resource."""
+        """Predict whether a resource could run on this node, and where it would fail over."""
         could_run, local_reason = self._predict_could_run(name)
         next_node, failover_reason = self._predict_next_node(name)
         reason = local_reason or failover_reason
@@ -188,7 +189,7 @@ class _PlacementForecast:
         result = self._cib.run(
             "crm_resource", *query, success_statuses=(0, _EXIT_NO_SUCH_RESOURCE, _EXIT_USAGE)
         )
-        # Pacemaker 2.0 rejects this query, so colocations are ignored on that version.
+        # Pacemaker 2.0 rejects this query with a usage error. Treat that as having no colocations.
         text = "" if result.status == _EXIT_USAGE else result.output
         stack = parse_xml(text or "<none/>", "crm_resource")
         colocated = _find_colocated(find_related_names(self._status, name), stack)
@@ -197,10 +198,15 @@ class _PlacementForecast:
         return name, find_group_or_self(self._status, name), *sorted(running)
 
     def _predict_could_run(self, name: str) -> tuple[bool | None, Reason | None]:
-        """Predict whether this node would run a resource if all peers, or just the holder, failed.
+        """Predict whether this node could take over a resource.
 
-        Return (True, None), (False, reason), or (None, reason) if the result is unknown. This
-        method assumes quorum and successful fencing, which `_predict_next_node` checks.
+        Two scenarios are tried: all other nodes fail, or only the node with the floating IP (the
+        holder) fails. Both assume quorum and successful fencing, which `_predict_next_node` checks.
+
+        Returns:
+            (True, None) if the resource would run on this node in at least one scenario.
+            (False, reason) if it would run on this node in neither scenario.
+            (None, reason) if the outcome depends on a promotion or on the retry of a failed start.
         """
         node = self._cib.settings.node_name
         required = self._required[name]
@@ -220,7 +226,7 @@ class _PlacementForecast:
             return None, _PROMOTION_UNKNOWN
         stopped = [resource for resource in required if node not in result.running[resource]]
         reasons = {resource: _explain_stopped(self._status, resource, node) for resource in stopped}
-        # Prefer a resource with a specific reason. LEFT_STOPPED is the generic fallback.
+        # Prefer a specific reason to the generic LEFT_STOPPED. In `min`, False sorts before True.
         cause = min(stopped, key=lambda resource: reasons[resource].code is ReasonCode.LEFT_STOPPED)
         if cause in (name, find_group_or_self(self._status, name)):
             return False, reasons[cause]
@@ -231,9 +237,12 @@ class _PlacementForecast:
         return False, Reason(code, f"colocated resource {cause}: {message}")
 
     def _predict_next_node(self, name: str) -> tuple[str | None, Reason | None]:
-        """Predict which node would run a resource if the holder failed.
+        """Predict which node would run a resource if the node with its floating IP failed.
 
-        Return (node, None), (`_NO_NODE`, reason), or (None, reason) if the node is unknown.
+        Returns:
+            (node name, None) if that node would take over.
+            (`_NO_NODE`, reason) if no node would take over.
+            (None, reason) if the outcome cannot be predicted.
         """
         failed, reason = self._select_nodes_to_fail(name)
         if reason:
@@ -256,10 +265,15 @@ class _PlacementForecast:
         return next_node, reason
 
     def _select_nodes_to_fail(self, name: str) -> tuple[frozenset[str], Reason | None]:
-        """Select the holder or, if the holder is unknown, the node where the resource is active.
+        """Select the node whose failure to simulate for a resource.
 
-        Return ({node}, None), or (empty set, None) if there is no such node or it is already down.
-        Return (empty set, reason) if there are several candidates.
+        This is the node that has the floating IP (the holder). If no cluster node is known to have
+        the IP, it is the node on which the resource is active.
+
+        Returns:
+            ({node}, None) if a node was selected.
+            (empty set, None) if there is no such node, or if it is already down.
+            (empty set, reason) if the choice is ambiguous: the resource is active on several nodes.
         """
         members = frozenset(self._membership.members)
         holder = self._holders.get(name, "")
@@ -277,7 +291,10 @@ class _PlacementForecast:
     def _simulate_failover(self, name: str, scenario: Scenario) -> tuple[str | None, Reason | None]:
         """Predict which node would run a resource in one scenario.
 
-        Return (node, None), (`_NO_NODE`, reason), or (None, reason) if the node is unknown.
+        Returns:
+            (node name, None) if that node would run the resource.
+            (`_NO_NODE`, reason) if the resource would stay stopped, or if fencing would fail.
+            (None, reason) if the outcome cannot be predicted.
         """
         result = self._simulation.run(scenario)
         if not result.running[name]:
@@ -299,9 +316,10 @@ class _PlacementForecast:
     def _check_failed_starts(
         self, resources: Collection[str], scenario: Scenario, node: str
     ) -> Reason | None:
-        """Return a reason if the resources depend on a failed start that Pacemaker is retrying.
+        """Check whether `resources` can run on `node` only if a failed start succeeds on retry.
 
-        A simulated retry always succeeds, so this simulates the failures as permanent instead.
+        Return a reason that names the failed start, or None if no retry is needed. In
+        `crm_simulate`, every retry succeeds, so this method simulates the failures as permanent.
         """
 
         def is_blocked_by(*failures: tuple[str, str]) -> bool:
@@ -325,10 +343,11 @@ class _PlacementForecast:
 
 
 class FencingForecast:
-    """Predicts whether the surviving nodes could fence a node. If not, Pacemaker waits forever.
+    """Predicts whether the surviving nodes could fence a failed node.
 
+    If they cannot, Pacemaker never recovers that node's resources. The prediction has two sources.
     The local fencer (`pacemaker-fenced`) lists the devices that can fence a node. The simulation
-    shows which devices would still run, which excludes disabled, banned and failed devices.
+    shows which devices would still run, because they are not disabled, banned or failed.
     """
 
     def __init__(self, simulation: Simulation) -> None:
@@ -338,9 +357,15 @@ class FencingForecast:
         self._fencer_error = ""
 
     def predict(self, scenario: Scenario, *extra_targets: str) -> FenceResult:
-        """Predict whether the nodes that a scenario fences, and `extra_targets`, could be fenced.
+        """Predict whether all fencing that a scenario requires would succeed.
 
-        The result is unknown if it depends on a device whose failed start Pacemaker is retrying.
+        `extra_targets` are nodes to check even if the simulation does not fence them.
+
+        Returns:
+            (True, None) if every target could be fenced.
+            (False, reason) if a target could not be fenced.
+            (None, reason) if the outcome is unknown. For example, Pacemaker may be retrying the
+            failed start of a required device.
         """
         status = self._simulation.initial_status
         result = self._simulation.run(scenario)
@@ -358,7 +383,11 @@ class FencingForecast:
         return can_fence, reason
 
     def _check_targets(self, targets: Iterable[str], result: SimulationResult) -> FenceResult:
-        """Return the worst result of all targets. A failure is worse than an unknown result."""
+        """Predict whether all the nodes in `targets` could be fenced.
+
+        Return (False, reason) if any target could not be fenced. Otherwise, return (None, reason)
+        if the outcome for any target is unknown, and (True, None) if all could be fenced.
+        """
         # Map each fencing device to the surviving nodes on which it would run.
         devices = {name: nodes - result.fenced for name, nodes in result.devices.items()}
         results = [self._check_target(target, devices) for target in sorted(targets)]
@@ -369,7 +398,11 @@ class FencingForecast:
         return True, None
 
     def _check_target(self, target: str, devices: Mapping[str, frozenset[str]]) -> FenceResult:
-        """Predict whether one node could be fenced. `devices` lists where each device would run."""
+        """Predict whether the node `target` could be fenced.
+
+        `devices` maps each fencing device to the nodes on which it would run. The first item of the
+        result is True (fencing would succeed), False (it would fail) or None (unknown).
+        """
         # A device counts only if it would run on a node other than the one to be fenced.
         running = {name: nodes - {target} for name, nodes in devices.items() if nodes - {target}}
         # The devices that this node's fencer lists for the target, or None if the query failed.
@@ -383,6 +416,7 @@ class FencingForecast:
                 # The device would run only on this node, whose fencer did not list it.
                 can_fence[name] = False
             else:
+                # The device would run on another node, so rely on its configured host list.
                 can_fence[name] = self._is_configured_for(name, target)
         usable = {name for name in can_fence if can_fence[name]}
         if local_devices is not None and self._has_enough_devices(target, usable):
@@ -418,7 +452,10 @@ class FencingForecast:
         return bool(usable)
 
     def _find_fencing_levels(self, target: str) -> list[ET.Element]:
-        """Return the levels that select a node by name, or otherwise by pattern or attribute."""
+        """Return the `<fencing-level>` elements that apply to the node `target`.
+
+        Levels that name the node take precedence over levels that match by pattern or attribute.
+        """
         cib = self._cib.root
         levels = cib.findall("configuration/fencing-topology/fencing-level")
         by_name = [level for level in levels if level.get("target", "").lower() == target.lower()]
@@ -455,7 +492,8 @@ class FencingForecast:
     def _is_configured_for(self, device: str, target: str) -> bool | None:
         """Return whether a fencing device's parameters allow it to fence the node `target`.
 
-        Return None if there is no static host list, so that only the device itself can tell.
+        Return None if the device uses no static host list. Only querying the device could then
+        show which nodes it can fence.
         """
         host_check = self._cib.get_parameter(device, "pcmk_host_check")
         # With `none`, Pacemaker assumes that the device can fence every node.
@@ -469,7 +507,10 @@ class FencingForecast:
         return None
 
     def _has_watchdog(self, target: str, devices: Collection[str]) -> bool:
-        """Return True if a node would fence itself with its watchdog while its peers wait."""
+        """Return True if watchdog self-fencing (SBD) is enabled for the node `target`.
+
+        `devices` holds the names of all configured fencing devices.
+        """
         timeout = self._cib.get_option("stonith-watchdog-timeout")
         if (
             _ZERO_OR_UNSET_DURATION.match(timeout)
@@ -478,7 +519,8 @@ class FencingForecast:
             return False
         if _WATCHDOG_DEVICE not in devices:
             return True
-        # An explicit watchdog device can restrict self-fencing to a list of nodes.
+        # A device named `watchdog` can restrict self-fencing to a list of nodes. False means that
+        # the list omits the target. None means that there is no list, so every node is covered.
         return self._is_configured_for(_WATCHDOG_DEVICE, target) is not False
 
 
@@ -493,9 +535,11 @@ def _matches_target_pattern(pattern: str, node: str) -> bool:
 def _find_colocated(names: Collection[str], stack: ET.Element) -> frozenset[str]:
     """Return the other resources that form one service with the named resources.
 
-    There are two kinds. Dependents have a mandatory colocation with a named resource, directly or
-    indirectly. Promotable clones are included if a named resource follows their promoted role with
-    any positive score, because an IP is useless without the database behind it.
+    The result includes:
+
+    - Resources that must run with a named resource, through one or more mandatory colocations.
+    - Promotable clones, if a named resource is colocated with their promoted role. Any positive
+      score counts, because an IP is useless without the database behind it.
 
     Args:
         names: A resource, its parents and all their members.
@@ -544,7 +588,7 @@ def _explain_stopped(status: ET.Element, name: str, node: str) -> Reason:
 
 
 def _find_node_reasons(status: ET.Element, node: str) -> Iterator[Reason]:
-    """Yield the reasons that affect every resource on a node, cluster-wide reasons first."""
+    """Yield the reasons why a node would start no resources at all, cluster-wide reasons first."""
     for option, code in _REASON_BY_CLUSTER_OPTION.items():
         if get_cluster_options(status).get(option) == "true":
             yield Reason(code, f"{option} is true")
@@ -559,7 +603,7 @@ def _find_node_reasons(status: ET.Element, node: str) -> Iterator[Reason]:
 def _find_resource_reasons(
     status: ET.Element, top_level: ET.Element, node: str
 ) -> Iterator[Reason]:
-    """Yield the reasons that keep a top-level resource, or one of its members, off a node."""
+    """Yield the reasons why a top-level resource or one of its members cannot run on a node."""
     parts = [part for part in top_level.iter() if part.tag in _RESOURCE_TAGS]
     for part in parts:
         name = get_base_name(part)
