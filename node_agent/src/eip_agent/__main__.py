@@ -43,7 +43,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """
     arguments = build_parser().parse_args(argv)
     if arguments.command != "run":
-        # The cluster's commands are in sbin, which some distributions put only on root's PATH.
+        # Pacemaker's and Corosync's tools are in sbin, which may be only on root's PATH.
         os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"
     handler: Handler = arguments.handler
     try:
@@ -142,7 +142,7 @@ def _add_setup_command(commands: Subparsers) -> None:
 
 
 def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
-    """Add the options that make `setup` do something other than create the resources."""
+    """Add the mutually exclusive `setup` options `--leave` and `--quorum-device`."""
     modes = parser.add_mutually_exclusive_group()
     # `arguments.leave` is None without the option, and "" if the option has no value.
     modes.add_argument(

@@ -144,7 +144,8 @@ class AwsArbiterClient:
             # The operation name is empty because a function URL has only one operation.
             return parse_status_response(self._function.call("", report.to_detail()))
         except AwsError as error:
-            # A newer report arrived first via EventBridge. The function URL itself works.
+            # The arbiter already has a newer report, which came via EventBridge. That is not a
+            # failure of the function URL.
             if error.code is ErrorCode.REPORT_SUPERSEDED:
                 return None
             raise
@@ -163,8 +164,8 @@ class AwsArbiterClient:
         caused by another problem are omitted.
         """
         try:
-            # The findings are JSON in a DynamoDB string ("S"), and are absent before the first
-            # check.
+            # The `FINDINGS` attribute holds the check's result as JSON in a DynamoDB string ("S").
+            # The attribute is absent before the first check.
             attribute = self._get_item(CHECK_SORT_KEY).get("Item", {}).get(FINDINGS, {"S": "{}"})
             alerts = json.loads(attribute["S"]).get("alerts", {}).values()
             # An alert is open until the arbiter sets its `cleared_at_ms`.
@@ -224,8 +225,8 @@ class StatusTracker:
         """
         with self._store.changed:
             current, read_at = self._store.peek().arbiter.status, self._store.peek().arbiter.read_at
-            # Versions start over when the table ID changes, so they cannot be compared in that
-            # case.
+            # `table_id` changes when the cluster's DynamoDB item is recreated. Versions then start
+            # over, so they are comparable only if the IDs match.
             is_same_table = current is not None and current.table_id == status.table_id
             if current is None or not is_same_table or status.version > current.version:
                 # Never move the stored read time backward.
@@ -267,14 +268,16 @@ class StatusTracker:
                 unregistered_since=self._track_unregistered_since(snapshot, status, requested_at),
             )
         )
-        # `failover_requests` holds the operators' requests to move an IP to this node.
+        # `failover_requests` holds the operators' requests to move an IP to this node. Compare the
+        # updated state (`peek()`) with the state before the update (`snapshot`).
         have_requests_changed = (
             self._store.peek().failover_requests.keys() != snapshot.failover_requests.keys()
         )
         if have_requests_changed:
             self._store.cluster_wake.set()  # Poll Pacemaker now.
-        # The action thread runs failover requests. It also clears the Pacemaker failures that the
-        # agent caused (`pending_cleanups`), which the new status may now allow.
+        # Wake the thread that runs Pacemaker commands. It handles failover requests. It also cleans
+        # up after actions that this daemon made fail (`pending_cleanups`), such as a refused start.
+        # The new status may show that such a start would now succeed.
         if have_requests_changed or snapshot.pending_cleanups:
             self._store.action_wake.set()
         self._refresh_grants()
@@ -282,9 +285,10 @@ class StatusTracker:
     def _track_unregistered_since(
         self, snapshot: NodeState, status: ClusterStatus | None, requested_at: float
     ) -> float | None:
-        """Return when this instance was first missing from the status, or None if it is present.
+        """Return the monotonic time since which this instance has been unregistered.
 
-        Log one warning if the instance is missing for longer than registration normally takes.
+        Return None if the instance is registered, which means that the arbiter has stored a report
+        from it. Log one warning if registration takes unusually long.
         """
         if status and status.node(snapshot.instance_id).last_report:
             self._has_warned_unregistered = False
@@ -304,11 +308,12 @@ class StatusTracker:
         return since
 
     def _refresh_grants(self) -> None:
-        """Record the current grant for each started resource whose floating IP this node holds.
+        """Copy this node's current grants from the arbiter's status to `last_actions`.
 
-        The grant is stored in `last_actions`, the record of each resource's last start or stop.
-        That record needs updating because the arbiter can grant the IP again while the resource
-        runs.
+        A grant is the arbiter's assignment of a floating IP to a node. It is identified by `term`
+        and `table_id`. `last_actions` records each resource's last start or stop, and the grant
+        that allowed the start. That record becomes outdated if the arbiter grants the IP again
+        while the resource runs.
         """
         snapshot = self._store.snapshot()
         for resource, action in snapshot.last_actions.items():
@@ -329,13 +334,14 @@ class StatusTracker:
                 and snapshot.arbiter.read_at > action.recorded_at
                 and last_report >= action.claim
             )
-            # The move of an Elastic IP has finished (`SETTLED`), but the record lacks that IP.
+            # The Elastic IP has finished moving here (`SETTLED`), but `action` does not list it
+            # yet.
             has_ip_arrived = (
                 address.phase == SETTLED and not action.public_ip and address.elastic_ip
             )
             is_new_grant = (action.term, action.table_id) != (address.term, table_id)
-            # `unconfirmed` means that the start was allowed because instance metadata showed the
-            # IP, and that no status has shown the grant until now.
+            # `unconfirmed` means that the resource started without a known grant, because instance
+            # metadata already showed the IP on this node.
             if is_status_after_start and (action.unconfirmed or has_ip_arrived or is_new_grant):
                 updated = dataclasses.replace(
                     action,
@@ -351,10 +357,10 @@ class StatusTracker:
 def _compute_report_seen_at(
     previous: ArbiterView, status: ClusterStatus | None, requested_at: float
 ) -> dict[str, float]:
-    """Return, by instance ID, when the status last showed a new report from each node.
+    """Return the time at which each node was last seen to be reporting, by instance ID.
 
-    `previous` is the result of the previous read. `requested_at` is the monotonic time at which the
-    read of `status` began.
+    A node is seen to be reporting if `status` shows a newer report from it than the `previous`
+    status did. Its time is then `requested_at`, the monotonic time at which the status read began.
     """
     if status is None:
         return {}
@@ -388,7 +394,11 @@ class StatusPoller:
         self._arbiter, self._tracker = arbiter, tracker
 
     def poll(self) -> float:
-        """Read the cluster status, and return the number of seconds until the next poll."""
+        """Read the cluster status, and return the number of seconds until the next poll.
+
+        A starting resource waits for the arbiter's decision, and so does a pending quorum vote.
+        Polls are most frequent in those two cases.
+        """
         requested_at = self._system.monotonic()
         try:
             status = self._arbiter.get_status(
@@ -403,7 +413,7 @@ class StatusPoller:
         if is_any_resource_starting(snapshot) or snapshot.quorum_vote.state == VOTE_PENDING:
             return _URGENT_POLL_SECONDS
         # Poll faster during an operator's failover request, so that its Pacemaker constraint is
-        # removed soon after the request ends.
+        # removed soon after the request ends. `peek()` returns the latest state without locking.
         requests = self._store.peek().failover_requests
         # Also poll faster whenever this node is sending reports faster than normal.
         is_steady = (
@@ -468,7 +478,10 @@ class StatusCache:
         self._written_read_at = NEVER
 
     def load(self) -> None:
-        """Copy this instance's cached status to the store, without marking it as freshly read."""
+        """Copy the cached status to the store, unless another instance wrote the file.
+
+        The store's `read_at` stays `NEVER`, so the cached status is not mistaken for a current one.
+        """
         cached = read_cached_status(self._path, self._settings.cluster_id, self._files)
         if cached is not None and cached.instance_id == self._store.peek().instance_id:
             self._store.update_record("arbiter", status=cached.status)
@@ -517,7 +530,8 @@ class OutageHook:
     def __init__(self, store: StateStore, settings: Settings) -> None:
         self._store, self._settings = store, settings
         self._started_at = store.system.monotonic()
-        # True if the command has reported an outage but not yet its end, even before a restart.
+        # True if the command has announced an outage but not yet a recovery. A flag file preserves
+        # this value across restarts of the daemon.
         self._is_outage_announced = store.runtime_files.has_flag(*_OUTAGE_FLAG)
         self._threshold_seconds = max(OUTAGE_THRESHOLD_SECONDS, 3 * settings.report_seconds)
 
@@ -529,8 +543,8 @@ class OutageHook:
         is_unreachable = (
             snapshot.now - max(report_seen_at, self._started_at) >= self._threshold_seconds
         )
-        # The first read after startup treats any stored report as new, however old it is. Only a
-        # report that is seen after the startup period therefore proves a recovery.
+        # The first status read after startup sets `report_seen_at` even if the arbiter's stored
+        # report is old. Only a time after the startup period proves that reports arrive again.
         has_recovered = (
             not is_unreachable and report_seen_at > self._started_at + _OUTAGE_STARTUP_SECONDS
         )

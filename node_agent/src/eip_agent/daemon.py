@@ -141,7 +141,7 @@ class Server(Protocol):
 
 @dataclass(frozen=True)
 class Environment:
-    """The agent's dependencies.
+    """The daemon's interfaces to the machine, the cluster and AWS. Tests replace them with fakes.
 
     Attributes:
         system: Clocks, threads and commands.
@@ -178,7 +178,7 @@ def build_environment(
 
 
 class Agent:
-    """The daemon's components and their life cycle."""
+    """Creates, starts and shuts down the daemon's components."""
 
     def __init__(self, settings: Settings, identity: Identity, environment: Environment) -> None:
         """Create and connect the components. This may call IMDS and AWS, but starts no thread."""
@@ -254,7 +254,9 @@ class Agent:
         return Publisher(send, self._store.eventbridge_calls, url_publisher, self._system)
 
     def start(self, run_step: Callable[[Callable[[], object]], object]) -> None:
-        """Poll once, so that the first report is accurate, and then start all threads.
+        """Poll Pacemaker and the arbiter once, and then start all threads.
+
+        The polls come first so that the first report is accurate.
 
         Args:
             run_step: Runs the function that it is given, and pings systemd's watchdog meanwhile.
@@ -269,13 +271,14 @@ class Agent:
         self._server.start()
         if self._exporter:
             self._exporter.start()
-        # A task without a wake event gets this one, and therefore always waits its full interval.
+        # Setting a task's `wake` event makes the task run early. A task that has no such event
+        # waits on `never_set` instead.
         never_set = self._system.new_event()
         for task in self._list_tasks():
             self._system.start_thread(partial(_run_task, task.step, task.wake or never_set))
 
     def _list_tasks(self) -> list[Task]:
-        """Return the daemon's loops in the order in which their threads start."""
+        """Return the periodic background tasks in start order. Each gets its own thread."""
         tasks = [
             *self._source.list_poll_tasks(),
             Task(self._status_poller.poll, self._store.status_wake),
@@ -300,8 +303,8 @@ class Agent:
             due_in_seconds = self._reporter.tick()
             snapshot = self._store.peek()
             # `shown_stopped_since` lists the resources that were started here but that Pacemaker
-            # shows as stopped. If that mismatch outlasts a timeout, the state to report changes. No
-            # thread notifies this loop when the timeout expires, so wake up more often.
+            # shows as stopped. After a timeout, the daemon reports a different state for such a
+            # resource. Nothing wakes this loop when that timeout expires, so use a shorter wait.
             max_wait_seconds = (
                 _MISMATCH_WAIT_SECONDS
                 if snapshot.history.shown_stopped_since
@@ -318,8 +321,9 @@ class Agent:
     def _refresh_credentials(self) -> float:
         """Renew the IAM role's credentials if needed; return the seconds until the next check.
 
-        This step has its own thread, so that a slow credentials endpoint cannot delay the IMDS
-        poll. While a node cannot call AWS, only that poll shows whether it has its Elastic IP.
+        This step has its own thread, so that a slow renewal cannot delay the poll of the public IPs
+        in IMDS. While AWS APIs are unreachable, only that poll shows whether this node has its
+        Elastic IP.
         """
         try:
             self._credentials.refresh()
@@ -345,7 +349,10 @@ def _build_event_source(identity: Identity) -> str:
 
 
 def _with_default_region(settings: Settings, identity: Identity) -> Settings:
-    """Return the settings with the instance's region and AWS domain in place of unset values."""
+    """Return the settings with `region` and `domain` filled in from the instance if unset.
+
+    `domain` is the DNS suffix of the AWS endpoints, such as "amazonaws.com".
+    """
     region, domain = settings.region or identity.region, settings.domain or identity.domain
     return dataclasses.replace(settings, region=region, domain=domain)
 
@@ -354,7 +361,7 @@ def _choose_incarnation(clock: AwsClock, metadata: InstanceMetadata, arbiter: Ar
     """Return the number that identifies this run of the agent: the current Unix time in seconds.
 
     The local clock can be wrong by days, so the time comes from the Date header of an IMDS
-    response. If IMDS sent no date, a call to AWS synchronizes the clock as a side effect.
+    response. If IMDS sent no date, the arbiter's status is read only to get a Date header from AWS.
     """
     clock.synchronize(metadata.server_date)
     if not clock.is_synchronized:
@@ -372,7 +379,11 @@ def _build_exporter(store: StateStore, settings: Settings, clock: AwsClock) -> E
 
 
 def _run_task(step: Callable[[], float], wake: Event) -> None:
-    """Call `step` forever. After each call, wait for the seconds that it returns or for `wake`."""
+    """Call `step` forever.
+
+    `step` returns the number of seconds to wait before the next call. Setting `wake` ends the wait
+    early.
+    """
     while True:
         if wake.wait(step()):
             wake.clear()
@@ -413,7 +424,7 @@ class _Watchdog:
         self._pinged_at = time.monotonic()
 
     def ping(self) -> None:
-        """Send a keep-alive ping, at most once per second. Call this after each completed step."""
+        """Send a keep-alive ping to systemd, at most once per second."""
         if self._is_enabled and time.monotonic() - self._pinged_at >= _WATCHDOG_PING_SECONDS:
             _notify_systemd("WATCHDOG=1")
             self._pinged_at = time.monotonic()

@@ -44,10 +44,13 @@ Each check must enforce the timeout itself, because a check that blocks delays a
 
 
 class HealthOutput(Protocol):
-    """Storage for this node's health that outlives the agent: a Pacemaker node attribute."""
+    """Stores this node's health in a Pacemaker node attribute, which survives daemon restarts."""
 
     def read(self) -> str | None:
-        """Return `GREEN`, `RED`, an empty string if neither is set, or None if the query fails."""
+        """Return the stored health, which is `GREEN` or `RED`.
+
+        Return "" if neither value is stored. Return None if the query fails.
+        """
 
     def write(self, value: str) -> None:
         """Store `GREEN` or `RED`. `HealthMonitor` calls this after every run of the checks."""
@@ -57,7 +60,9 @@ class HealthOutput(Protocol):
 
 
 class Hysteresis:
-    """The state of one check, which changes only after several consecutive results.
+    """Tracks whether one health check is green (healthy) or red (unhealthy).
+
+    The state changes only after several consecutive results contradict it.
 
     Args:
         failures: Consecutive failures that turn a green check red.
@@ -105,7 +110,7 @@ class HealthMonitor:
 
     @property
     def failing(self) -> list[str]:
-        """The names of the checks that are red."""
+        """The names of the checks that are red (unhealthy)."""
         return [name for name, state in self._states.items() if state.red]
 
     def step(self) -> float:
@@ -133,10 +138,12 @@ class HealthMonitor:
         return self._settings.health_seconds
 
     def _restore_state(self) -> bool:
-        """Initialize every check from the stored health. Return False if the read fails.
+        """Set each check's initial state from the node health that is stored in Pacemaker.
 
-        The stored value does not say which check failed, so all checks start red on a red node.
-        If they started green, a red node would look healthy whenever its agent restarts.
+        The stored value does not say which check failed, so all checks start red (unhealthy) on a
+        red node. Otherwise, restarting the daemon would make an unhealthy node look healthy.
+
+        Return False if the stored health cannot be read.
         """
         stored_health = self._output.read()  # An empty string means that no value is stored.
         if stored_health is None:

@@ -71,8 +71,8 @@ class Reporter:
 
     Attributes:
         last_report: The last report that was passed to the publisher.
-        conflicting_report: Normally empty. If the arbiter has stored a higher report number for
-            this node than this agent has used, this is that number, as "incarnation.seq".
+        conflicting_report: An unexpectedly high report number that the arbiter had stored for this
+            node, as "incarnation.seq". It is normally empty. `eip-agent status` warns about it.
     """
 
     def __init__(
@@ -110,15 +110,19 @@ class Reporter:
 
     @property
     def next_report_number(self) -> tuple[int, int]:
-        """The `(incarnation, seq)` of the next report. The caller must hold the store's lock."""
+        """The `(incarnation, seq)` of the next report. The caller must hold the store's lock.
+
+        Reading this property increases the incarnation if the arbiter would otherwise reject the
+        report as outdated.
+        """
         self._advance_incarnation_if_behind(self._store.snapshot())
         return self._incarnation, self._next_seq
 
     def tick(self) -> float:
         """Send a report if the state has changed or a heartbeat is due.
 
-        Otherwise, if AWS accepted the last report but the arbiter has not received it, resend that
-        report via the function URL.
+        If no new report is needed, check that the previous report reached the arbiter. If it was
+        lost after AWS accepted it, resend it via the arbiter's Lambda function URL.
 
         Returns:
             The number of seconds until the next heartbeat is due.
@@ -152,10 +156,13 @@ class Reporter:
             self._publisher.wait_sent(self.last_report.seq, timeout_seconds)
 
     def shut_down(self, *, is_uninstalled: bool = False) -> None:
-        """Send a final report. It releases no IP, because Pacemaker has not stopped any resource.
+        """Send a final report, which tells the arbiter that the daemon is exiting.
+
+        The node keeps its floating IPs, because its resources keep running without the daemon.
 
         Args:
-            is_uninstalled: The cluster no longer uses the agent.
+            is_uninstalled: True if Pacemaker has no `ocf:eip-arbiter:eip` resource anymore, as
+                after `eip-agent setup --leave`.
         """
         with self._store.changed:
             interval_ms = int(self._settings.report_seconds * 1000)
@@ -167,7 +174,10 @@ class Reporter:
         self._publisher.wait_sent(report.seq, _SHUTDOWN_TIMEOUT_SECONDS)
 
     def get_state_ages_seconds(self) -> dict[str, float]:
-        """Return the time since each tracked value changed, by key, such as `quorum`."""
+        """Return the seconds since each part of the node's state last changed.
+
+        The result is for `eip-agent status`. Its keys include "quorum", "health" and "peer <name>".
+        """
         now = self._system.monotonic()
         with self._store.changed:
             return {
@@ -175,23 +185,26 @@ class Reporter:
             }
 
     def _advance_incarnation_if_behind(self, snapshot: NodeState) -> bool:
-        """Raise the incarnation if the arbiter would ignore the next report; return True if so.
+        """Make the next report number higher than the number that the arbiter has stored.
 
-        The arbiter only accepts a report number above the last one that it stored for the node. For
-        a removed node, it keeps that number in a tombstone. The stored number can be ahead of this
-        agent after a clock error, a quick restart, or a report from another process.
+        A report number is `(incarnation, seq)`. The arbiter ignores a report unless its number is
+        higher than the stored one. The stored number can be ahead after a clock error, a quick
+        restart, or a report from another process.
+
+        Return True if the incarnation was increased.
         """
         tombstones = snapshot.arbiter.status.tombstones if snapshot.arbiter.status else {}
-        # `own_node` is the arbiter's record of this node. (0, 0) means that no number is stored.
+        # `own_node` is the arbiter's record of this node. If the node was removed, its last number
+        # is in `tombstones` instead. (0, 0) means that no number is stored.
         stored = snapshot.own_node.last_report or tombstones.get(snapshot.instance_id, (0, 0))
         stored_incarnation, stored_seq = stored
         # Keep the incarnation if the next number is already high enough, or if a higher incarnation
         # would exceed the maximum that a report allows.
         if stored < (self._incarnation, self._next_seq) or stored_incarnation >= MAX_COUNTER:
             return False
-        # After a restart within one second, the previous run's number can be slightly ahead, which
-        # is harmless. Warn only if this run has already sent a report, or if the stored incarnation
-        # is more than 1 ahead.
+        # The incarnation is a time in seconds, so a quick restart can leave the stored number
+        # slightly ahead. That is harmless. Warn only if this process has already sent a report, or
+        # if the incarnations differ by more than 1.
         if self._next_seq or stored_incarnation > self._incarnation + 1:
             self.conflicting_report = f"{stored_incarnation}.{stored_seq}"
             logger.warning(
@@ -237,7 +250,11 @@ class Reporter:
             )
 
     def _build_report(self, snapshot: NodeState) -> NodeReport:
-        """Build the next report from the snapshot, and update the ages of the tracked values."""
+        """Build the next report from the snapshot.
+
+        As a side effect, record which values have changed. A report includes ages: how long a peer
+        has been lost, and how long a resource has been in its state.
+        """
         states = {
             name: ownership.get_resource_state(snapshot, name) for name in self._settings.resources
         }
@@ -301,15 +318,19 @@ class Reporter:
     ) -> ResourceState:
         """Build the report's entry for the resource `name`.
 
-        The entry's `claim` tells the arbiter which start attempt to reply to. It is the `seq` of
-        the first report about that attempt, or None if no attempt needs a reply. `pacemaker_age_ms`
-        is the time since this node's Pacemaker state last changed.
+        The arbiter allows or refuses each attempt to start a resource. The entry's `claim`
+        identifies the attempt by the `seq` of the first report about it. `claim` is None if no
+        attempt needs a decision.
+
+        `pacemaker_age_ms` is the time since this node's Pacemaker state last changed.
         """
         action, claim = snapshot.last_actions.get(name), None
-        # A pending cleanup means that the agent made an action fail, for example a refused start.
-        # The claim stays in the report, so that the arbiter can reply when a start would succeed.
+        # A resource is in `pending_cleanups` if this daemon made one of its actions fail, for
+        # example because the arbiter refused a start. Keep sending the claim, so that the arbiter
+        # can tell this node when a new start would succeed.
         if name in snapshot.pending_cleanups or (action and action.state == "starting"):
-            # If the attempt began before the current incarnation, the first report about it is 0.
+            # `seq` restarts at 0 in each incarnation (normally, each run of the daemon). Use 0 for
+            # an attempt that began in an earlier incarnation.
             claim = 0
             if action:
                 incarnation, seq = action.claim  # The number of the attempt's first report.
@@ -327,8 +348,9 @@ class Reporter:
     ) -> float:
         """Return the age of the newest pending claim, or 0 if there is none.
 
-        The age restarts when the holder or the suspects change, because the arbiter may then decide
-        differently.
+        `pending_claims` lists the resources that wait for their floating IP. A claim's age restarts
+        when the IP is reassigned or when the set of lost peers (`suspects`) changes, because the
+        arbiter may then decide differently.
         """
         durations = []
         for name in self._settings.resources:
@@ -347,10 +369,10 @@ class Reporter:
     ) -> int:
         """Return how long a resource has been in its current state.
 
-        While Pacemaker cannot be polled, its state is "unknown", and `pacemaker_age_ms` is how long
-        that has lasted. The arbiter then trusts a resource's "starting" state only up to a certain
-        age. The age is therefore capped at `pacemaker_age_ms`. Otherwise, the arbiter would
-        immediately distrust a start that had already waited for a long time.
+        There is one exception. While Pacemaker's state is "unknown", the arbiter trusts a
+        "starting" resource only up to a certain age. A long-running start would exceed that age
+        immediately. Its age is therefore capped at `pacemaker_age_ms`, the time since Pacemaker's
+        state became "unknown".
         """
         age_ms = self._track_age_ms(f"resource {name}", state, snapshot.now)
         is_unverified_start = state == "starting" and snapshot.pacemaker.state == "unknown"
@@ -368,8 +390,10 @@ class Reporter:
 class Publisher:
     """Sends reports via one transport, from a dedicated thread.
 
-    At most one report is queued: a newer report replaces an unsent one. Callers use the EventBridge
-    publisher, which is given the function URL's publisher as its `alternate`.
+    The transport is EventBridge or the arbiter's Lambda function URL. Callers offer reports only to
+    the EventBridge publisher, which forwards some of them to the other publisher.
+
+    At most one report is queued: a newer report replaces an unsent one.
 
     Attributes:
         alternate: The publisher for the other transport, if any. The two publishers pass each other
@@ -391,7 +415,7 @@ class Publisher:
         Args:
             send: Sends one report via this transport, and raises `AwsError` on failure.
             call_status: Records whether the calls to `send` succeed.
-            alternate: The other transport's publisher, which gets this publisher as its alternate.
+            alternate: The other transport's publisher. The two publishers are linked both ways.
             system: Provides the clock, the lock and the thread.
         """
         self._system = system
@@ -405,7 +429,8 @@ class Publisher:
         # The queued report waits until this monotonic time, while the alternate publisher tries to
         # send it. The value is 0 if the report does not have to wait.
         self._deferred_until = 0.0
-        # Both publishers record their sent reports in this object, so that each counts once.
+        # Called after each successful send. The alternate is given the same callback, so that
+        # `sent_count` and `last_sent` cover both transports.
         self._on_sent: Callable[[NodeReport], None] = self._record_sent
         if alternate is not None:
             alternate._on_sent = self._record_sent  # noqa: SLF001 - same class; shares the counters
@@ -426,8 +451,8 @@ class Publisher:
         delay_seconds = 0.0
         if use_alternate and self.alternate is not None and self.alternate.is_healthy:
             delay_seconds = _URGENT_HEAD_START_SECONDS if urgent else _HEARTBEAT_HEAD_START_SECONDS
-        # Always queue the report here too. If the alternate sends the report during the delay, this
-        # publisher drops its copy.
+        # Queue the report here even if the alternate goes first, in case the alternate is slow. If
+        # the alternate sends the report during the delay, this publisher drops its copy.
         self._enqueue(report, delay_seconds)
         if use_alternate:
             self.offer_to_alternate(report)
@@ -445,7 +470,7 @@ class Publisher:
             self._changed.notify_all()
 
     def _was_sent_by_alternate(self) -> bool:
-        """Return True if the queued report was deferred and the alternate has sent it since."""
+        """Return True if the other publisher sent the queued report while this one waited."""
         return bool(
             self._deferred_until
             and self._queued
@@ -466,8 +491,8 @@ class Publisher:
     def wait_sent(self, seq: int, timeout_seconds: float) -> bool:
         """Wait until report `seq` or a later report has been sent. Return False on timeout.
 
-        If the queued report is being delayed so that the function URL can send it first, the delay
-        ends now. EventBridge acknowledges a report sooner than the function URL responds.
+        A queued report may be waiting so that the function URL can send it first. This method
+        cancels that delay, because EventBridge responds faster than the function URL.
         """
         with self._changed:
             self._deferred_until = 0.0
@@ -479,7 +504,7 @@ class Publisher:
         self._system.start_thread(self._run)
 
     def _run(self) -> None:
-        """Send each queued report after its delay, unless the alternate has sent it by then."""
+        """Send queued reports forever. Skip a report if the other publisher sends it first."""
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._queued is not None)
@@ -524,7 +549,10 @@ def _list_members(snapshot: NodeState) -> tuple[str, ...]:
 
 
 def _list_public_ips(snapshot: NodeState) -> tuple[str, ...] | None:
-    """Return as many public IPs as fit in a report, floating IPs first, or None if unknown."""
+    """Return this instance's public IPs from IMDS, or None if they are unknown.
+
+    The list is truncated to fit in a report, so floating IPs come first.
+    """
     if snapshot.imds.public_ips is None:
         return None
     floating_ips = (

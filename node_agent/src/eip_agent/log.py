@@ -82,10 +82,11 @@ logger = Logger(__name__)
 
 
 def format_record(record: logging.LogRecord) -> str:
-    """Return the message and its fields as one line, separated by two spaces.
+    """Return one line with the message and its `key=value` fields, separated by two spaces.
 
     Fields that are None or "" are omitted. Values may contain untrusted text, so long values are
-    truncated, and anything but a single word of printable ASCII is written as a JSON string.
+    truncated. A value is also quoted as a JSON string if it contains a space or a special
+    character.
     """
     parts = [record.getMessage()]
     for key, value in getattr(record, "fields", {}).items():
@@ -135,8 +136,7 @@ class CallStatus:
     """Tracks whether a repeated operation is failing, and logs when it fails and recovers.
 
     `eip-agent status` and the metrics show the same information. Times are seconds on `clock`.
-    `operation`, such as "publish_report", and any additional keyword arguments of the constructor
-    become fields of each log line.
+    Each log line includes the name of the `operation`, such as "publish_report", and the `fields`.
 
     Attributes:
         code: The error code of the last call, or "" if it succeeded.
@@ -163,10 +163,10 @@ class CallStatus:
         return round(self._clock() - self.failing_since, 1) if self.error else None
 
     def record_failure(self, code: str, message: str) -> None:
-        """Record a failed call, and log it if it is the first of a series.
+        """Record a failed call, and log it unless the operation was already failing.
 
-        A later failure is logged only if its code differs from the last logged one, and at most
-        every five minutes, because codes can alternate throughout a long outage.
+        During an outage, a failure is logged again only if its code differs from the last logged
+        code. Such lines are at least five minutes apart, because codes can keep alternating.
         """
         now = self._clock()
         is_first = not self.code  # The code is empty unless the previous call failed.

@@ -141,7 +141,8 @@ def collect_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator
         labels = {"resource": name}
         yield from _collect_enum("resource_state", labels, state, RESOURCE_STATES)
         yield "address_pending", labels, None if state == "unknown" else name in pending
-        # Get the Pacemaker scheduler's predictions. The 0 is the state's age, which is unused here.
+        # `with_placement` adds the Pacemaker scheduler's predictions to a `ResourceState`. Only the
+        # predictions are needed here, so the state's age is a dummy 0.
         placement = report.with_placement(snapshot, name, ResourceState(state, 0))
         yield "resource_could_run", labels, placement.could_run
         next_node = placement.next_node
@@ -151,10 +152,10 @@ def collect_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator
 
 
 def collect_registration(snapshot: NodeState) -> Iterator[Sample]:
-    """Yield whether the arbiter has registered this instance.
+    """Yield whether the arbiter has registered this instance and thus accepts its reports.
 
-    An unregistered instance counts as registered for a grace period, because its agent may have
-    just started.
+    Registration takes a moment after the daemon first starts, so the value becomes 0 only after a
+    grace period. Yield nothing if the arbiter's status is outdated.
     """
     if _has_current_status(snapshot):
         since = snapshot.arbiter.unregistered_since  # None if the instance is registered.
@@ -163,7 +164,7 @@ def collect_registration(snapshot: NodeState) -> Iterator[Sample]:
 
 
 def _collect_address(snapshot: NodeState, resource: str) -> Iterator[Sample]:
-    """Yield the location of a resource's address according to the arbiter and to IMDS."""
+    """Yield whether this node has the resource's floating IP, according to the arbiter and IMDS."""
     address = snapshot.get_address(resource)
     if address is None:
         return
@@ -179,7 +180,10 @@ def _collect_address(snapshot: NodeState, resource: str) -> Iterator[Sample]:
 
 
 def _has_current_status(snapshot: NodeState) -> bool:
-    """Return True if the last read of the arbiter's status succeeded, or a recent read did."""
+    """Return True if the stored copy of the arbiter's status is recent enough to export.
+
+    While reads fail, the copy remains usable until it is `MAX_STATUS_AGE_SECONDS` old.
+    """
     return snapshot.arbiter.read_at > NEVER and (
         not snapshot.errors.status_read
         or snapshot.now - snapshot.arbiter.read_at < MAX_STATUS_AGE_SECONDS
@@ -252,9 +256,9 @@ class Exporter:
     def start(self) -> None:
         """Start a thread for each configured output."""
         snapshot = self._store.peek()
-        # Until Pacemaker provides the node name after a boot, use the name that the arbiter has
-        # stored. The configured name may differ from Pacemaker's, and using it as a label would
-        # briefly create a second node in Prometheus.
+        # Choose the `node_name` label. After a boot, Pacemaker may not have provided the name yet,
+        # so use the name that the arbiter has stored. The configured name is the last resort: if it
+        # differs from Pacemaker's, Prometheus briefly shows a second node.
         if snapshot.arbiter.status is not None and not snapshot.pacemaker.node_name:
             self._node_name = snapshot.own_node.name or snapshot.node_name
         if self._path:
@@ -298,7 +302,8 @@ class Exporter:
             "credentials": store.credential_refreshes,
         }
         info_labels = {"instance_id": snapshot.instance_id, "version": __version__}
-        # `unix_time` is AWS's time once an AWS response has synchronized the clock.
+        # The offset is the local time minus AWS's time (`unix_time`). It is unknown until a
+        # response from AWS has synchronized `self._clock`.
         clock_offset = time.time() - unix_time if self._clock.is_synchronized else None
         agent_samples: tuple[Sample, ...] = (
             ("info", info_labels, 1),

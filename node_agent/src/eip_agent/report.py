@@ -38,9 +38,10 @@ PLACEMENT_MAX_AGE_SECONDS = 600.0
 
 
 def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the resources that are starting here, or run here and still need their floating IP.
+    """Return the resources that wait for their floating IP on this node.
 
-    `states` maps each resource's name to its state on this node.
+    A starting resource always counts. A started resource counts if it still needs the arbiter to
+    assign the IP. `states` maps each resource's name to its state on this node.
     """
     return tuple(
         resource
@@ -51,15 +52,14 @@ def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple
 
 
 def _is_claim_unnecessary(snapshot: NodeState, resource: str) -> bool:
-    """Return True if a resource that runs on this node does not need to claim its floating IP."""
+    """Return True if a resource that runs here has no need to ask the arbiter for its IP."""
     address = snapshot.get_address(resource)
     if address is None or address.holder is None:
         return False
     if address.holder == snapshot.instance_id:
         return True
-    # Another node is the holder. That is fine for an observed clone that runs on both nodes. An
-    # observed resource has no entry in `last_actions`, which records the OCF resource agent's
-    # calls.
+    # The IP is assigned to another node. That is fine for a clone that runs on both nodes and does
+    # not use `ocf:eip-arbiter:eip`. Only resources of that type appear in `last_actions`.
     return resource not in snapshot.last_actions and is_running_here_and_on_holder(
         snapshot, resource, address
     )
@@ -68,9 +68,11 @@ def _is_claim_unnecessary(snapshot: NodeState, resource: str) -> bool:
 def is_running_here_and_on_holder(
     snapshot: NodeState, resource: str, address: AddressStatus
 ) -> bool:
-    """Return True if Pacemaker shows the resource running on this node and on a reachable holder.
+    """Return True if Pacemaker runs the resource both here and on the holder of its IP.
 
-    For a clone that the agent only observes, this is normal and does not indicate split-brain.
+    The holder is the node to which the arbiter has assigned the IP. It must be a reachable peer.
+    For a clone that does not use `ocf:eip-arbiter:eip`, running on both nodes is normal and does
+    not indicate split-brain.
     """
     running_on = snapshot.resources.running_on.get(resource, frozenset())
     return snapshot.node_name in running_on and is_running_on_holder(snapshot, resource, address)
@@ -103,8 +105,10 @@ def choose_report_interval(
     """Return the number of seconds until the next report, assuming that nothing changes.
 
     From shortest to longest, the intervals are `claim_seconds`, `fast_report_seconds` and
-    `report_seconds`. `pending_claims` lists the resources that wait for their floating IP, and
-    `claim_age_seconds` is the age of the newest of those claims.
+    `report_seconds`.
+
+    `suspects` names the peers with which this node has lost contact. `pending_claims` lists the
+    resources that wait for their floating IP. `claim_age_seconds` is the shortest of those waits.
     """
     # Report most often while Corosync or a new claim is waiting for the arbiter's decision.
     if snapshot.quorum_vote.state == VOTE_PENDING or (
@@ -119,9 +123,9 @@ def choose_report_interval(
     # expects a report every second as proof that the node is alive.
     has_poll_error = snapshot.errors.cluster_poll or snapshot.corosync.query_failed
     is_state_uncertain = snapshot.pacemaker.state in ("unknown", "pending") or has_poll_error
-    # `pending_cleanups` lists the resources for which the agent made an action fail, such as a
-    # start that the arbiter refused. If such a resource runs nowhere, report often: the reason for
-    # the refusal can end at any time, and the arbiter only decides again when it gets a report.
+    # A resource is in `pending_cleanups` if this daemon made one of its actions fail, for example
+    # because the arbiter refused a start. If such a resource runs nowhere, report often. The reason
+    # for the refusal can end at any time, but the arbiter decides again only when it gets a report.
     is_resource_down = any(
         _is_stopped_everywhere(snapshot, name) for name in snapshot.pending_cleanups
     )
@@ -136,7 +140,7 @@ def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
     # A release means that a resource has stopped here, so another node may take its IP.
     is_release = report.cause == "release"
     return (
-        report.opens_challenge  # The report lists a suspect or a pending claim.
+        report.opens_challenge  # A peer is lost, or a resource waits for its floating IP.
         or is_release
         or _has_contested_or_moving_ip(snapshot)
         or _needs_quorum_vote(snapshot)
@@ -144,10 +148,13 @@ def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
 
 
 def _has_contested_or_moving_ip(snapshot: NodeState) -> bool:
-    """Return True if a floating IP that this node holds is contested or is still being moved here.
+    """Return True if a floating IP that is assigned to this node is contested or moving.
 
-    The arbiter resumes an unfinished move when it gets a report. A move does not count while the
-    resource is stopped on this node, because that situation can last indefinitely.
+    An IP is contested if another node requests it too. An IP is moving until the arbiter has
+    finished moving it here. Each report makes the arbiter resume an unfinished move.
+
+    A move is ignored while the resource is stopped on this node, because the resource can stay
+    stopped indefinitely.
     """
 
     def is_waiting_for_start(address: AddressStatus) -> bool:
@@ -164,10 +171,11 @@ def _has_contested_or_moving_ip(snapshot: NodeState) -> bool:
 
 
 def get_current_ballot(snapshot: NodeState) -> Ballot | None:
-    """Return the quorum device's ballot, or None if there is none.
+    """Return the ballot: the part of a report that asks for the arbiter's quorum vote.
 
-    A ballot that has not been updated for `LEASE_MS` is replaced with an empty ballot, because
-    Corosync has stopped counting the device's vote by then.
+    Return None if the quorum device is not running on this node. Return an empty ballot if the
+    device has not updated its ballot for `LEASE_MS`, because Corosync has stopped counting the
+    device's vote by then.
     """
     vote = snapshot.quorum_vote
     if vote.ballot and snapshot.now - vote.updated_at >= LEASE_MS / 1000:
@@ -176,7 +184,7 @@ def get_current_ballot(snapshot: NodeState) -> Ballot | None:
 
 
 def _needs_quorum_vote(snapshot: NodeState) -> bool:
-    """Return True if this node depends on its reports to get or keep the arbiter's quorum vote."""
+    """Return True if this node must keep reporting in order to have the arbiter's quorum vote."""
     ballot = get_current_ballot(snapshot)
     # `needs_vote` means that the node is alone in its partition. `keeps_vote` means that it may use
     # the vote even while its reports do not reach the arbiter.
@@ -211,14 +219,21 @@ def is_report_undelivered(snapshot: NodeState, report: NodeReport, accepted_at: 
 
 
 def _is_stopped_everywhere(snapshot: NodeState, resource: str) -> bool:
-    """Return True if Pacemaker's state is reliable and shows the resource running on no node."""
+    """Return True if Pacemaker shows that the resource runs on no node.
+
+    Pacemaker's view is trusted only while this node is online, in standby mode or in maintenance
+    mode (`SETTLED_STATES`).
+    """
     return snapshot.pacemaker.state in SETTLED_STATES and not snapshot.resources.running_on.get(
         resource
     )
 
 
 def find_shared_group(snapshot: NodeState, resource: str) -> str:
-    """Return the resource's Pacemaker group if it contains another reported resource, or ""."""
+    """Return the name of the Pacemaker group or clone that contains the resource.
+
+    Return "" unless the daemon also reports on another resource in that group or clone.
+    """
     # `top_level` maps each reported resource to its outermost group or clone. A resource without a
     # parent maps to itself.
     top_level = snapshot.resources.top_level
@@ -231,9 +246,10 @@ def find_shared_group(snapshot: NodeState, resource: str) -> str:
 
 
 def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:
-    """Return `state` with the resource's placement added, if a valid placement exists.
+    """Return `state` with the Pacemaker scheduler's prediction of where the resource could run.
 
-    A placement is derived from Pacemaker's state, so it is omitted while that state is unreliable.
+    Return `state` unchanged if the prediction is missing or expired. Do the same while Pacemaker's
+    state is unreliable, because the prediction is derived from that state.
     """
     placement = snapshot.readiness.placements.get(resource)
     is_expired = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
