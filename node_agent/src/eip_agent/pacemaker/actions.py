@@ -70,8 +70,9 @@ _CONSTRAINT_LIFETIME_SECONDS = 10
 _CONSTRAINT_RENEWAL_SECONDS = 3.0
 # A failover request fails after this much time without any activity in Pacemaker.
 _IDLE_TIMEOUT_SECONDS = 15.0
-# Waiting for the scheduler counts as activity up to this limit. On a busy machine a query takes
-# many seconds, and a query that predates the request must be repeated after a pause.
+# How long a failover request may wait for Pacemaker's scheduler before the idle timeout starts. A
+# query takes many seconds on a busy machine. If it began before the request, it must also be
+# repeated after a pause.
 _SCHEDULER_WAIT_SECONDS = 45.0
 # How long Pacemaker may ignore a preference for this node before the old node is banned too.
 _PREFERENCE_TIMEOUT_SECONDS = 5.0
@@ -102,7 +103,10 @@ _ATTRIBUTE_UNSET_MESSAGE = "attribute does not exist"
 
 @dataclass
 class _PendingCleanup:
-    """A resource failure that the agent caused and that is not yet confirmed as cleared.
+    """A resource failure that the daemon must clear from Pacemaker.
+
+    The resource failed because this node was refused the floating IP or lost it. This record exists
+    until a poll confirms that Pacemaker no longer shows the failure.
 
     Attributes:
         updated_at: When the failure was recorded or last cleaned up.
@@ -116,10 +120,11 @@ class _PendingCleanup:
 
 
 class FailureCleanup:
-    """Runs `crm_resource --cleanup` for a refused start as soon as a retry is safe.
+    """Clears the failures of resources that could not get or keep their floating IP.
 
-    Without a cleanup, Pacemaker would ban the resource from this node permanently. Each pending
-    cleanup is also stored as a flag file named "failed", so that it survives an agent restart.
+    After a failed start, Pacemaker bans the resource from this node permanently. This class runs
+    `crm_resource --cleanup` as soon as a retry is safe. Each pending cleanup is also stored as a
+    flag file named "failed", so that it survives a restart of the daemon.
     """
 
     def __init__(
@@ -158,9 +163,11 @@ class FailureCleanup:
         files = self._runtime_files
         for resource in self._watched_resources:
             if resource in self._pending:
-                files.set_flag("failed", resource)  # Retry, in case the file system was full.
+                # Write the flag file again, in case the file system was full the last time.
+                files.set_flag("failed", resource)
             elif files.has_flag("failed", resource) or self._has_reappeared(snapshot, resource):
-                # The resource agent created the flag file, or an old failure has returned.
+                # Either the OCF resource agent has recorded a failure by creating the flag file, or
+                # Pacemaker shows an old failure again.
                 self.record_failure(resource, snapshot.now)
         for resource, cleanup in list(self._pending.items()):
             if is_failure_cleared(snapshot, resource, cleanup.updated_at):
@@ -187,10 +194,14 @@ class FailureCleanup:
     def _clean_up_if_due(
         self, snapshot: NodeState, resource: str, cleanup: _PendingCleanup
     ) -> None:
-        """Clean up once a retry has been safe for a short time and the backoff has passed."""
+        """Clean up the resource's failure if Pacemaker can safely retry the start.
+
+        The retry must have been safe for `_CLEANUP_DELAY_SECONDS`. Repeated cleanups also wait for
+        an exponential backoff.
+        """
         address = snapshot.get_address(resource)  # The floating IP's status, or None if unknown.
         is_served = address and is_running_on_holder(snapshot, resource, address)
-        # A long backoff is acceptable only while the holder provides the service.
+        # A long backoff is acceptable only while the resource runs on the peer that has the IP.
         if resource not in self._backoff_seconds or not is_served:
             self._backoff_seconds[resource] = _MIN_CLEANUP_BACKOFF_SECONDS
         # "failed" counts as inactive. If Pacemaker blocks a resource because it also runs on
@@ -220,7 +231,7 @@ class FailureCleanup:
         else:
             cleanup.updated_at, cleanup.was_cleaned = snapshot.now, True
             # Back off, because each cleanup can lead to another refused start. For example,
-            # Pacemaker starts a clone on this node even though it already runs on the holder.
+            # Pacemaker starts a clone on this node even though it already runs where the IP is.
             self._backoff_seconds[resource] = min(
                 2 * self._backoff_seconds[resource], _MAX_CLEANUP_BACKOFF_SECONDS
             )
@@ -234,7 +245,7 @@ class Reprobe:
     these cases:
 
     - After a partition ends, Pacemaker finds the resource active on two nodes. It may keep the
-      wrong instance, or neither monitor nor stop either of them (`multiple-active=block`).
+      instance that lacks the IP. With `multiple-active=block`, it leaves both running unmonitored.
     - After Pacemaker restarts, it may not monitor a resource that it found running.
 
     `crm_resource --fail` would be faster, but Pacemaker accepts it only from root and hacluster.
@@ -242,7 +253,7 @@ class Reprobe:
 
     def __init__(self, crm_resource: ToolRunner) -> None:
         self._crm_resource = crm_resource
-        # By resource, the time of the first read of the arbiter's status that showed the IP's loss.
+        # By resource, when the arbiter's status first showed that another node has the IP.
         self._lost_since: dict[str, float] = {}
         self._next_probe_at: dict[str, float] = {}
 
@@ -254,9 +265,12 @@ class Reprobe:
             if not is_view_current(snapshot) or not has_lost_grant(snapshot, resource):
                 self._lost_since.pop(resource, None)
                 continue
+            # This duration is 0 at first, and grows only when the arbiter's status is read again.
             lost_seconds = status_read_at - self._lost_since.setdefault(resource, status_read_at)
             # Require a second status read, because the IP may already be moving back to this node.
             is_confirmed = lost_seconds > 0.0
+            # If the node that now has the IP is unreachable, Pacemaker sees no conflict. Give the
+            # recurring monitor time to detect the loss first.
             is_monitor_overdue = (
                 is_holder_unreachable(snapshot, resource) and lost_seconds >= _MONITOR_GRACE_SECONDS
             )
@@ -282,7 +296,8 @@ class _Request:
         progress: The progress to report to the arbiter.
         received_at: When the agent first read the request from the arbiter's status.
         last_activity_at: When Pacemaker last made progress. The idle timeout counts from then.
-        top_level: The resource to move, or its outermost group or clone. Empty until known.
+        top_level: The ID to pass to `crm_resource --move`. It names the resource's outermost group
+            or clone, or the resource itself if it has no parent. Empty until known.
         move_requested_at: When the constraints were last created or renewed, or `NEVER`.
         banned_nodes: The nodes from which the move has banned the resource.
     """
@@ -296,7 +311,7 @@ class _Request:
 
 
 class FailoverRequests:
-    """Moves resources to this node while an operator's failover request targets it.
+    """Moves a resource to this node when an operator requests a failover to this node.
 
     A move begins only after Pacemaker's scheduler confirms that the resource could run here. The
     move's constraints are renewed while the request is pending. They expire if this node or its
@@ -343,7 +358,10 @@ class FailoverRequests:
         return self.progress != previous
 
     def _advance(self, snapshot: NodeState, address: AddressStatus, request: _Request) -> str:
-        """Take the request's next step. Return the reason if it has failed, or an empty string."""
+        """Start or continue the move for one failover request.
+
+        Return an error message if the request has failed. Return "" if it is in progress or done.
+        """
         now, resource = snapshot.now, address.resource
         state = get_resource_state(snapshot, resource)
         # The outermost group or clone that contains the resource, or else the resource itself.
@@ -357,11 +375,13 @@ class FailoverRequests:
         # A blocker is a message that says why the move must wait, or "" if it can proceed. A
         # blocker fails the request only when the idle timeout expires.
         blocker = _find_connection_blocker(snapshot, request.received_at)
-        if not blocker and not request.top_level:  # True only once for each request.
+        # Prepare the move once, as soon as AWS and Pacemaker are available.
+        if not blocker and not request.top_level:
             request.top_level = top_level or resource
             if address.request_force:  # The operator used `--force`.
                 return self._clear_local_restrictions(snapshot, request.top_level)
-        # The scheduler's prediction of whether the resource could run here.
+        # Pacemaker's scheduler predicts whether the resource could run here. `could_run` is True
+        # for yes, False for no, and None if the prediction is missing or inconclusive.
         placement = snapshot.readiness.placements.get(resource, Placement())
         if request.move_requested_at == NEVER:  # The move has not begun.
             # Each Pacemaker poll advances `checked_at` while the prediction is still valid. An old
@@ -369,7 +389,7 @@ class FailoverRequests:
             is_scheduler_busy = now - snapshot.readiness.checked_at > _MAX_DATA_AGE_SECONDS
             can_wait = now - request.received_at <= _SCHEDULER_WAIT_SECONDS
             if not blocker and is_scheduler_busy and can_wait:
-                request.last_activity_at = now
+                request.last_activity_at = now  # Postpone the idle timeout.
             blocker = blocker or _find_scheduler_blocker(snapshot, address, request.received_at)
         elif placement.could_run is False and not snapshot.pacemaker.is_in_transition:
             # The move has begun, but the resource can no longer run here, typically because its
@@ -409,9 +429,9 @@ class FailoverRequests:
         lifetime = f"PT{_CONSTRAINT_LIFETIME_SECONDS}S"
         options = ["--resource", request.top_level, "--lifetime", lifetime]
         move_here = ["--move", *options, "--node", snapshot.node_name]
-        # For a promotable clone, try the preference alone first, because a ban with a lifetime
-        # stops the old instance instead of demoting it, even with `--promoted`. Use a ban only if
-        # the command fails, Pacemaker ignores the preference, or this move already has a ban.
+        # Avoid a ban for a promotable clone: a ban with a lifetime stops the old instance instead
+        # of demoting it, even with `--promoted`. Fall back on a ban if the plain `--move` fails or
+        # Pacemaker ignores it. Once this move has created a ban, keep using bans.
         idle_seconds = snapshot.now - request.last_activity_at
         needs_ban = request.banned_nodes or idle_seconds >= _PREFERENCE_TIMEOUT_SECONDS
         if request.top_level in snapshot.resources.promotable and not needs_ban:
@@ -428,7 +448,10 @@ class FailoverRequests:
         return self._crm_resource([*move_here, "--force"])
 
     def _clear_constraints(self, snapshot: NodeState, request: _Request) -> None:
-        """Remove the move's constraints, unless they were already removed after a failure."""
+        """Remove the location constraints that `_move` created for the request.
+
+        A failed request is skipped, because `step` removed its constraints when it failed.
+        """
         if request.move_requested_at > NEVER and request.progress.state != "failed":
             # Without `--node`, the command would also remove an operator's bans on other nodes.
             for node in (*sorted(request.banned_nodes), snapshot.node_name):
@@ -448,10 +471,11 @@ class FailoverRequests:
 
 
 def _find_connection_blocker(snapshot: NodeState, received_at: float) -> str:
-    """Return a message if AWS or Pacemaker is unavailable, and an empty string otherwise.
+    """Return why a move must wait for AWS or Pacemaker, or "" if both are available.
 
     AWS is unavailable if the arbiter's status is stale or reports cannot be sent. Pacemaker is
-    available only after a successful poll since `received_at`, when the failover request arrived.
+    available if its latest poll succeeded and is not older than the failover request. `received_at`
+    is when that request arrived.
     """
     if snapshot.now - snapshot.arbiter.read_at > _MAX_DATA_AGE_SECONDS or snapshot.errors.publish:
         return "cannot reach AWS"
@@ -461,11 +485,12 @@ def _find_connection_blocker(snapshot: NodeState, received_at: float) -> str:
 
 
 def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, received_at: float) -> str:
-    """Return why the prediction of Pacemaker's scheduler prevents the move, or "" if it does not.
+    """Return why the move cannot begin, or "" if it can.
 
-    A prediction from before `received_at`, when the failover request arrived, counts as missing. An
-    inconclusive prediction (`could_run` is None) prevents the move unless the operator used
-    `--force`.
+    Pacemaker's scheduler predicts whether the resource could run here (`could_run`). True allows
+    the move, and False prevents it. None means inconclusive, and allows the move only with
+    `--force`. The prediction must not be older than `received_at`, when the failover request
+    arrived.
     """
     placement = snapshot.readiness.placements.get(address.resource)
     if placement is None or snapshot.readiness.checked_at < received_at:
@@ -494,14 +519,17 @@ class NodeAttribute:
 
     def __init__(self, settings: Settings, attrd_updater: ToolRunner, cibadmin: ToolRunner) -> None:
         self._settings, self._attrd_updater, self._cibadmin = settings, attrd_updater, cibadmin
+        # Whether a Pacemaker poll has failed since `step` last saw a usable poll result.
         self._had_poll_error = False
+        # The last time that the quorum device voted for the other node, or that the attribute still
+        # said so.
         self._outvoted_at = NEVER
         # The last write attempt: its time, whether the arbiter was receiving this node's reports
         # then, and its error message (empty on success).
         self._attempted_at = NEVER
         self._was_reporting = False
         self._last_error = ""
-        # The result of `_update_vote_phase` at the last successful write.
+        # The phase at the last successful write: "outvoted", "rejoining" or "normal".
         self._written_phase = "normal"
 
     def step(self, snapshot: NodeState) -> None:
@@ -523,7 +551,7 @@ class NodeAttribute:
         elif is_view_current(snapshot):
             self._had_poll_error = False
 
-        should_show_id = not is_outvoted
+        should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
         is_correct = shows_id == should_show_id and shows_reporting == is_reporting
         if not is_view_current(snapshot) or (is_correct and phase == self._written_phase):
             self._attempted_at = NEVER  # The next write does not have to wait.
@@ -532,14 +560,18 @@ class NodeAttribute:
             or is_reporting != self._was_reporting
             or snapshot.now - self._attempted_at >= _ATTRIBUTE_RETRY_SECONDS
         ):
+            # A new value is written immediately. The same value is retried only after a delay.
             self._write(snapshot, phase, is_reporting=is_reporting)
 
     def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
-        """Track when this node was last outvoted, and return "outvoted", "rejoining" or "normal".
+        """Return this node's phase in losing and regaining the quorum device's vote.
 
-        The "rejoining" phase exists to make `step` write the instance ID twice, because `step`
-        writes at each change of phase. Pacemaker's designated controller (DC) can miss the first
-        write, which happens during the join, even though this node shows the new value.
+        The phase is "outvoted" while the device votes for the other node. It is then "rejoining"
+        for `_REJOIN_SECONDS`, and "normal" after that.
+
+        `step` writes the attribute at each change of phase, so "rejoining" causes a second write of
+        the instance ID. Pacemaker's designated controller (DC) can miss the first write during the
+        join, even though this node shows the new value.
         """
         # The rejoin period starts only after a write has replaced `OUTVOTED_VALUE`.
         if is_outvoted or self._written_phase == "outvoted":
@@ -580,7 +612,10 @@ class HealthAttribute:
         self._write_status = CallStatus("set_health_attribute", system.monotonic)
 
     def read(self) -> str | None:
-        """Return `GREEN`, `RED`, an empty string if neither is set, or None if the query fails."""
+        """Return the attribute's value, `GREEN` or `RED`.
+
+        Return "" if the attribute is unset or has any other value. Return None if the query fails.
+        """
         result = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
         output = result.combined_output
         if result.status != 0 and _ATTRIBUTE_UNSET_MESSAGE not in output:

@@ -28,8 +28,9 @@ from eip_agent.system import (
 try:
     import ctypes
 except MemoryError:
-    # An old libffi needs either writable and executable memory, which the systemd unit denies, or a
-    # temporary directory that allows execution, which a hardened machine does not have.
+    # Importing ctypes can fail with an old libffi, which needs memory that is both writable and
+    # executable. The systemd unit denies such memory. libffi then tries an executable temporary
+    # file, which a hardened machine does not allow.
     ctypes = None  # type: ignore[assignment]
 
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
@@ -132,7 +133,7 @@ class LibraryLinks:
             raise LinkQueryError(message) from None
 
     def _read_blocking(self, node_ids: Sequence[int]) -> Mapping[int, bool] | None:
-        """Connect if needed. Return the reachability by node ID, or None if Corosync is stopped."""
+        """Implement `read` in the worker thread, and connect to Corosync first if necessary."""
         if self._handle is not None:
             reachable = self._query_nodes(self._handle, node_ids)
             if reachable is not None:
@@ -167,8 +168,8 @@ class LibraryLinks:
             )
             if code in _CS_CONNECTION_LOST_ERRORS:
                 return None
-            # After any other error, omit only the queried node. For example, Corosync does not know
-            # Pacemaker Remote nodes.
+            # Any other error affects only this node ID, so omit it from the result. For example,
+            # Corosync returns an error for a Pacemaker Remote node.
             if code == _CS_OK:
                 reachable[node_id] = self._buffer[_REACHABLE_OFFSET] != b"\0"
         return reachable
@@ -214,16 +215,19 @@ def parse_cfgtool(text: str) -> dict[int, bool]:
 
 
 def count_qdevice_nodes(conf: str) -> int:
-    """Return the number of nodes in `conf`, which is the text of corosync.conf.
+    """Return the number of nodes in a cluster that uses this agent as its quorum device.
 
-    Return 0 if the text does not configure this agent as the quorum device.
+    `conf` is the text of corosync.conf. Return 0 if it configures no device or a different device.
     """
     is_configured = re.search(rf"^\s*model:\s*{QDEVICE_MODEL}\s*$", conf, re.MULTILINE)
     return len(re.findall(r"^\s*node\s*\{", conf, re.MULTILINE)) if is_configured else 0
 
 
 def read_qdevice_node_count() -> int:
-    """Apply `count_qdevice_nodes` to the local corosync.conf. Return 0 if it is unreadable."""
+    """Return the number of nodes in the local corosync.conf.
+
+    Return 0 if the file is unreadable or does not configure this agent as the quorum device.
+    """
     try:
         with open(COROSYNC_CONF, encoding="utf-8", errors="replace") as file:
             return count_qdevice_nodes(file.read())
@@ -232,10 +236,10 @@ def read_qdevice_node_count() -> int:
 
 
 def parse_votes(quorumtool_output: str) -> tuple[object, ...]:
-    """Return the vote totals, member rows and flags, or an empty tuple if there are no totals.
+    """Return the vote totals, member votes and flags from `corosync-quorumtool -s`.
 
-    Callers compare the results to detect changes that Pacemaker does not show, such as a quorum
-    device that stops voting.
+    Callers compare two results to detect changes that Pacemaker does not show, such as a quorum
+    device that stops voting. The result is empty if the output contains no vote totals.
     """
     totals, rows = (
         _VOTE_TOTAL_LINE.findall(quorumtool_output),
@@ -250,7 +254,10 @@ def parse_member_ids(quorumtool_output: str) -> list[int]:
 
 
 def is_quorate_without(quorumtool_output: str, node_ids: Collection[int]) -> bool | None:
-    """Return whether the cluster would keep quorum if the given nodes failed, or None if unknown.
+    """Predict whether the cluster would keep quorum if the given nodes failed.
+
+    Return True if it would keep quorum, and False if it would lose quorum. Return None if the
+    output lacks the necessary vote counts, or if the counts alone do not decide the outcome.
 
     The vote of a quorum device is assumed to stay the same.
 
@@ -276,7 +283,10 @@ def is_quorate_without(quorumtool_output: str, node_ids: Collection[int]) -> boo
 
 
 class QuorumMode:
-    """Polls the quorum mode, such as "two_node", "majority" or "device". Not thread-safe."""
+    """Polls the quorum mode, which is the rule by which Corosync determines quorum.
+
+    Examples are "two_node", "majority" and "device". This class is not thread-safe.
+    """
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
@@ -286,10 +296,11 @@ class QuorumMode:
         self._queried_at = NEVER
 
     def get_mode(self, view: ClusterView, last_mode: str, now: float) -> str:
-        """Return the quorum mode, or `last_mode` if that is still current or the query fails.
+        """Return the quorum mode, and query Corosync only if `last_mode` may be outdated.
 
-        A change of the members or their IDs triggers a query, because it can mean that Corosync
-        has reloaded its node list. A failed query is retried on the next call.
+        `last_mode` expires after a fixed time. It also expires when the members or their IDs
+        change, because Corosync may have reloaded its node list. If the query fails, this call
+        returns `last_mode` and the next call tries again.
 
         Args:
             view: The result of the latest Pacemaker poll.

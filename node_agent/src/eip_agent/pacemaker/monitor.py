@@ -90,14 +90,17 @@ class CrmMon(Protocol):
     """Polls Pacemaker."""
 
     def poll(self, node_name: str) -> tuple[ClusterView, str]:
-        """Return the output of `crm_mon`, parsed for the local node `node_name` and as raw XML."""
+        """Run `crm_mon`, and return its parsed output and its raw XML.
+
+        `node_name` is the name of the local node.
+        """
 
 
 class ControllerProcess(Protocol):
     """Detects that Pacemaker's controller has exited on this node."""
 
     def identify(self) -> None:
-        """Identify the running controller, unless it is already known."""
+        """Find the controller process for `has_exited` to watch, unless it is already known."""
 
     def has_exited(self) -> bool:
         """Return True if the identified controller has exited. Each exit is reported only once."""
@@ -134,12 +137,13 @@ class ClusterMonitor:
         self._probe_check = ProbeCheck(store.system)
         # How long the last successful result stays valid while polls fail.
         self._grace_seconds = max(_MIN_GRACE_SECONDS, _MIN_GRACE_POLLS * settings.report_seconds)
-        # When the daemon's first grace period began, or None before that. It is never reset.
+        # When a Pacemaker poll first failed, or None if none has. It is never reset. Polls while
+        # Corosync is stopped do not count.
         self._first_failure_at: float | None = None
         self._links_read_at = self._membership_changed_at = NEVER
 
     def poll_pacemaker(self) -> float:
-        """Poll Pacemaker, store the view, and return the number of seconds until the next poll."""
+        """Poll Pacemaker, store the result, and return the seconds until the next poll."""
         polled_at = self._system.monotonic()
         initial = self._store.snapshot()
         view, xml = self._probe_check.poll_and_verify(
@@ -183,8 +187,8 @@ class ClusterMonitor:
             or find_lost_peers(snapshot)
             or snapshot.failover_requests
         )
-        # Each member publishes its EC2 instance ID in a node attribute. Pacemaker sends no alert
-        # for that, so poll faster for a short time after a join while an ID is missing.
+        # A node that joins publishes its EC2 instance ID in a node attribute. Pacemaker sends no
+        # alert for that change, so briefly poll faster until every member has an ID.
         is_awaiting_instance_id = (
             len(view.membership.instance_ids) < len(view.membership.members)
             and polled_at - self._membership_changed_at < SETTLING_SECONDS
@@ -196,7 +200,11 @@ class ClusterMonitor:
         )
 
     def _record_poll_outcome(self, view: ClusterView, *, is_corosync_stopped: bool) -> None:
-        """Record whether the poll failed. "offline" is a success if Corosync is stopped."""
+        """Record the Pacemaker poll as a success or a failure.
+
+        The state "offline" means that `crm_mon` could not connect. That is the expected result
+        while Corosync is stopped, so it then counts as a success.
+        """
         if view.state == "unknown":
             reason = view.error or "cannot parse the output of crm_mon"
             self._store.cluster_polls.record_failure("unreadable", reason)
@@ -208,14 +216,14 @@ class ClusterMonitor:
             self._store.cluster_polls.record_success()
 
     def _is_within_grace(self, previous: NodeState, now: float) -> bool:
-        """Return True if the last view stays valid after a failed poll.
+        """Return True if the last successful poll is recent enough to use after a failed poll.
 
         There is no grace period if Corosync is stopped, because Pacemaker cannot run without it.
         """
         if previous.corosync.is_stopped:
             return False
-        # The grace period normally starts at the last successful poll. The daemon's first grace
-        # period starts at the failed poll instead, because no poll may have succeeded yet.
+        # The grace period starts at the last successful poll, but never before the daemon's first
+        # failed poll. This gives the daemon a grace period even if no poll has succeeded yet.
         if self._first_failure_at is None:
             self._first_failure_at = now
         grace_started_at = max(previous.poll.read_at, self._first_failure_at)
@@ -247,16 +255,17 @@ class ClusterMonitor:
                 node_ids=previous.membership.node_ids,
                 shut_down=previous.membership.shut_down,
             ),
-            # Keep the map from each resource to its outermost group (`top_level`). The arbiter
-            # learns the groups only from the reports of the node that runs them.
+            # Keep the map from each resource to its outermost group (`top_level`). This node's
+            # reports are the arbiter's only source for the groups that run here.
             resources=replace(failed_view.resources, top_level=previous.resources.top_level),
         )
 
     @staticmethod
     def _extend_history(previous: NodeState, view: ClusterView, polled_at: float) -> ClusterHistory:
-        """Return the history of earlier polls, updated with `view`.
+        """Return the history of earlier polls, updated with the new poll result `view`.
 
-        The history stays unchanged if the view's roles are unreliable, as while this node joins.
+        A role is a resource's state on this node. Pacemaker shows reliable roles only after this
+        node has joined the cluster (`SETTLED_STATES`), so the history does not change before then.
         """
         if view.state not in SETTLED_STATES:
             return previous.history
@@ -264,9 +273,9 @@ class ClusterMonitor:
             name: previous.history.partially_started_since.get(name, polled_at)
             for name in view.resources.partially_started
         }
-        # A resource that runs only in part, such as a group with a stopped member, has the role
-        # "starting". If the rest does not start within `SETTLING_SECONDS`, use the fallback role
-        # ("started" or "stopped") to which `partially_started` maps the resource.
+        # A partially started resource, such as a group with a stopped member, has the role
+        # "starting". After `SETTLING_SECONDS`, stop waiting for the other members. The values of
+        # `partially_started` are the roles to use then ("started" or "stopped").
         settled_roles = {
             name: view.resources.partially_started[name]
             for name, since in partially_started_since.items()
@@ -277,7 +286,7 @@ class ClusterMonitor:
             (*view.membership.instance_ids, *previous.history.peer_instance_ids)
         )
         peer_ids = tuple(peer for peer in instance_ids if peer != previous.instance_id)
-        # Find the resources that run here with all members of their outermost group (`top_level`).
+        # Find the resources whose entire outermost group (`top_level`) is running on this node.
         fully_started_at = {
             name: polled_at
             for name, top_level in view.resources.top_level.items()
@@ -337,6 +346,7 @@ class ClusterMonitor:
                 "Corosync links changed", reachable_nodes=reachable, readable=links is not None
             )
             with self._store.changed:
+                # Read the state again under the lock, because another thread may have changed it.
                 view = self._store.peek().pacemaker
                 if view.state == "offline" and not is_corosync_stopped:
                     # Corosync is no longer known to be stopped, so the stored "offline" is
@@ -348,15 +358,20 @@ class ClusterMonitor:
                 self._store.update(pacemaker=view, corosync=corosync)
             self._store.cluster_wake.set()
             if snapshot.quorum_vote.ballot:  # Set only if this agent is Corosync's quorum device.
-                # Read the arbiter's status now. A stale status lacks this node's latest reports, so
-                # the quorum device would conclude that they no longer reach the arbiter.
+                # The quorum device checks the arbiter's status for this node's latest reports.
+                # Refresh the status now, because an old copy would suggest that they were lost.
                 self._store.status_wake.set()
         return self._settings.link_seconds
 
     def _read_links(
         self, snapshot: NodeState, peer_ids: Iterable[int]
     ) -> tuple[Mapping[int, bool] | None, bool]:
-        """Return the reachability by node ID (None if unknown) and whether Corosync is stopped."""
+        """Query Corosync, and return `(links, is_corosync_stopped)`.
+
+        `links` maps each peer's node ID to whether the peer is reachable. `(None, True)` means that
+        Corosync is stopped. `(None, False)` means that queries are failing and the state is
+        unknown.
+        """
         polled_at = self._system.monotonic()
         try:
             links = self._links.read(peer_ids)
@@ -425,7 +440,9 @@ class CrmMonCommand:
         self._name_is_known = False
 
     def poll(self, node_name: str) -> tuple[ClusterView, str]:
-        """Return the view and the XML output. If the command fails, the view contains its error.
+        """Run `crm_mon`, and return its parsed output and its raw XML.
+
+        If the command fails, the error is returned in `ClusterView.error`.
 
         Args:
             node_name: The name to use for this node unless Pacemaker returns a different name.
@@ -434,6 +451,7 @@ class CrmMonCommand:
         result = run_command(command, QUERY_TIMEOUT_SECONDS)
         view = parse_crm_mon(result.output, node_name, self._settings.resources)
         if view.state == "offline":
+            # The name may be different when Pacemaker starts again.
             self._name_is_known = False
         elif not self._name_is_known and list_cluster_nodes(result.output):
             # Pacemaker lists nodes, so it is running and can return this node's name.
@@ -462,7 +480,7 @@ class CrmMonCommand:
 
 
 class ProbeCheck:
-    """Verifies that Pacemaker has probed a resource before its "stopped" role is accepted.
+    """Prevents the daemon from treating a resource as stopped before Pacemaker has probed it.
 
     If Pacemaker crashes, its resources keep running. After a restart, Pacemaker shows them as
     stopped until it has probed them. The probes wait for other operations in the cluster, which
@@ -471,13 +489,16 @@ class ProbeCheck:
 
     def __init__(self, system: System = REAL_SYSTEM) -> None:
         self._system = system
-        # By resource, when Pacemaker began to show it as stopped although it may still be running.
+        # The resources that Pacemaker shows as stopped but that may still be running. Each value is
+        # the time of the first poll that showed the resource as stopped.
         self._unverified_since: dict[str, float] = {}
 
     def poll_and_verify(
         self, poll: Callable[[], tuple[ClusterView, str]], previous: NodeState
     ) -> tuple[ClusterView, str]:
-        """Return the result of `poll`, with the role of unprobed resources changed to "unknown".
+        """Call `poll`, and correct its result for resources that Pacemaker has not probed yet.
+
+        If such a resource may still be running, its role changes from "stopped" to "unknown".
 
         Args:
             poll: Runs `crm_mon` and returns the view and the XML. It may be called twice.
@@ -502,8 +523,9 @@ class ProbeCheck:
             name for name in unprobed if now - self._unverified_since[name] < timeout_seconds
         ]
         if awaiting_probe != unverified:
-            # A "stopped" role is about to be accepted. Poll again, because a probe may have found
-            # the resource running between the first poll and the CIB query.
+            # At least one resource has been probed or has timed out, so its role will be trusted.
+            # Poll again, because the probe may have found the resource running after the first
+            # poll.
             view, xml = poll()
         roles = {
             name: "unknown" if role == "stopped" and name in awaiting_probe else role
@@ -535,9 +557,9 @@ def _may_still_be_running(previous: NodeState, resource: str, crm_mon_xml: str) 
         return last_action.state == "started"
     last_role = previous.history.last_roles.get(resource)
     if last_role is None:
-        # There is no earlier poll, so the daemon has just started. `last_actions` survives a
-        # restart, so our resource agent has not started the resource. Other resource agents leave
-        # no record, so their resources could be running.
+        # There is no earlier poll, so the daemon has just started. A start by our resource agent
+        # would be in `last_actions`, which survives a restart of the daemon. Only a resource that
+        # uses a different resource agent can therefore be running.
         return not _uses_our_resource_agent(crm_mon_xml, resource)
     return last_role in ("started", "unknown")
 
@@ -547,7 +569,8 @@ def _uses_our_resource_agent(crm_mon_xml: str, resource: str) -> bool:
     root = ET.fromstring(crm_mon_xml)  # noqa: S314 - trusted Pacemaker output
     return any(
         instance.get("resource_agent", "").endswith(_RESOURCE_AGENT)
-        # `members` maps each primitive's name to its XML elements, one for each instance.
+        # An instance set holds the primitives of the resource, or of one replica of a bundle.
+        # `members` maps each primitive's name to its XML elements, one for each clone instance.
         for instance_set in find_instance_sets(root, resource)
         for instances in instance_set.members.values()
         for instance in instances
@@ -555,7 +578,9 @@ def _uses_our_resource_agent(crm_mon_xml: str, resource: str) -> bool:
 
 
 def _find_unprobed(history_xml: str, crm_mon_xml: str, resources: Collection[str]) -> list[str]:
-    """Return the resources that contain a primitive without any completed operation.
+    """Return the resources that Pacemaker has not finished probing on this node.
+
+    A resource counts as probed once each of its primitives has completed at least one operation.
 
     Args:
         history_xml: This node's `lrm_resource` elements from `cibadmin`, or an empty string.
@@ -580,6 +605,7 @@ def _find_primitives(root: ET.Element, resource: str) -> set[str]:
     """
     return {
         name
+        # An instance set holds the primitives of the resource, or of one replica of a bundle.
         for instance_set in find_instance_sets(root, resource)
         if not instance_set.is_replica
         for name in instance_set.members
@@ -587,7 +613,10 @@ def _find_primitives(root: ET.Element, resource: str) -> set[str]:
 
 
 def is_uninstalled(snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:
-    """Return True if a new `crm_mon` run confirms that no resource uses our resource agent."""
+    """Run `crm_mon`, and return True if no resource uses `ocf:eip-arbiter:eip`.
+
+    Return False if Pacemaker cannot be queried.
+    """
     if snapshot.errors.cluster_poll or snapshot.pacemaker.state == "offline":
         return False
     command = ["crm_mon", "-1", "--inactive", "--output-as=xml"]

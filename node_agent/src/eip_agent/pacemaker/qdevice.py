@@ -78,7 +78,8 @@ class QuorumDevice:
     def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
         self._store, self._settings, self._reporter = store, settings, reporter
         self._call_status = CallStatus("cast_quorum_vote")
-        # An empty ballot requests nothing, but shows the other threads that the device exists.
+        # A ballot is this node's request for the arbiter's vote. An empty ballot requests nothing,
+        # but shows the other threads that the device exists.
         store.update_record("quorum_vote", ballot=Ballot())
 
     def run(self) -> None:
@@ -87,9 +88,9 @@ class QuorumDevice:
             try:
                 if not is_corosync_stopped():
                     device, lease = Votequorum(QDEVICE_MODEL), Lease()
-                    # `node_count` is 0 once the device is removed from corosync.conf. A node that
-                    # has lost its peer (`needs_vote`) continues to vote as part of a two-node
-                    # cluster even then, because it would otherwise lose quorum.
+                    # `node_count` becomes 0 when the device is removed from corosync.conf. A node
+                    # that is alone (`needs_vote`) would lose quorum without the device, so the
+                    # device keeps voting until the peer returns.
                     while (node_count := read_qdevice_node_count()) or lease.ballot.needs_vote:
                         self._vote(device, lease, node_count or _SUPPORTED_NODE_COUNT)
                         self._call_status.record_success()
@@ -110,25 +111,29 @@ class QuorumDevice:
         `node_count` is the number of configured nodes, including those that are not members now.
         """
         store = self._store
+        # `ring` is the sequence number of Corosync's current membership.
         ring, member_count = device.wait_for_membership(
             _PENDING_POLL_SECONDS if lease.state == VOTE_PENDING else _POLL_SECONDS
         )
         has_majority = 2 * member_count > node_count
         with store.changed:
             snapshot, next_report = store.snapshot(), self._reporter.next_report_number
-        # With more than two nodes, a minority must not request the vote, so it sends `_NO_RING`.
+        # The ballot is this node's request for the arbiter's vote. The arbiter breaks ties only
+        # between two nodes, so a minority of a larger cluster requests nothing (`_NO_RING`).
         ballot_ring = ring if has_majority or node_count == _SUPPORTED_NODE_COUNT else _NO_RING
         cast_vote = lease.update(snapshot, ballot_ring, next_report, has_majority=has_majority)
         if has_majority:
-            # A majority does not need the vote, so the vote only serves to show in Corosync's tools
-            # that the arbiter is available. A one-node cluster always votes. Otherwise, the arbiter
-            # must know that this node uses the device (`is_voter`) and must receive its reports.
+            # A majority has quorum anyway. Here the vote only shows operators, in Corosync's tools,
+            # that the arbiter is available. The device votes if the arbiter receives this node's
+            # reports and knows that the node uses the device (`is_voter`). In a one-node cluster,
+            # the device always votes.
             cast_vote = node_count < _SUPPORTED_NODE_COUNT or (
                 snapshot.own_node.is_voter
                 and not snapshot.errors.publish
                 and is_arbiter_receiving(snapshot, self._settings)
             )
-        # Send nothing while the response is pending, because Corosync treats a "no" as final.
+        # `poll` sends the vote to Corosync. Skip it while waiting for the arbiter's response,
+        # because Corosync treats a "no" as final.
         if lease.state != VOTE_PENDING:
             device.poll(cast_vote=cast_vote)
         # Store the ballot only after updating Corosync, because the arbiter treats a new ballot as
@@ -151,12 +156,15 @@ class QuorumDevice:
 
 
 class Lease:
-    """Decides whether this node may cast the vote. This class performs no I/O.
+    """Tracks the arbiter's time-limited permission to cast the quorum device's vote.
+
+    The lease is renewed when the arbiter acknowledges a report from this node, by showing the
+    report's number in its status. This class performs no I/O.
 
     Attributes:
-        ballot: The ballot to include in the next report.
-        state: `VOTE_PENDING` while Corosync should wait. Otherwise the arbiter's response to the
-            ballot, or an empty string if there is no response.
+        ballot: This node's request for the vote, which is sent in the next report.
+        state: The arbiter's response to the ballot, or "" if there is none. While Corosync should
+            wait for the arbiter, the value is `VOTE_PENDING` instead.
     """
 
     def __init__(self) -> None:
@@ -164,17 +172,18 @@ class Lease:
         self.state = ""
         self._ring_changed_at = NEVER
         self._expires_at = NEVER  # `NEVER` precedes all times, so it means that there is no lease.
-        # The number of the report whose acknowledgment will renew the lease next, and the earliest
-        # time at which that report can have been sent.
+        # The next renewal of the lease waits for the acknowledgment of this report. The time is a
+        # lower bound for when the report was sent.
         self._awaited_report, self._awaited_sent_at = _NO_REPORT, NEVER
-        # The last awaited report that was acknowledged. The lease starts at its send time.
+        # The acknowledged report on which the lease is based. The lease starts at its send time.
         self._lease_report, self._lease_report_sent_at = _NO_REPORT, NEVER
         self._highest_acked_report = _NO_REPORT
         # When the timeout for the next acknowledgment was last restarted.
         self._ack_timer_reset_at = NEVER
         # When this node last considered itself disconnected from the arbiter.
         self._disconnected_at = NEVER
-        # The first report in which this node confirms a `KEPT` response.
+        # The number of the first report that confirms a `KEPT` response. That response allows this
+        # node to keep voting after the lease has expired.
         self._keep_confirmation_report = _NO_REPORT
 
     def update(
@@ -203,21 +212,24 @@ class Lease:
         vote = status.votes.get(snapshot.instance_id) if status else None
         # The response is empty until the arbiter has answered the current ballot.
         response = vote.state if vote and vote.is_for_ballot(ballot) else ""
+        # `LENT` grants the vote until the lease expires. `KEPT` grants it beyond that time.
         is_granted = response in (LENT, KEPT)
-        # Renew or end the lease, unless the status predates the report that last renewed the lease.
-        # That can happen because a read can return an older status than the previous read.
+        # Renew the lease if the vote is granted, and end it otherwise. A read can return an older
+        # status than the previous read, so ignore a status that lacks the report on which the lease
+        # is based.
         if response and acked_report >= self._lease_report:
             self._expires_at = self._lease_report_sent_at + LEASE_MS / 1000 if is_granted else NEVER
         if response == RECALLED:
-            # The higher count tells the arbiter that this node has returned the vote.
+            # The arbiter wants the vote back. Incrementing the count confirms its return.
             ballot = ballot._replace(votes_returned=ballot.votes_returned + 1)
             self._expires_at = NEVER
-        # This node confirms `KEPT` by setting `keeps_vote` in its ballot. Until it has done so, the
-        # next report is the earliest that can carry the confirmation.
+        # This node confirms `KEPT` by setting `keeps_vote` in its ballot. Track the number of the
+        # first report that will contain the confirmation.
         if not ballot.keeps_vote:
             self._keep_confirmation_report = next_report
         keeps_vote = response == KEPT
-        # `reconnected` warns the arbiter that an AWS outage may explain the other node's silence.
+        # `reconnected` tells the arbiter that this node recently could not reach it. The cause may
+        # be an AWS outage, which would also explain missing reports from the other node.
         reconnected = not keeps_vote and now - self._disconnected_at < _RECONNECT_GRACE_SECONDS
         self.ballot = ballot._replace(keeps_vote=keeps_vote, reconnected=reconnected)
 
@@ -235,7 +247,7 @@ class Lease:
     def _track_reports(
         self, acked_report: tuple[int, int], next_report: tuple[int, int], now: float
     ) -> None:
-        """Record the arbiter's latest acknowledgment, and choose the report to wait for.
+        """Record which reports have reached the arbiter, and choose the next one to wait for.
 
         Args:
             acked_report: The number of this node's latest report in the arbiter's status.
@@ -247,15 +259,20 @@ class Lease:
             self._lease_report = self._awaited_report
             self._lease_report_sent_at = self._awaited_sent_at
             self._awaited_report = next_report
-        if self._awaited_report == next_report:  # The awaited report has not been sent yet.
+        # Until the awaited report is sent, the current time is a lower bound for its send time.
+        if self._awaited_report == next_report:
             self._awaited_sent_at = now
         if acked_report > self._highest_acked_report:
             self._highest_acked_report, self._ack_timer_reset_at = acked_report, now
 
     def _check_connection(self, snapshot: NodeState, *, has_majority: bool) -> bool:
-        """Update the connection timers, and return False if an acknowledgment is overdue."""
-        # Keep restarting the timeout at startup (no ring yet) and while the cluster is healthy. A
-        # healthy node reads the arbiter's status too rarely to see acknowledgments in time.
+        """Return True if this node's reports are considered to reach the arbiter.
+
+        If the arbiter's acknowledgment of a report is overdue, record the time and return False.
+        """
+        # Suspend the timeout until the first membership is known (`_NO_RING`), and while the
+        # cluster is healthy. A healthy node reads the arbiter's status too rarely to see
+        # acknowledgments in time.
         if self.ballot.ring == _NO_RING or (has_majority and not find_lost_peers(snapshot)):
             self._ack_timer_reset_at = snapshot.now
             # A node that starts alone is treated as if it had just reconnected.
@@ -301,9 +318,10 @@ class Votequorum:
         self._call("fd_get", ctypes.byref(self._fd))
 
     def wait_for_membership(self, timeout_seconds: float) -> tuple[int, int]:
-        """Wait for a change or the timeout, then return the ring number and the member count.
+        """Wait for a membership change, for at most `timeout_seconds`.
 
-        Both values are 0 until Corosync has reported a membership.
+        Return the current membership's sequence number (the ring number) and its member count. Both
+        values are 0 until Corosync has reported a membership.
         """
         readable, _, _ = select.select([self._fd.value], [], [], timeout_seconds)
         if readable:
@@ -311,9 +329,10 @@ class Votequorum:
         return self._ring.seq, self._member_count
 
     def poll(self, *, cast_vote: bool) -> None:
-        """Cast or withhold the vote for the last known ring, and register the device if needed.
+        """Tell Corosync whether the device votes, and register the device if needed.
 
-        Corosync ignores the vote if the ring has changed in the meantime.
+        Corosync's API calls this operation a poll. The vote applies to the last known membership
+        (ring). Corosync ignores the vote if the membership has changed since.
         """
         code = self._call("qdevice_poll", self._device_name, int(cast_vote), self._ring)
         is_stable = time.monotonic() - self._ring_changed_at > _REGISTRATION_DELAY_SECONDS

@@ -45,7 +45,7 @@ from eip_agent.system import ToolRunner
 
 logger = Logger(__name__)
 
-# The interval between runs of the actions while a cleanup is pending or the node reports rapidly.
+# The interval between runs of `_run_actions` during fast reporting or while a cleanup is pending.
 _FAST_ACTION_INTERVAL_SECONDS = 1.0
 # The interval in the steady state. It is longer to save CPU time.
 _STEADY_ACTION_INTERVAL_SECONDS = 3.0
@@ -53,7 +53,7 @@ _STEADY_ACTION_INTERVAL_SECONDS = 3.0
 
 @dataclass(frozen=True)
 class PacemakerEnvironment:
-    """The interfaces to Pacemaker and Corosync, which the simulation replaces with fakes.
+    """The interfaces to Pacemaker and Corosync. Simulation tests replace them with fakes.
 
     Attributes:
         crm_mon: Polls Pacemaker.
@@ -83,7 +83,11 @@ def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
 
 
 def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
-    """Return a link reader, which uses libcfg if possible, unless a command is configured."""
+    """Return a reader for Corosync's link state.
+
+    The reader uses Corosync's libcfg by default. It runs a command instead if the
+    `corosync_cfgtool` setting specifies one, or if the library is unavailable.
+    """
     if not settings.corosync_cfgtool:
         try:
             return LibraryLinks()
@@ -93,13 +97,16 @@ def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
 
 
 class PacemakerSource:
-    """Implements `RoleSource` with the components of this package.
+    """Tells the daemon which resources Pacemaker runs here, and makes changes in Pacemaker.
+
+    This class implements the `RoleSource` interface.
 
     Args:
         store: The state that the daemon's threads share.
         settings: The agent's configuration.
         environment: The interfaces to Pacemaker and Corosync.
-        reporter: Sends reports to the arbiter. The quorum device needs its report numbers.
+        reporter: Sends numbered reports to the arbiter. The quorum device uses the numbers to check
+            which reports have arrived.
         clock: The time according to AWS, which determines when a failover request expires.
     """
 
@@ -164,19 +171,19 @@ class PacemakerSource:
         ]
 
     def on_failure(self, resource: str) -> None:
-        """Schedule a cleanup for a resource that failed because it did not get its floating IP.
+        """Schedule a cleanup for a resource that failed because this node lacks its floating IP.
 
-        Pacemaker bans the resource from this node until the cleanup. While a resource is in
-        `pending_cleanups`, this node's reports keep requesting the IP, and the arbiter's reply
-        shows when a retry can succeed. The store is updated here so that no report omits the
-        request.
+        Pacemaker bans the resource from this node until the cleanup. While the resource is in
+        `pending_cleanups`, this node keeps requesting the IP in its reports, and the arbiter's
+        reply shows when a retry can succeed. This method updates `pending_cleanups` immediately, so
+        that the next report already includes the request.
         """
         with self._store.changed:
             self._cleanup.record_failure(resource, self._system.monotonic())
             self._store.update(pending_cleanups=frozenset(self._cleanup.resources))
 
     def list_pending_cleanups(self) -> list[str]:
-        """Return the resources that have a failure left to clean up."""
+        """Return the resources whose failure, recorded by `on_failure`, is not cleared yet."""
         return self._cleanup.resources
 
     def list_failing_checks(self) -> list[str]:
@@ -200,8 +207,8 @@ class PacemakerSource:
 
         The import is lazy to save memory on nodes that do not use the device.
         """
-        # The device stores a ballot (its part of each report) when it is created, and resets the
-        # ballot to None when its thread ends.
+        # `ballot` holds the device's request for the arbiter's vote. It is set from the creation of
+        # the device until its thread ends, so it also shows whether the device is running.
         is_running = self._store.peek().quorum_vote.ballot is not None
         if not is_running and self._environment.quorum_device_nodes():
             from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
@@ -210,12 +217,15 @@ class PacemakerSource:
             self._system.start_thread(device.run)
 
     def _run_actions(self) -> float:
-        """Run each action once, and return the number of seconds until the next run."""
+        """Make the changes in Pacemaker that are due. Return the seconds until the next run."""
+        # The quorum device can be added to corosync.conf while the daemon is running.
         self._start_quorum_device()
         snapshot = self._store.snapshot()
         self._cleanup.step(snapshot)
         with self._store.changed:
             pending_cleanups = frozenset(self._cleanup.resources)
+            # Compare with the latest state (`peek`), because `on_failure` may have run in another
+            # thread since the snapshot was taken.
             if pending_cleanups != self._store.peek().pending_cleanups:
                 self._store.update(pending_cleanups=pending_cleanups)
         self._reprobe.step(snapshot)
@@ -223,9 +233,9 @@ class PacemakerSource:
             self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)
         if snapshot.failover_requests:
-            # An operator is waiting for a move, so use the shortest report interval.
+            # An operator is waiting for a move. `claim_seconds` is the shortest report interval.
             return self._settings.claim_seconds
-        # The node reports faster than usual while, for example, another node is missing.
+        # A shortened report interval means that something needs attention, such as a missing peer.
         if pending_cleanups or self._store.report_interval_seconds < self._settings.report_seconds:
             return _FAST_ACTION_INTERVAL_SECONDS
         return _STEADY_ACTION_INTERVAL_SECONDS
