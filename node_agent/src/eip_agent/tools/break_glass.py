@@ -46,7 +46,7 @@ _IP_OR_PREFIX_LIST = f"[0-9a-fA-F.:]{{2,39}}|pl-{_HEX_ID}"
 # Only a single host or a prefix list is valid, so a forged cache cannot name a default route.
 _ROUTE_DESTINATION = rf"[0-9.]{{7,15}}/32|[0-9a-fA-F:]{{2,39}}/128|pl-{_HEX_ID}"
 _ROUTE_TABLE_IDS = rf"rtb-{_HEX_ID}(,rtb-{_HEX_ID}){{0,199}}"
-# See `build_move_command` for the two formats.
+# An Elastic IP's allocation ID, or an overlay IP's routes: `rtb-1,rtb-2:10.99.0.10/32=name`.
 _ALLOCATION_ID = rf"eipalloc-{_HEX_ID}|{_ROUTE_TABLE_IDS}:({_ROUTE_DESTINATION})=[\w.-]+"
 
 
@@ -59,12 +59,14 @@ class FailoverPlan:
     Attributes:
         resource: The name of the Pacemaker resource.
         address: The floating IP, or "" if the cache has none for the resource.
-        message: Where the IP is or was last seen. For a plan without commands, also the reason.
+        message: Where the IP is or was last seen. If the plan has no commands, the message also
+            explains why.
         details: Facts that the operator should consider before running the commands.
         pacemaker_command: Makes Pacemaker start the resource on this node.
-        ec2_command: Moves the IP in EC2 while that start is waiting.
-        confirm_command: Confirms to the agent that the routes of an overlay IP have changed.
-        clear_command: Removes the constraint with which `pacemaker_command` bans the other node.
+        ec2_command: Moves the IP in EC2 while the resource's start action waits for the IP.
+        confirm_command: Notifies the eip-agent daemon that an overlay IP's routes have changed.
+        clear_command: Allows the resource on the other node again, after `pacemaker_command` has
+            banned it there.
     """
 
     resource: str
@@ -78,7 +80,10 @@ class FailoverPlan:
 
 
 def run_break_glass(settings: Settings, *, as_json: bool) -> int:
-    """Print a plan for each resource. Return exit status 0, or 69 if the cache is unusable."""
+    """Print the manual failover steps for each floating IP.
+
+    Return exit status 0, or 69 if the agent's cache of the arbiter's state is unusable.
+    """
     cache_path = get_cache_path(settings.state_dir)
     cache = read_cached_status(cache_path, settings.cluster_id)
     try:
@@ -120,7 +125,8 @@ def confirm_routes_moved(settings: Settings) -> int:
     cannot detect a route change, so the resource's start action waits for this confirmation.
 
     Returns:
-        Exit status 0, or 69 if the agent is unavailable or no start is waiting.
+        Exit status 0 on success. The status is 69 if the agent is unavailable, or if no start
+        action is waiting for the confirmation.
     """
     try:
         with query_agent("moved", settings.socket) as response:
@@ -145,7 +151,8 @@ def confirm_routes_moved(settings: Settings) -> int:
 def _is_well_formed(cache: CachedStatus) -> bool:
     """Return True if every cached value that may be printed has the expected format.
 
-    Shell quoting is not enough, because the AWS CLI reads a file for a `file://` argument.
+    An unprivileged user writes the cache, and the operator runs the printed commands as root. Shell
+    quoting is not enough, because the AWS CLI reads a file for a `file://` argument.
     """
     this_node = cache.status.node(cache.instance_id)
     addresses = cache.status.addresses.values()
@@ -170,7 +177,8 @@ def _is_well_formed(cache: CachedStatus) -> bool:
 def _is_from_other_instance(cache: CachedStatus, interfaces: Collection[Interface] | None) -> bool:
     """Return True if the network interface in the cache is not attached to this instance.
 
-    `interfaces` is None if instance metadata is unavailable. The check is then skipped.
+    Return False if the check is impossible: the cache names no interface, or instance metadata is
+    unavailable (`interfaces` is None).
     """
     cached_id = cache.status.node(cache.instance_id).interface_id
     if interfaces is None or not cached_id:
@@ -197,7 +205,10 @@ def _read_cluster_view(settings: Settings, cache: CachedStatus) -> ClusterView:
 
 
 def _read_links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
-    """Return whether Corosync can reach each node, by node ID, or {} if that is unknown."""
+    """Return a mapping from each Corosync node ID to whether that node is reachable.
+
+    The mapping is empty if Corosync's link status is unavailable.
+    """
     command = shlex.split(settings.corosync_cfgtool or "corosync-cfgtool")
     try:
         return CommandLinks(command).read(view.membership.node_ids.values()) or {}
@@ -262,11 +273,13 @@ def plan_failover(
 def _describe_cluster(
     cache: CachedStatus, view: ClusterView, links: Mapping[int, bool], resource: str
 ) -> str:
-    """Describe what would block a start on this node, and whether another node may be serving.
+    """Return the notes that the operator should read before a manual failover.
 
-    `links` says whether Corosync can reach each node, by Corosync node ID.
+    The notes explain what would block a start on this node, and whether another node may still be
+    serving. `links` maps each Corosync node ID to whether that node is reachable.
     """
     address = cache.status.addresses[resource]
+    # A node cannot detect route changes, so only the operator knows whether an overlay IP moved.
     if _is_overlay_ip(address) and view.resources.roles.get(resource) == "started":
         return f"{resource} runs on this node. If you changed the routes, there is nothing to do."
 
@@ -283,14 +296,18 @@ def _describe_cluster(
     elif address.holder not in (None, cache.instance_id):
         # According to the cache, another instance had the IP.
         name = _get_active_node_name(cache, address)
-        # Corosync never assigns the ID 0, so `is_reachable` is None for an unknown node.
+        # An unknown node gets the ID 0, which Corosync never assigns, so `links.get` returns None.
         node_id = view.membership.node_ids.get(name, 0)
         notes.append(_describe_last_active_node(name, is_reachable=links.get(node_id)))
     return " ".join(notes)
 
 
 def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
-    """Describe the node that last had the IP, when Pacemaker does not show the resource there."""
+    """Return a note on whether Corosync can reach the node that last had the floating IP.
+
+    The caller has checked that Pacemaker does not show the resource on that node. `is_reachable` is
+    None if Corosync has no link status for the node.
+    """
     if is_reachable is None:
         return f"Corosync does not report whether {name} is reachable."
     if is_reachable:
@@ -301,8 +318,8 @@ def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
 def _build_pacemaker_commands(view: ClusterView, resource: str) -> tuple[str, str]:
     """Return a command that starts the resource on this node, and one that cleans up afterward.
 
-    The second command removes the ban that the first one puts on another node. A command is "" if
-    it is not needed.
+    If another node runs the resource, the first command bans the resource from that node, and the
+    second command removes the ban. A command is "" if it is not needed.
     """
     if view.resources.roles.get(resource) in ("starting", "started"):
         return "", ""
@@ -367,7 +384,10 @@ def _find_running_peer(view: ClusterView, resource: str) -> str:
 
 
 def _get_active_node_name(cache: CachedStatus, address: AddressStatus) -> str:
-    """Return the name, or else the instance ID, of the node that had the IP, or "" if none did."""
+    """Return the name of the node that had the floating IP, according to the cache.
+
+    Return the instance ID if the name is unknown, or "" if no node had the IP.
+    """
     return cache.status.node(address.holder).name or address.holder or ""
 
 

@@ -58,7 +58,7 @@ class AgentUnavailableError(Exception):
     """The agent did not return a usable response.
 
     Attributes:
-        refused: The current user does not have permission to query the agent.
+        refused: True if the cause is that the current user may not query the agent.
     """
 
     def __init__(self, message: str, *, refused: bool = False) -> None:
@@ -86,8 +86,8 @@ def run_status(socket_path: str, *, as_json: bool) -> int:
 def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
     """Send a request such as "status" to the agent, and yield its response.
 
-    Read the response inside the `with` block. There, a missing key or a value of the wrong type
-    becomes an `AgentUnavailableError` instead of a traceback.
+    Read the response inside the `with` block. If that block fails on a missing key or on a value of
+    the wrong type, this context manager converts the exception to `AgentUnavailableError`.
 
     Raises:
         AgentUnavailableError: The agent did not respond, returned an error, or returned a
@@ -131,9 +131,9 @@ def _send_request(operation: str, socket_path: str) -> bytes:
 
 
 def is_outdated(response: Mapping[str, Any]) -> bool:
-    """Return True if the agent uses another status format and must be restarted.
+    """Return True if the running agent's status format differs from the one this tool expects.
 
-    This happens when the agent's files were upgraded but the old process is still running.
+    This happens after an upgrade, until the agent is restarted.
     """
     return response.get("schema_version") != STATUS_SCHEMA_VERSION
 
@@ -201,7 +201,10 @@ def _format_report_number(report: Mapping[str, Any]) -> str:
 
 
 def _format_arbiter_state(response: Mapping[str, Any]) -> list[str]:
-    """Return lines with the age of the arbiter's state and the active node of each floating IP."""
+    """Return lines that show which node has each floating IP, according to the arbiter.
+
+    The first line shows how long ago the agent read the arbiter's state.
+    """
     age_seconds = response["status_age_seconds"]
     lines = ["state not read yet" if age_seconds is None else f"state read {age_seconds} s ago"]
     for resource, address in response["addresses"].items():
@@ -237,8 +240,9 @@ def _find_arbiter_problems(response: Mapping[str, Any]) -> Iterator[str]:
             f"this instance is not registered with the arbiter{duration}, so its reports are "
             "ignored. Check the instance's eip-arbiter:cluster tag."
         )
-    # The agent can send reports via EventBridge or via the arbiter's Lambda function URL. An error
-    # for "publishing" means that neither works, so without that error the function URL works.
+    # The agent can send reports via EventBridge or via the arbiter's Lambda function URL. A
+    # "publishing" error means that both fail. An "eventbridge" error alone therefore means that the
+    # function URL still works.
     if has_error(response, "eventbridge") and not has_error(response, "publishing"):
         error = response["transports"]["eventbridge"]
         yield f"cannot send reports to EventBridge: {error}; using the function URL instead"
@@ -265,7 +269,7 @@ def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
-    """Yield failed resources, then resources that Pacemaker's scheduler would not fail over."""
+    """Yield a message for each failed resource, then for each resource that could not fail over."""
     resources = response["report"]["resources"]
     for name, resource in resources.items():
         if resource["state"] == "failed":
@@ -273,8 +277,9 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name} has failed on this node{duration}"
     for name, resource in resources.items():
         reason = resource.get("reason", "")
-        # The scheduler predicts whether this node could run the resource (`could_run`) and which
-        # node would take over (`next_node`, "" for no node). None means there is no prediction.
+        # Both keys are predictions by Pacemaker's scheduler, and are None without a prediction.
+        # `could_run` is whether this node could run the resource. `next_node` is the node that
+        # would take over, or "" if no node would.
         if resource.get("could_run") is False:
             yield f"Pacemaker would not run {name} on this node in a failover: {reason}"
         elif resource.get("next_node") == "":
@@ -285,26 +290,29 @@ def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
     """Yield problems with this EC2 instance and with the agent itself."""
     for resource, problem in response.get("interface_problems", {}).items():
         yield f"the floating IP of {resource} cannot move to this node: the instance {problem}"
-    # "endangered_ip" is this node's own Elastic IP, if a failover to this node would disassociate
-    # it. The other three keys are agent operations that can fail.
+    # "endangered_ip" is set if this node has an Elastic IP of its own that a failover to this node
+    # would disassociate. The other three keys hold errors from the agent's recurring operations.
     yield from describe_problems(
         response, "endangered_ip", "metadata", "credentials", "cache_writes"
     )
-    # Skip any text that `_find_cluster_problems` has already listed from the report.
+    # `_find_cluster_problems` lists the failing health checks that are in the node's report. List
+    # only the remaining failing checks here.
     reported_checks = set(response["report"]["health"]["failing"])
     for check in sorted(set(response["failing_checks"]) - reported_checks):
         yield f"health check is failing: {check}"
-    # Pacemaker records a start that the agent refused as a failure, until the agent cleans it up.
+    # If the eip-agent daemon refuses a resource start, Pacemaker records a failed start. The daemon
+    # cleans up that failure later.
     for resource in response["refused_starts"]:
         yield f"a start of {resource} was refused; the agent will clean up the failure"
     if has_error(response, "function_url"):
         yield f"cannot send reports to the function URL: {response['transports']['function_url']}"
-    # This key is set if the arbiter had a higher report number for this node than the agent sent.
+    # This key is set if the arbiter had a report from this node with a higher number than any that
+    # the running agent had sent.
     yield from describe_problems(response, "conflicting_report")
 
 
 def describe_problems(response: Mapping[str, Any], *keys: str) -> list[str]:
-    """Return a message for each of these response keys that indicates a problem.
+    """Look up `keys` in the agent's status response, and return a message for each problem found.
 
     Each key must be in `_FAILURE_MESSAGES` or `_CONDITION_MESSAGES`. `eip-agent doctor` also calls
     this function, so that both tools print the same message for a problem.
@@ -332,7 +340,10 @@ def _format_duration_suffix(response: Mapping[str, Any], condition: str) -> str:
 
 
 def format_duration(seconds: int) -> str:
-    """Format a duration in the largest unit that gives at least 3, such as "179 s" or "3 min"."""
+    """Format a duration in whole seconds, minutes, hours or days.
+
+    A larger unit is used only from a value of 3, so "179 s" is followed by "3 min".
+    """
     for unit_seconds, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
         if seconds >= 3 * unit_seconds:
             return f"{seconds // unit_seconds} {unit}"

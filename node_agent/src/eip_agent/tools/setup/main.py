@@ -1,8 +1,11 @@
 """Run `eip-agent setup`: inspect the cluster, show the planned commands, confirm, and run them.
 
-`Setup` adds the arbiter's resources to Pacemaker or, with `--leave`, removes them. It changes
-resources in maintenance mode, and ends that mode only after Pacemaker's scheduler confirms that no
-resource would be stopped. `QuorumDeviceSetup` enables or disables the quorum device.
+`Setup` adds the Pacemaker resources that move floating IPs through the arbiter. With `--leave`, it
+removes them. It changes resources in maintenance mode, and ends that mode only after Pacemaker's
+scheduler confirms that no resource would be stopped. `QuorumDeviceSetup` enables or disables the
+quorum device.
+
+In this module, "the agent" is the eip-agent daemon. The `plan` module defines the other terms.
 
 Checks raise `CommandError` for conditions that may clear on their own, such as an agent that is
 still starting, and `_retry` waits for those. A `SetupError` ends the run immediately.
@@ -120,7 +123,7 @@ class Setup:
         self._started_at = int(time.time())
 
     def run(self) -> int:
-        """Show the remaining commands, run them if confirmed, and return the exit code.
+        """Print the planned commands, run them if the operator confirms, and return the exit code.
 
         Raises:
             SetupError: The cluster cannot be set up as requested, or a planned command failed.
@@ -134,13 +137,14 @@ class Setup:
         if not plan.commands:
             _print("Nothing to change.")
             return 0
-        # If the plan will enable maintenance mode, first wait for the cluster to be stable.
+        # Before setup enables maintenance mode, wait for pending stops, moves and probes.
         if plan.maintenance_commands and not is_in_maintenance_mode(self._read_cib().root):
             _retry(lambda: self._check_no_disruption(plan.running_resources))
         if not self._confirm(plan):
             _print("Nothing was changed. To run these commands without a prompt, pass --yes.")
             return EXIT_NOT_CONFIRMED
-        # With `--leave`, test each resource agent that will take over from the arbiter.
+        # Only `--leave` has replacements. They use awseip or aws-vpc-move-ip, so check that those
+        # resource agents work on this node.
         for primitive in plan.replacements:
             _check_replacement_agent(primitive.get("type", ""), get_parameters(primitive))
         # Plan again, because the cluster may have changed while the prompt was waiting.
@@ -172,7 +176,8 @@ class Setup:
         if not self._is_leaving:
             self._check_agents_ready(cib, status)
             return planner.plan_join()
-        # The node count is 0 unless corosync.conf has the quorum device.
+        # Look for the quorum device in corosync.conf (the count is 0 without the device) and in the
+        # running Corosync.
         if read_qdevice_node_count() or _is_qdevice_loaded():
             raise SetupError(
                 "Cannot leave while the quorum device is enabled.\n"
@@ -186,7 +191,10 @@ class Setup:
         return Cib(self._settings, self._temp_dir, "cib", root)
 
     def _query_agent_status(self) -> Mapping[str, Any]:
-        """Return the agent's status response, or {} if it is unavailable during `--leave`."""
+        """Return the status response of the eip-agent daemon.
+
+        If the daemon is unavailable, return {} with `--leave`, and otherwise raise `CommandError`.
+        """
         try:
             with query_agent("status", self._settings.socket) as response:
                 return response
@@ -196,14 +204,16 @@ class Setup:
             raise CommandError(f"{error}.\nRun: systemctl enable --now eip-agent") from error
 
     def _check_agents_ready(self, cib: Cib, status: Mapping[str, Any]) -> None:
-        """Raise `CommandError` unless the arbiter knows every floating IP and every node's agent.
+        """Check that the arbiter knows every floating IP and receives reports from every node.
 
-        Pacemaker bans a resource from a node that lacks its resource agent, and a resource needs
-        the arbiter in order to start.
+        A node that does not report may lack the resource agent, or may be unable to reach the
+        arbiter. In either case, a floating IP's resource could not start on that node.
+
+        `status` is the eip-agent daemon's status response. A failed check raises `CommandError`.
         """
         nodes = list_cluster_nodes(cib.crm_mon)
-        # Only `membership.reporting` is needed: the nodes whose reports reach the arbiter. That set
-        # is the same from the perspective of any node, so the first node is used.
+        # `parse_crm_mon` requires the name of the local node. Any node will do here, because
+        # `membership.reporting` (the nodes whose reports reach the arbiter) does not depend on it.
         view = parse_crm_mon(cib.crm_mon, nodes[0], ())
         addresses = status.get("addresses", {})
         if unknown := [name for name in self._settings.resources if name not in addresses]:
@@ -218,7 +228,7 @@ class Setup:
             )
 
     def _plan_node_cleanup(self, *, is_agent_running: bool) -> list[Command]:
-        """Return commands that disable the agent and remove the state that is left on this node."""
+        """Return the `--leave` commands that disable eip-agent and delete its leftover state."""
         settings = self._settings
         commands = []
         if is_agent_running or _is_agent_enabled():
@@ -233,10 +243,13 @@ class Setup:
         return commands
 
     def _check_no_disruption(self, running_resources: list[str]) -> None:
-        """Check with the scheduler that Pacemaker would disrupt nothing outside maintenance mode.
+        """Check that Pacemaker has no disruptive action pending.
+
+        Maintenance mode suppresses such actions. The check therefore runs Pacemaker's scheduler on
+        a copy of the CIB in which maintenance mode is off.
 
         Args:
-            running_resources: Resources that should already be running, and so need no start.
+            running_resources: The resources that setup expects to be running already.
 
         Raises:
             CommandError: Pacemaker would stop, demote or migrate any resource, would start one of
@@ -274,11 +287,15 @@ class Setup:
         return sys.stdin.readline().strip().lower() in ("y", "yes")
 
     def _apply(self, plan: Plan, lock_fd: int) -> None:
-        """Run the plan's commands, and check with the scheduler before maintenance mode ends."""
+        """Run the plan's commands in order.
+
+        Before maintenance mode ends, wait until ending it would disrupt no resource.
+        """
         try:
             for number, command in enumerate(plan.commands, 1):
                 _print(f"{number}/{len(plan.commands)} {shlex.join(command)[:100]}")
-                # The command inherits the lock, because it keeps running if setup is killed.
+                # A command keeps running if setup is killed. The command inherits the lock so that
+                # a second setup cannot start in the meantime.
                 result = run_command(command, _STEP_TIMEOUT_SECONDS, pass_fds=[lock_fd])
                 self._handle_result(command, result)
                 if number == len(plan.maintenance_commands):
@@ -287,6 +304,7 @@ class Setup:
                     running = plan.running_resources
                     _retry(partial(self._check_no_disruption, running), _STEP_TIMEOUT_SECONDS)
         except (SetupError, CommandError) as error:
+            # Warn if setup leaves maintenance mode on. `--quorum-device` never enables that mode.
             if self._arguments.quorum_device or not is_in_maintenance_mode(self._read_cib().root):
                 raise
             rollback = "" if self._is_leaving else "\nTo roll back, run: eip-agent setup --leave"
@@ -296,13 +314,14 @@ class Setup:
             ) from error
 
     def _handle_result(self, _command: Command, result: CommandResult) -> None:
-        """Raise `SetupError` if a planned command failed."""
+        """Raise `SetupError` if a planned command failed. Only the subclass uses `_command`."""
         if result.status != 0:
             raise SetupError(result.describe_error(result.combined_output))
 
     def _print_next_steps(self, plan: Plan) -> None:
         """Print the commands that the operator must still run on other machines."""
         if nodes := ", ".join(plan.remaining_nodes):
+            # `--leave` disables this node's agent only after no resource needs the arbiter.
             repeat = ", then again on this node" if self._is_leaving else ""
             _print(f"Other floating IPs are active on {nodes}.\nRun this command there{repeat}.")
         elif self._is_leaving:
@@ -354,7 +373,10 @@ _UNSUPPORTED_CONFIGURATIONS = {
         "Remove the option from corosync.conf on both nodes, then restart the cluster."
     ),
 }
-"""Error messages, by a pattern to find in corosync.conf or in `corosync-quorumtool -s`."""
+"""Maps the pattern of each unsupported setting to its error message.
+
+Setup searches corosync.conf and the output of `corosync-quorumtool -s` for these patterns.
+"""
 
 _FENCING_ADVICE = """\
 Clusters with fencing usually use --quorum-device stop. Only the partition that has the quorum
@@ -375,13 +397,17 @@ class QuorumDeviceSetup(Setup):
     The quorum device gives the arbiter a tie-breaking vote in a two-node Corosync cluster. The
     option's value is "off", or the `no-quorum-policy` to use while the device is enabled.
 
-    An agent starts to cast the quorum device's vote when its node's corosync.conf has the device.
-    Setup reloads Corosync only after both agents cast the vote. Until then, Corosync keeps its
-    previous configuration, so a delay between the two runs that enable the device is harmless.
+    The eip-agent daemon on each node passes the arbiter's vote to Corosync. The daemon starts to do
+    so when the local corosync.conf has the device. Setup reloads Corosync only after both daemons
+    cast the vote. Until then, Corosync keeps its previous configuration, so it is safe to enable
+    the device on one node long before the other.
     """
 
     def _create_plan(self) -> Plan:
-        """Return the plan that enables or disables the device. It needs no maintenance mode."""
+        """Return the plan that enables or disables the quorum device.
+
+        Neither change needs maintenance mode.
+        """
         cib = self._read_cib()
         quorum_status = _read_quorum_status()
         old_conf = Path(COROSYNC_CONF).read_text("latin-1")  # Latin-1 can decode any byte.
@@ -410,6 +436,7 @@ class QuorumDeviceSetup(Setup):
 
         options = get_cluster_options(cib.status)
         cib_commands = []
+        # Add the constraint that stops all resources on a node that loses the device's vote.
         if cib.root.find(_OUTVOTED_RULE_XPATH) is None:
             constraint = _build_outvoted_constraint(options["no-quorum-policy"])
             cib_commands.append([*_EDIT_CONSTRAINTS, "--create", "-X", constraint])
@@ -422,8 +449,9 @@ class QuorumDeviceSetup(Setup):
 
         unit_draft = Path(self._temp_dir, "unit")
         unit_draft.write_text(PLACEHOLDER_UNIT)
-        # Once corosync.conf has a device, pcs needs the placeholder systemd unit to start the
-        # cluster. The other node may lack that unit, so corosync.conf is not copied there.
+        # Once corosync.conf has a device, pcs needs a corosync-qdevice.service to start the
+        # cluster, so install a placeholder that does nothing. The other node may still lack that
+        # unit, so this plan does not copy corosync.conf there.
         commands = [["install", "-m", "644", str(unit_draft), QDEVICE_UNIT_PATH]]
         commands += self._plan_conf_update(old_conf, new_conf) + _RELOAD_COMMANDS + cib_commands
         preamble = _format_diff(old_conf, new_conf)
@@ -442,7 +470,8 @@ class QuorumDeviceSetup(Setup):
         rule = cib.root.find(_OUTVOTED_RULE_XPATH)
         if rule is not None:
             current_policy = get_cluster_options(cib.status)["no-quorum-policy"]
-            # When setup enabled the device, it saved the policy in the rule's ID: "...-was-POLICY".
+            # Enabling the device created this rule, and saved the previous no-quorum-policy in the
+            # rule's ID: "...-was-POLICY".
             original_policy = rule.get("id", "").partition("-was-")[2]
             if original_policy and original_policy != current_policy:
                 commands.append([*_SET_NO_QUORUM_POLICY, original_policy])
@@ -474,9 +503,10 @@ class QuorumDeviceSetup(Setup):
         ]
 
     def _handle_result(self, command: Command, result: CommandResult) -> None:
-        """Raise `SetupError` if a planned command failed, with two exceptions.
+        """Check the result of a planned command, and wait for both nodes before Corosync reloads.
 
-        A failure to copy corosync.conf to the other node is only printed. The result of
+        A failed command normally raises `SetupError`. A failure to copy corosync.conf is only
+        printed, because the operator also runs setup on the other node. The result of
         `systemctl daemon-reload` is ignored.
         """
         if command == build_shell_command(self._shell, "sync_corosync_conf"):
@@ -496,10 +526,12 @@ class QuorumDeviceSetup(Setup):
 
 
 def _replace_quorum_options(conf: str, lines: list[str]) -> str:
-    """Return the text of corosync.conf with `lines` instead of `_REPLACED_QUORUM_OPTIONS`.
+    """Return the text of corosync.conf with new options in its `quorum` section.
 
-    The lines are inserted after the `provider:` line, with its indentation. `config_version` is not
-    incremented, because the other node could not rejoin while it has a lower version.
+    Any device section is removed, as are the options that conflict with a quorum device. `lines`
+    are then inserted below the `provider:` line, at the same indentation.
+
+    `config_version` stays unchanged, because a node with a lower version could not rejoin.
     """
 
     def append_lines(provider: re.Match[str]) -> str:
@@ -510,10 +542,10 @@ def _replace_quorum_options(conf: str, lines: list[str]) -> str:
 
 
 def _build_outvoted_constraint(original_policy: str) -> str:
-    """Return the XML constraint that bans all resources from an outvoted node.
+    """Return the XML constraint that bans all resources from a node that lost the tie-break.
 
-    A node is outvoted when its partition has lost the quorum device's vote. Its agent then sets the
-    node attribute that this constraint tests.
+    A node is "outvoted" when its partition has lost the quorum device's vote. The eip-agent daemon
+    on that node then sets the node attribute that this constraint tests.
 
     The ID of the rule stores the original `no-quorum-policy`, which `--quorum-device off` restores.
     """
@@ -555,6 +587,7 @@ def _check_both_nodes_vote() -> None:
 
 def _read_quorum_status() -> str:
     """Return the output of `corosync-quorumtool -s`; raise `CommandError` if a node is missing."""
+    # The tool also uses its exit status to report quorum, so nonzero need not mean an error.
     output = check_command("corosync-quorumtool", "-s", success_statuses=(0, 1, 2)).output
     if len(parse_member_ids(output)) < TWO_NODES:
         raise CommandError(
@@ -571,7 +604,7 @@ def _is_qdevice_loaded() -> bool:
 
 
 def _has_placeholder_unit() -> bool:
-    """Return True if corosync-qdevice.service is the unit that setup installed."""
+    """Return True if corosync-qdevice.service is the no-op unit that setup installs for pcs."""
     path = Path(QDEVICE_UNIT_PATH)
     return path.is_file() and path.read_text("latin-1") == PLACEHOLDER_UNIT
 
@@ -580,10 +613,10 @@ def _has_placeholder_unit() -> bool:
 
 
 def _retry(function: Callable[[], _T], timeout_seconds: float = _CHECK_TIMEOUT_SECONDS) -> _T:
-    """Call `function` every second until it raises no `CommandError`, and return its result.
+    """Call `function` until it succeeds, and return its result.
 
-    After a few seconds, the reason for the wait is printed once. After the timeout, the last error
-    is raised.
+    A `CommandError` causes another attempt one second later. After a few seconds, the reason for
+    the wait is printed once. After the timeout, the last error is raised.
     """
     started_at = time.monotonic()
     has_printed = False
@@ -609,10 +642,11 @@ def _acquire_lock(lock_fd: int) -> None:
 
 
 def _check_replacement_agent(agent: str, parameters: Mapping[str, str]) -> None:
-    """Probe with `awseip` or `aws-vpc-move-ip`, and raise `SetupError` unless it finds the IP.
+    """Check that the resource agent that `--leave` switches to can find the floating IP.
 
-    The node may have lost its EC2 permissions since it last used that resource agent. The resource
-    agent would then report to Pacemaker that the resource is stopped.
+    `agent` is "awseip" or "aws-vpc-move-ip". Both need EC2 permissions, which the node may have
+    lost while it used the arbiter. Pacemaker would then consider the resource stopped. This
+    function runs the same probe as Pacemaker, and raises `SetupError` if the probe fails.
     """
     environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
     environment.update(
@@ -641,6 +675,6 @@ def _find_default_nic() -> str:
 
 
 def _print(text: str, end: str = "\n") -> None:
-    """Write text to standard output immediately, with unprintable characters made harmless."""
+    """Write text to standard output immediately. Unprintable characters become question marks."""
     sys.stdout.write("\n".join(map(sanitize, text.split("\n"))) + end)
     sys.stdout.flush()

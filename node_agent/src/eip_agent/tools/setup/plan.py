@@ -5,8 +5,8 @@ interrupted setup continues when the operator runs it again.
 
 Resources are changed in maintenance mode, so that Pacemaker neither stops nor moves them. A node
 attribute, the `SetupMarker`, distinguishes this maintenance mode from one that an operator enabled.
-Each node sets up only the floating IPs that it has, because starting a resource on another node
-would move the IP there.
+Each node sets up only the floating IPs that it currently has. Setup starts resources on the local
+node, so setting up another node's IP would move that IP.
 
 `Planner` decides which resources this node changes, and in which order. `CommandBuilder` builds
 the commands for those resources. Both use these terms:
@@ -47,7 +47,7 @@ _STOCK_AGENTS = (_AWSEIP, _AWS_VPC_MOVE_IP)
 _ARBITER_AGENT = "ocf:eip-arbiter:eip"
 
 _NO_SERVICE = "none"
-"""The value of `--with` that colocates the floating IPs with no service."""
+"""The value of `--with` for floating IPs that are not colocated with any service."""
 _NO_AGENT = "nothing"
 """The value of `--leave` that deletes the arbiter resources without replacing them."""
 _DEFAULT_GROUP = "service"
@@ -55,9 +55,9 @@ _DEFAULT_GROUP = "service"
 
 _MARKER_ATTRIBUTE = "eip-agent-setup"
 _MARKER_LEAVE = "-"
-"""The `SetupMarker.service` of a run with `--leave`."""
+"""The value that `--leave` stores in `SetupMarker.service` instead of a resource ID."""
 _MARKER_MAX_AGE_SECONDS = 3600
-"""The age after which an interrupted setup continues only if the operator confirms at a prompt."""
+"""The age limit for resuming an interrupted setup with `--yes`. An older setup needs a prompt."""
 
 _ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
 """The meta attribute in which an arbiter resource stores the definition that it replaced.
@@ -86,11 +86,13 @@ class Plan:
         maintenance_commands: Commands that enable maintenance mode and change the resources.
         final_commands: Commands that run afterward. If there are maintenance commands, the
             scheduler must first confirm that ending maintenance mode disrupts no resource.
-        running_resources: IP resources that Pacemaker must find running, and so must not start.
-        replacements: Stock agent definitions that replace running arbiter resources. Each agent
-            must find its floating IP on this node before any command runs.
+        running_resources: The floating IP resources that must already be running when maintenance
+            mode ends.
+        replacements: Only for `--leave`: the `awseip` or `aws-vpc-move-ip` definitions that will
+            replace running resources. Setup probes with each definition before any command runs.
         preamble: Text to print before the commands.
-        remaining_nodes: Other nodes that have floating IPs for which setup must still run.
+        remaining_nodes: The other nodes on which the operator must still run setup, because they
+            have some of the floating IPs.
     """
 
     maintenance_commands: list[Command] = field(default_factory=list)
@@ -107,13 +109,16 @@ class Plan:
 
 
 class SetupMarker(NamedTuple):
-    """A node attribute that records an unfinished setup, as `STARTED_AT SERVICE [RESOURCE...]`.
+    """A node attribute that records an unfinished setup, so that a later run can resume it.
+
+    The attribute's value has the format `STARTED_AT SERVICE [RESOURCE...]`.
 
     Attributes:
         node: The node on which the setup started, and which has the attribute.
         started_at: The start time in seconds since the epoch, or 0 if the value is invalid.
-        service: The ID of the service, `_NO_SERVICE` if there is none, `_MARKER_LEAVE` if the
-            unfinished run used `--leave`, or "" if the field is missing.
+        service: The ID of the resource that needs the floating IPs, or `_NO_SERVICE` if there is
+            none. A run with `--leave` stores `_MARKER_LEAVE` instead. "" means that the attribute
+            lacks this field.
         running_resources: The IP resources that must be running when maintenance mode ends.
     """
 
@@ -130,7 +135,8 @@ class Planner:
     Attributes:
         builder: The command builder for all IP resources.
         crm_mon: The parsed XML output of `crm_mon`.
-        agent_status: The agent's status response. It can be empty with `--leave`.
+        agent_status: The eip-agent daemon's status response. It is empty if the daemon is
+            unavailable, which only `--leave` allows.
         local_node: The Pacemaker name of this node.
         now: The time in seconds since the epoch.
         arguments: The parsed command line. The planner reads `service` (the value of `--with`),
@@ -145,7 +151,10 @@ class Planner:
     arguments: argparse.Namespace
 
     def plan_join(self) -> Plan:
-        """Return the plan that makes arbiter resources manage this node's floating IPs.
+        """Return the plan that puts this node's floating IPs under the arbiter's control.
+
+        Each floating IP gets an `ocf:eip-arbiter:eip` resource. If an earlier setup was
+        interrupted, the plan resumes it from the `SetupMarker` that it left in the CIB.
 
         Raises:
             OtherNodeError: Setup must run on another node first.
@@ -162,8 +171,8 @@ class Planner:
         # Find the node of each pending resource. A resumed setup skips this step, because its
         # marker already records the node and the resources.
         nodes = {} if marker else {name: self._find_active_node(name, service) for name in pending}
-        # The selection is empty only when resuming a setup that started with no resource running.
-        # In that case, set up all IP resources.
+        # The selection is empty only if a resumed setup's marker lists no running resources. In
+        # that case, set up all IP resources.
         selected = self._select_resources(marker, nodes) or list(builder.resources)
         # `running` lists the IP resources that must be running before maintenance mode ends.
         if marker:
@@ -173,7 +182,8 @@ class Planner:
         else:
             running = []  # Pacemaker starts the resources itself after maintenance mode ends.
 
-        # Start the resources outside of Pacemaker, so that its probes find them running.
+        # Start the resources outside of Pacemaker, so that its probes find them running. Include
+        # the "local" IPaddr2 resources, which add overlay IPs to the network interface.
         to_start = running + [_get_local_id(n) for n in running if builder.needs_local_resource(n)]
         # `dataclasses.replace` returns a copy of the builder for only the selected resources.
         changes = list(replace(builder, resources=selected).add_resources(service))
@@ -188,11 +198,11 @@ class Planner:
         )
 
     def plan_leave(self, node_cleanup: list[Command]) -> Plan:
-        """Return the plan that replaces or deletes the arbiter resources on this node.
+        """Return the plan that replaces or deletes this node's `ocf:eip-arbiter:eip` resources.
 
         Args:
-            node_cleanup: Commands that disable the agent. The plan includes them only if no
-                arbiter resource remains on another node.
+            node_cleanup: Commands that disable the eip-agent daemon. The plan omits them while
+                another node still runs an `ocf:eip-arbiter:eip` resource.
 
         Raises:
             OtherNodeError: Setup must run on another node first.
@@ -215,14 +225,14 @@ class Planner:
 
         # The resource agent to switch to. With "", each resource gets its original agent back.
         target_agent = self.arguments.leave or ""
-        # If the unfinished run was adding resources rather than leaving, this run rolls it back.
+        # Running `--leave` after an interrupted `eip-agent setup` rolls that setup back.
         is_rollback = marker is not None and marker.service != _MARKER_LEAVE
         if not target_agent and is_rollback and all(map(builder.is_new, selected)):
             # Setup created these resources, so there is no original agent to restore. Delete them.
             target_agent = _NO_AGENT
 
-        # Also refresh deleted resources that still have an operation history. Otherwise,
-        # Pacemaker would stop them as orphans.
+        # An interrupted run may have deleted a resource but left its operation history. Refresh
+        # such a resource too, or Pacemaker would stop it as an orphan.
         with_history = {get_base_name(entry) for entry in builder.cib.iter("lrm_resource")}
         affected = [*selected, *map(_get_local_id, selected)]
         to_probe = [name for name in affected if name in with_history or builder.exists(name)]
@@ -241,7 +251,11 @@ class Planner:
         )
 
     def _find_marker_to_resume(self) -> SetupMarker | None:
-        """Return the marker of an unfinished setup if the cluster is still in maintenance mode."""
+        """Return the marker that an interrupted setup left, or None if there is nothing to resume.
+
+        A marker is ignored once maintenance mode has ended. With `--yes`, an old marker raises
+        `SetupError`, because an operator may have enabled maintenance mode since then.
+        """
         markers = self._read_markers()
         if not markers or not is_in_maintenance_mode(self.builder.cib):
             return None
@@ -255,7 +269,11 @@ class Planner:
         return marker
 
     def _choose_service(self, marker: SetupMarker | None) -> str:
-        """Return the service from `--with`, from the unfinished setup, or else from the CIB."""
+        """Return the ID of the resource that needs the floating IPs, or `_NO_SERVICE`.
+
+        `--with` takes precedence, followed by the choice of an interrupted setup (`marker`).
+        Otherwise, the service is detected from the CIB.
+        """
         if self.arguments.service:
             return str(self.arguments.service)
         # A marker names no service if it is incomplete or was written by `--leave`.
@@ -266,7 +284,11 @@ class Planner:
         return self.builder.detect_service()
 
     def _needs_setup(self, name: str, service: str) -> bool:
-        """Return True if an IP resource must be created, converted or placed with the service."""
+        """Return True if setup must still change a floating IP's resource.
+
+        The resource may be missing, may still use `awseip` or `aws-vpc-move-ip`, or may lack the
+        group or constraint that keeps it with `service`.
+        """
         resource_type = self.builder.get_type(name)
         if resource_type == _ARBITER_AGENT:
             # `dataclasses.replace` returns a copy of the builder for only this resource.
@@ -278,9 +300,9 @@ class Planner:
     def _find_active_node(self, name: str, service: str) -> str:
         """Return the node on which an IP resource can be set up without moving anything.
 
-        An existing resource must be set up where it runs, and a new resource where the service
-        runs. If neither rule applies, the result is the node that has the floating IP. If no node
-        has the IP, the result is this node.
+        An existing resource must be set up on the node that runs it. A resource that setup creates
+        must be set up on the node that runs `service`. If neither rule applies, the result is the
+        node that has the floating IP. If no node has the IP, the result is this node.
 
         Raises:
             SetupError: The resource or the service is stopped, or they run on several nodes.
@@ -318,8 +340,9 @@ class Planner:
             nodes: The active node of each resource that needs a change.
 
         Raises:
-            OtherNodeError: The setup to resume was started on another node. Or there is no setup
-                to resume, and all resources that need a change are on other nodes.
+            OtherNodeError: The operator must run setup on another node first. An interrupted setup
+                must resume on the node where it started. A new setup must start on a node that has
+                at least one of the resources to change.
         """
         selected = {name for name, node in nodes.items() if node == self.local_node}
         if marker:
@@ -334,7 +357,10 @@ class Planner:
         return [name for name in self.builder.resources if name in selected]
 
     def _is_ip_in_use(self, name: str) -> bool:
-        """Return True if a node has the floating IP, or if the resource existed before setup."""
+        """Return True if clients may already be using a resource's floating IP.
+
+        Setup assumes so if a node has the IP, or if the resource existed before setup first ran.
+        """
         return bool(self.builder.addresses[name]["active_node"]) or not self.builder.is_new(name)
 
     def _wrap_in_maintenance_mode(
@@ -348,9 +374,10 @@ class Planner:
         """Return a plan that makes the changes in maintenance mode.
 
         Args:
-            marker: The marker of the setup that is being resumed, if any.
-            service: The service to record in a new marker.
-            running: The IP resources that Pacemaker must find running.
+            marker: The record of the interrupted setup to resume. If it is None, the plan first
+                writes a new marker and enables maintenance mode.
+            service: The value for `SetupMarker.service` in a new marker.
+            running: The IP resources that must already be running when maintenance mode ends.
             changes: The commands that change the resources.
             to_probe: The resources whose state Pacemaker must detect again after the changes.
 
@@ -381,7 +408,10 @@ class Planner:
         )
 
     def _describe_placement(self, resources: list[str], service: str) -> str:
-        """Return a message about where the new resources will run, or "" if none is new."""
+        """Return a message about where the resources created by setup will run.
+
+        Return "" if all of `resources` existed before setup first ran.
+        """
         names = ", ".join(filter(self.builder.is_new, resources))
         if not names:
             return ""
@@ -393,11 +423,11 @@ class Planner:
         return f"{names} will run on the same node as {service}."
 
     def _delete_markers(self) -> list[Command]:
-        """Return the commands that delete the markers that earlier runs left behind."""
+        """Return the commands that delete the `SetupMarker` node attributes of earlier runs."""
         return [_build_marker_command(marker.node, "--delete") for marker in self._read_markers()]
 
     def _read_markers(self) -> list[SetupMarker]:
-        """Return the markers of all nodes, including markers with missing or invalid fields."""
+        """Return every `SetupMarker` in the CIB, even if it has missing or invalid fields."""
         markers = []
         for node in self.builder.cib.iterfind("configuration/nodes/node"):
             for nvpair in node.iterfind(f"instance_attributes/nvpair[@name='{_MARKER_ATTRIBUTE}']"):
@@ -410,18 +440,23 @@ class Planner:
 
 @dataclass(frozen=True)
 class CommandBuilder:
-    """Builds the commands that a CIB still needs for some IP resources. It never changes the CIB.
+    """Builds the commands that add or remove the Pacemaker resources of floating IPs.
+
+    The builder only reads the CIB, and omits commands whose changes the CIB already has.
 
     Attributes:
         cib: The root element of the CIB.
-        resources: The IDs of the IP resources.
-        addresses: The floating IP of each resource, from the agent's status response. Each entry
-            has `address` (the IP), `allocation_id` (see `_get_route_tables`), `private_ip_index`
-            (0 if an Elastic IP uses the primary private IP) and `active_node` (the ID of the
-            instance that has the IP, if any).
+        resources: The IDs of the floating IP resources to build commands for.
+        addresses: The floating IP of each resource, from the eip-agent daemon's status response.
+            Each entry has these keys:
+            - `address`: The IP.
+            - `allocation_id`: An Elastic IP's allocation ID, or an overlay IP's routes.
+            - `private_ip_index`: Which private IP an Elastic IP uses; 0 is the primary.
+            - `active_node`: The ID of the instance that has the IP, if any.
         cluster_shell: `pcs` or `crm`.
         default_nic: The network interface of this node's default route, or "" if there is none.
-        options: The parameters from `--option`, for local resources or for stock agents.
+        options: The resource parameters from `--option`. They apply to new `IPaddr2` resources or,
+            with `--leave`, to the `awseip` and `aws-vpc-move-ip` resources.
         cluster_id: The arbiter's name for the cluster, for use in messages.
     """
 
@@ -436,7 +471,10 @@ class CommandBuilder:
     # Adding arbiter resources
 
     def detect_service(self) -> str:
-        """Return the ID of the only resource that could be the service, or `_NO_SERVICE`.
+        """Return the ID of the service, which is the resource that needs the floating IPs.
+
+        The candidates are the top-level primitives, groups and promotable clones. Fencing devices
+        and the floating IPs' own resources do not count. Without a candidate, return `_NO_SERVICE`.
 
         Raises:
             SetupError: Several resources could be the service.
@@ -457,10 +495,10 @@ class CommandBuilder:
         return candidates[0] if candidates else _NO_SERVICE
 
     def check_stock_agents(self) -> None:
-        """Check that the resources that use stock agents match the arbiter's configuration.
+        """Check the `awseip` and `aws-vpc-move-ip` resources against the arbiter's configuration.
 
-        Setup finds the `awseip` and `aws-vpc-move-ip` resources to convert by name: it converts
-        those that are listed in `self.resources`, and leaves the others unchanged.
+        If the ID of such a resource is in `self.resources`, setup will convert the resource to
+        `ocf:eip-arbiter:eip`. Setup leaves the other resources unchanged.
 
         Raises:
             SetupError: A resource does not match, or several resources manage one floating IP.
@@ -505,7 +543,11 @@ class CommandBuilder:
                     )
 
     def add_resources(self, service: str) -> Iterator[Command]:
-        """Yield the commands that create or convert the resources and place them with the service.
+        """Yield the commands that give each floating IP an `ocf:eip-arbiter:eip` resource.
+
+        An existing `awseip` or `aws-vpc-move-ip` resource is converted in place. A missing resource
+        is created, and is grouped or colocated with `service`. An overlay IP also gets a "local"
+        `IPaddr2` resource, which adds the IP to the network interface.
 
         Raises:
             SetupError: The service does not exist, or a local resource lacks a parameter.
@@ -525,15 +567,19 @@ class CommandBuilder:
         yield from self._set_stop_unexpected(groups)
 
     def create_alert(self) -> Iterator[Command]:
-        """Yield the command that registers the alert agent, unless it is already registered."""
+        """Yield the command that registers the alert agent, unless it is already registered.
+
+        Pacemaker runs that script on cluster events, to make eip-agent poll immediately.
+        """
         if not self._find_alerts():
             yield self._build("create_alert", path=ALERT_AGENT)
 
     def needs_local_resource(self, name: str) -> bool:
-        """Return True if setup must provide the `IPaddr2` resource for an overlay IP.
+        """Return True if setup is responsible for a floating IP's `IPaddr2` resource.
 
-        The result stays True after setup has created that resource. It is False for an Elastic IP,
-        and if the operator has configured their own `IPaddr2` resource for the IP.
+        An overlay IP needs this "local" resource to add the IP to the network interface. Setup is
+        responsible unless the operator has configured their own. The result does not depend on
+        whether setup has already created the resource. For an Elastic IP, the result is False.
         """
         address = self.addresses[name]
         primitives = self.cib.iterfind("configuration/resources//primitive[@type='IPaddr2']")
@@ -553,7 +599,11 @@ class CommandBuilder:
         return bool(commands)
 
     def _build_local_parameters(self, name: str) -> list[str]:
-        """Return the `NAME=VALUE` parameters for the local resource of an IP resource."""
+        """Return the `NAME=VALUE` parameters for the `IPaddr2` resource of an overlay IP.
+
+        `name` is the resource that moves the IP. If that resource still uses `aws-vpc-move-ip`, its
+        interface and label are kept.
+        """
         stock = get_parameters(self.find(name)) if self.get_type(name) == _AWS_VPC_MOVE_IP else {}
         ip = self.addresses[name]["address"]
         parameters = {
@@ -574,10 +624,14 @@ class CommandBuilder:
         return [f"{key}={value}" for key, value in parameters.items() if value]
 
     def _place_resources(self, service: str) -> tuple[list[Command], dict[str, str]]:
-        """Place new IP resources with the service, and local resources with their IP resources.
+        """Plan the groups and constraints that keep related resources on the same node.
+
+        Each floating IP resource that setup creates must run with `service`. Each `IPaddr2`
+        ("local") resource must run with the resource that moves its overlay IP.
 
         Returns:
-            The commands, and the group of each IP resource after they have run ("" for no group).
+            The commands, and a mapping from each IP resource to the group that it will then be in.
+            The group is "" for an ungrouped resource.
 
         Raises:
             SetupError: The service does not exist.
@@ -590,7 +644,7 @@ class CommandBuilder:
         ungrouped = [name for name in new_resources if not groups[name]]
         commands = []
         if service_element is not None:
-            # A resource that is already in a group is placed by placing the whole group.
+            # If a resource is already in a group, constrain the group instead of the resource.
             for name in dict.fromkeys(groups[resource] or resource for resource in new_resources):
                 if name == service or service in self._get_members(name):
                     continue  # This group is the service, or already contains the service.
@@ -609,7 +663,10 @@ class CommandBuilder:
         return commands, groups
 
     def _constrain_to_service(self, name: str, service: ET.Element) -> Iterator[Command]:
-        """Yield the missing constraints between an IP resource, or its group, and the service."""
+        """Yield the commands for the missing constraints that keep `name` with the service.
+
+        `name` is the ID of a floating IP's resource, or of the group that contains that resource.
+        """
         service_id = service.get("id", "")
         if service.tag in ("group", "primitive"):
             yield from self._create_constraint("colocate", service_id, name)
@@ -658,9 +715,10 @@ class CommandBuilder:
             yield self._build(action, id=constraint_id, first=first, second=second)
 
     def _set_stop_unexpected(self, groups: Mapping[str, str]) -> Iterator[Command]:
-        """Yield commands that set `multiple-active=stop_unexpected` on related resources.
+        """Yield the commands that set `multiple-active=stop_unexpected`.
 
-        These are the local resources, and the other members of the IP resources' groups.
+        The commands apply to setup's `IPaddr2` resources, and to each resource that shares a group
+        with a floating IP resource. They do not apply to the floating IP resources themselves.
 
         With `stop_unexpected`, Pacemaker stops only the extra instance after a split-brain. That
         value requires Pacemaker 2.1.3. An existing setting or resource default is not overridden.
@@ -684,12 +742,11 @@ class CommandBuilder:
     # Removing arbiter resources
 
     def remove_resources(self, target_agent: str) -> Iterator[Command]:
-        """Yield the commands that replace or delete the arbiter resources.
+        """Yield the commands that replace or delete the `ocf:eip-arbiter:eip` resources.
 
         Args:
-            target_agent: The value of `--leave`. `_NO_AGENT` deletes the resources. Otherwise,
-                converted resources get their original definitions back, and this value names the
-                stock agent for the rest ("" if the operator named none).
+            target_agent: The value of `--leave`. `_NO_AGENT` deletes the resources. With any other
+                value, `build_replacement` provides the definition that replaces each resource.
         """
         for name in self.resources:
             resource_type = self.get_type(name)
@@ -699,7 +756,8 @@ class CommandBuilder:
                 resource_type = replacement.get("type", "")
             elif resource_type == _ARBITER_AGENT:
                 yield self._build("delete_resource", id=name)
-            # aws-vpc-move-ip adds the overlay IP to the network interface itself.
+            # aws-vpc-move-ip adds the overlay IP to the network interface itself, so the IPaddr2
+            # resource that setup created is no longer needed.
             if resource_type == _AWS_VPC_MOVE_IP and self.exists(_get_local_id(name)):
                 yield self._build("delete_resource", id=_get_local_id(name))
 
@@ -709,16 +767,19 @@ class CommandBuilder:
             yield self._build("delete_alert", id=alert.get("id", ""))
 
     def build_replacement(self, name: str, target_agent: str) -> ET.Element | None:
-        """Return the stock agent definition that replaces an arbiter resource.
+        """Return the `awseip` or `aws-vpc-move-ip` definition that `--leave` gives a resource.
 
-        A resource that setup converted gets its original definition back.
+        If the resource existed before setup, it gets its original definition back. Otherwise, this
+        method builds a new definition.
 
         Args:
             name: The ID of the IP resource.
-            target_agent: The value of `--leave`: a stock agent, `_NO_AGENT`, or "" if omitted.
+            target_agent: The value of `--leave`: "awseip", "aws-vpc-move-ip", `_NO_AGENT`, or "" if
+                the operator gave no value.
 
         Returns:
-            A `primitive` element, or None for `_NO_AGENT` or if `name` is not an arbiter resource.
+            A `primitive` element, or None if no replacement is needed. That is the case if the
+            resource is to be deleted (`_NO_AGENT`) or does not use `ocf:eip-arbiter:eip`.
 
         Raises:
             SetupError: There is no original definition, and `target_agent` is missing or cannot
@@ -738,7 +799,7 @@ class CommandBuilder:
         return primitive
 
     def _check_target_agent(self, name: str, target_agent: str) -> None:
-        """Raise `SetupError` unless a new stock agent definition can be built for a resource.
+        """Raise `SetupError` unless a resource can switch to `awseip` or `aws-vpc-move-ip`.
 
         `target_agent` is the resource agent that the operator passed to `--leave`, or "" if none.
         """
@@ -749,8 +810,8 @@ class CommandBuilder:
                 "To leave the floating IP on this node permanently, run: "
                 f"eip-agent setup --leave {_NO_AGENT}"
             )
-        # If a cluster has both kinds of floating IP, either agent is accepted, and each resource
-        # gets the agent for its own kind.
+        # `--leave` takes only one resource agent, but a cluster can have both Elastic IPs and
+        # overlay IPs. Either value is then accepted, and each IP gets the agent that can move it.
         usable_agents = set(map(_choose_stock_agent, self.addresses.values()))
         address = self.addresses.get(name)
         if address is None or target_agent not in usable_agents:
@@ -758,7 +819,7 @@ class CommandBuilder:
                 f"eip-agent reports no floating IP for {name} that {target_agent} can move.\n"
                 "Run: eip-agent status"
             )
-        # An Elastic IP has no route tables. Its index is 0 if it uses the primary private IP.
+        # Check for an Elastic IP (no route tables) on a secondary private IP (index above 0).
         is_secondary = not _get_route_tables(address) and address["private_ip_index"]
         if is_secondary and "private_ip_address" not in self.options:
             raise SetupError(
@@ -790,9 +851,11 @@ class CommandBuilder:
         return element.get("type", element.tag)
 
     def is_new(self, name: str) -> bool:
-        """Return True if an IP resource does not exist yet, or was created rather than converted.
+        """Return True if setup has created this floating IP resource, or has yet to create it.
 
-        Such a resource inherits no group or constraints, so setup must place it with the service.
+        The result is False for a resource that setup converts from `awseip` or `aws-vpc-move-ip`. A
+        converted resource keeps its group and constraints, whereas setup must add them for a new
+        resource.
         """
         if self.get_type(name) == _ARBITER_AGENT:
             return read_original_definition(self.find(name)) is None
@@ -844,21 +907,22 @@ def _is_promotable(resource: ET.Element) -> bool:
 
 
 def _get_local_id(name: str) -> str:
-    """Return the ID of the local resource that belongs to an IP resource."""
+    """Return the ID that setup gives the `IPaddr2` resource for the overlay IP resource `name`."""
     return f"{name}-local"
 
 
 def _get_route_tables(address: Mapping[str, Any]) -> list[str]:
     """Return the route table IDs of an overlay IP, or an empty list for an Elastic IP.
 
-    The `allocation_id` of an overlay IP has the form `rtb-1,rtb-2:10.99.0.10/32`.
+    An overlay IP has no EC2 allocation ID, so its `allocation_id` field holds its route tables and
+    destination instead: `rtb-1,rtb-2:10.99.0.10/32`.
     """
     tables = str(address["allocation_id"]).partition(":")[0]
     return tables.split(",") if tables.startswith("rtb-") else []
 
 
 def _choose_stock_agent(address: Mapping[str, Any]) -> str:
-    """Return the stock agent that can move this kind of floating IP."""
+    """Return "aws-vpc-move-ip" for an overlay IP, or "awseip" for an Elastic IP."""
     return _AWS_VPC_MOVE_IP if _get_route_tables(address) else _AWSEIP
 
 
@@ -866,7 +930,9 @@ def _choose_stock_agent(address: Mapping[str, Any]) -> str:
 
 
 def _convert_to_arbiter_resource(primitive: ET.Element) -> ET.Element:
-    """Return an arbiter resource that replaces `primitive` and stores its definition.
+    """Return an `ocf:eip-arbiter:eip` definition that replaces `primitive`.
+
+    The original definition is saved in a meta attribute, so that `--leave` can restore it.
 
     The ID, the meta attributes and the utilization are kept, so that constraints and other
     references to the resource remain valid.
@@ -885,10 +951,13 @@ def _convert_to_arbiter_resource(primitive: ET.Element) -> ET.Element:
 
 
 def read_original_definition(primitive: ET.Element | None) -> ET.Element | None:
-    """Return the definition that an arbiter resource replaced, or None if missing or invalid.
+    """Return the definition that a resource had before setup converted it to use the arbiter.
 
-    Only a stock agent with the same resource ID is valid. Otherwise, a user who may only write
-    meta attributes could make setup run an arbitrary resource agent as root.
+    Setup saves that definition in a meta attribute. Return None if it is missing or invalid.
+
+    A valid definition has the same resource ID and uses `awseip` or `aws-vpc-move-ip`. Without this
+    check, permission to write meta attributes would be enough to make setup run any resource agent
+    as root.
     """
     if primitive is None:
         return None
@@ -910,7 +979,10 @@ def read_original_definition(primitive: ET.Element | None) -> ET.Element | None:
 
 
 def _create_stock_resource(name: str, address: Mapping[str, Any], nic: str) -> ET.Element:
-    """Return a stock agent definition for a floating IP. The caller adds any route tables."""
+    """Return a new `awseip` or `aws-vpc-move-ip` definition for a floating IP.
+
+    For `aws-vpc-move-ip`, the caller must add the `routing_table` parameter.
+    """
     agent = _choose_stock_agent(address)
     if agent == _AWS_VPC_MOVE_IP:
         parameters = {"ip": address["address"], "interface": nic}
@@ -924,7 +996,7 @@ def _create_stock_resource(name: str, address: Mapping[str, Any], nic: str) -> E
 def _create_primitive(
     name: str, provider: str, agent: str, operations: Mapping[str, tuple[str, str]]
 ) -> ET.Element:
-    """Return an OCF `primitive` element, given the interval and the timeout of each operation."""
+    """Return an OCF `primitive` element. `operations` maps names to (interval, timeout)."""
     attributes = {"id": name, "class": "ocf", "provider": provider, "type": agent}
     primitive = ET.Element("primitive", attributes)
     section = ET.SubElement(primitive, "operations")
