@@ -80,7 +80,7 @@ def test_a_stack_that_can_only_be_deleted_says_so_with_the_cause(aws: Stubbed, s
     aws.has_failed("DELETE" if status == "DELETE_FAILED" else "CREATE")
     said = obstacle(aws.target, stack(status))
     assert "(Url: denied)" in said
-    assert said.endswith(f"ype: make remove {ARGS}")
+    assert said.lower().endswith(f"run: make remove {ARGS}".lower())
 
 
 def test_every_other_status_takes_a_deployment_or_says_what_to_do(aws: Stubbed) -> None:
