@@ -237,7 +237,7 @@ class StatusTracker:
 
     def apply_status(self, status: ClusterStatus | None, requested_at: float) -> None:
         """Store a status unconditionally. None means that the arbiter does not know the cluster."""
-        with self._store.changed:
+        with self._store.changed:  # This condition variable is the store's lock.
             self._apply_status(self._store.snapshot(), status, requested_at)
 
     def _apply_status(

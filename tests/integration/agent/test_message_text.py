@@ -144,4 +144,4 @@ def test_client_detects_missing_permissions_by_the_error_code(
         client.query_agent("status", "agent.sock"),
     ):
         pass
-    assert caught.value.refused is is_refused
+    assert caught.value.is_permission_denied is is_refused

@@ -374,12 +374,14 @@ def _get_member_state(
     """Return one primitive's state on a node: `started`, `starting`, `failed` or `stopped`.
 
     `instances` are the primitive's `<resource>` elements. An unpromoted instance counts as stopped.
+    `instance_set` describes the enclosing resource, and is only used to resolve node names.
     """
     for instance in instances:
         active_nodes = instance_set.get_nodes(instance)
         if node not in active_nodes:
             continue
         if len(active_nodes) > 1:
+            # crm_mon shows only one role for all of these nodes, so use this node's history.
             return _get_state_from_history(node, instance.get("id", ""), root)
         if is_true(instance, "failed") and not is_true(instance, "failure_ignored"):
             return "failed"

@@ -166,6 +166,7 @@ class ReadinessCheck:
             if xml != self._xml_without_timestamps:
                 self._xml_without_timestamps = xml
                 self._changed_at = now
+                # This flag marks a CIB change that crm_mon's output did not show.
                 self._has_hidden_changes = False
         holders = _get_holders(snapshot, self._settings.resources)
         if holders != self._holders:

@@ -58,12 +58,12 @@ class AgentUnavailableError(Exception):
     """The agent did not return a usable response.
 
     Attributes:
-        refused: True if the cause is that the current user may not query the agent.
+        is_permission_denied: True if the current user may not query the agent.
     """
 
-    def __init__(self, message: str, *, refused: bool = False) -> None:
+    def __init__(self, message: str, *, is_permission_denied: bool = False) -> None:
         super().__init__(message)
-        self.refused = refused
+        self.is_permission_denied = is_permission_denied
 
 
 def run_status(socket_path: str, *, as_json: bool) -> int:
@@ -75,7 +75,9 @@ def run_status(socket_path: str, *, as_json: bool) -> int:
             else:
                 output = format_status(response, time.time() * 1000)
     except AgentUnavailableError as error:
-        command = "sudo eip-agent status" if error.refused else "systemctl status eip-agent"
+        command = (
+            "sudo eip-agent status" if error.is_permission_denied else "systemctl status eip-agent"
+        )
         print_error(f"{error}. Run: {command}")
         return os.EX_UNAVAILABLE
     sys.stdout.write(f"{output}\n")
@@ -97,12 +99,14 @@ def query_agent(operation: str, socket_path: str) -> Iterator[dict[str, Any]]:
         response = parse_json_object(_send_request(operation, socket_path))
     except (OSError, ValueError) as error:
         message = f"cannot query the agent on {socket_path} ({error})"
-        raise AgentUnavailableError(message, refused=isinstance(error, PermissionError)) from error
+        raise AgentUnavailableError(
+            message, is_permission_denied=isinstance(error, PermissionError)
+        ) from error
     if response.get("outcome") != "ok":
         reason = str(response.get("reason"))[:200]
         raise AgentUnavailableError(
             f"the agent on {socket_path} returned an error: {reason}",
-            refused=response.get("error_code") == RequestError.PERMISSION_DENIED,
+            is_permission_denied=response.get("error_code") == RequestError.PERMISSION_DENIED,
         )
     malformed = AgentUnavailableError(f"the agent on {socket_path} returned a malformed response")
     try:
@@ -187,7 +191,7 @@ def _format_last_sent(response: Mapping[str, Any], now_epoch_ms: float) -> list[
 
 
 def _describe_report(report: Mapping[str, Any]) -> str:
-    """Return a report's number and cause, such as "report 4.9, heartbeat"."""
+    """Return a label in the form "report <agent run>.<sequence number>, <cause>"."""
     return f"report {_format_report_number(report)}, {report['cause']}"
 
 

@@ -190,7 +190,7 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
 
 def diagnose_unavailable_agent(error: AgentUnavailableError) -> Finding:
     """Return the finding for a failed status request to the eip-agent daemon."""
-    if error.refused:  # Permission was denied, so the agent may be running normally.
+    if error.is_permission_denied:  # The agent may be running normally.
         return warning("Agent", str(error), "Run the doctor as root or as a member of haclient.")
     return failure("Agent", str(error), ENABLE_AGENT)
 

@@ -467,6 +467,7 @@ class QuorumDeviceSetup(Setup):
             new_conf = _replace_quorum_options(old_conf, quorum_options)
 
         commands = []
+        # The "outvoted" rule stops all resources on a node that loses the quorum device's vote.
         rule = cib.root.find(_OUTVOTED_RULE_XPATH)
         if rule is not None:
             current_policy = get_cluster_options(cib.status)["no-quorum-policy"]
@@ -478,6 +479,7 @@ class QuorumDeviceSetup(Setup):
             constraint = f'<rsc_location id="{OUTVOTED_CONSTRAINT}"/>'
             commands.append([*_EDIT_CONSTRAINTS, "--delete", "-X", constraint])
         commands += self._plan_conf_update(old_conf, new_conf)
+        # The placeholder unit is a no-op corosync-qdevice.service, which pcs requires.
         if not commands and not _is_qdevice_loaded() and not _has_placeholder_unit():
             return Plan()
 
