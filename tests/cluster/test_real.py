@@ -108,7 +108,8 @@ def test_the_kernel_tells_whether_corosync_is_there(cluster: RealCluster) -> Non
     script = "from eip_agent.pacemaker.corosync import is_corosync_stopped as check; print(check())"
 
     def nobody() -> str:
-        source = {"PYTHONPATH": str(Path(__file__).parents[2] / "node_agent/src")}
+        root = Path(__file__).parents[2]
+        source = {"PYTHONPATH": f"{root}/node_agent/src:{root}/layers/contract/src"}
         return cluster.run("n2", ["python3", "-c", script], env=source).stdout.strip()
 
     assert nobody() == "False"

@@ -119,7 +119,7 @@ def test_it_installs_and_starts_the_agent_and_a_repeat_changes_nothing(machine: 
     status = machine.run("runuser", "-u", "eip-agent", "eip-agent", "status", check=False)
     assert "cannot query the agent" in status.stderr, "its user can read the code and the settings"
     assert machine.run("id", "-Gn", "eip-agent").stdout.split() == ["eip-agent", "haclient"]
-    assert "eip-agent" in machine.run("zcat", "/usr/share/man/man8/eip-agent.8.gz").stdout
+    assert ".TH EIP-AGENT 8" in machine.run("zcat", "/usr/share/man/man8/eip-agent.8.gz").stdout
     before = stamps(machine)
     done(machine, installer.build_installer(WEB))
     assert stamps(machine) == before
