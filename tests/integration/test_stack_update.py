@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eip_arbiter.config import EC2_READ_SECONDS
 from eip_arbiter.decision.models import Phase
 from eip_contract.state import from_attribute, to_attribute
 from simulation.versions import newer_item
@@ -73,7 +74,9 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
     for event in meanwhile:
         (invocation,) = invocations.of_event(event)
         assert invocation.error is None
-    assert cluster.moves(since) == [], "another invocation made the move"
+    # A move after the delayed call has timed out is a valid retry.
+    early_moves = [move for move in cluster.moves(since) if move.at < since + EC2_READ_SECONDS]
+    assert early_moves == [], "another invocation made the move"
     delay.clear()
     (first_invocation,) = invocations.of_event(first)
     assert first_invocation.error is None

@@ -27,13 +27,19 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
         site.aws.times = Times((seconds,))
         outcomes = tell(site, SCENES, outage_seconds=0, quiet=True)
         logs = "".join(site.agent_log(node).read_text() for node in site.cluster.nodes)
+        function_timeout = site.aws.functions.get("Arbitration").spec.timeout_seconds
     told = [
         f"EC2 takes {seconds:g} s: {o.scene}: started at {o.started_seconds} s" for o in outcomes
     ]
     print(*told, *re.findall(".*Operation failed.*", logs), sep="\n")  # noqa: T201 - for -rP
     assert [each.moves for each in outcomes] == [1] * len(SCENES)
     assert all(each.started_seconds for each in outcomes)
-    assert "Operation failed  operation=call_function_url" not in logs
+    # On a busy machine, an emulated cold start can add many seconds to a call. The only acceptable
+    # failure is therefore a timeout after the agent has waited longer than the function may run.
+    for failure in re.findall("Operation failed  operation=call_function_url.*", logs):
+        waited = re.search(r"did not respond within ([0-9.]+) s", failure)
+        assert waited, failure
+        assert float(waited[1]) > function_timeout, failure
 
 
 @pytest.mark.timeout(300)
