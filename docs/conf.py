@@ -51,7 +51,7 @@ PAGES = {
         "docs/lab",
         "docs/found",
         "docs/code-map",
-        "spec/README",
+        "tools/spec/README",
     ],
     "Development": ["CONTRIBUTING", "node_agent/README"],
 }
@@ -66,7 +66,7 @@ include_patterns = [
     "SECURITY.md",
     "docs/*.md",
     "node_agent/README.md",
-    "spec/README.md",
+    "tools/spec/README.md",
 ]
 exclude_patterns = [".*", "dist", "**/node_modules"]  # saves a walk through them
 myst_heading_anchors = 4

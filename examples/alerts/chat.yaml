@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
   EIP Arbiter in Slack, by Amazon Q Developer in chat applications (the former AWS Chatbot). Authorize your Slack
-  workspace once in its console first. docs/events.md says how to deploy this.
+  workspace once in its console first. docs/monitoring.md says how to deploy this.
 
 Parameters:
   SlackWorkspaceId:

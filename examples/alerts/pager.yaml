@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
   EIP Arbiter on a pager that takes PagerDuty's Events API v2: one alert for each problem, which closes by itself, and a
-  heartbeat. docs/events.md says how to deploy this.
+  heartbeat. docs/monitoring.md says how to deploy this.
 
 Parameters:
   BusName:

@@ -1,13 +1,13 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
   An experiment of AWS Fault Injection Service: EC2 refuses the arbitration function each AssociateAddress,
-  as it refused everybody in me-central-1 on 1 March 2026. No other role notices. See docs/lab.md.
+  as it refused everybody in me-central-1 on 1 March 2026. No other role notices. See docs/internals/testing.md.
 
 Parameters:
   ArbitrationRole:
     Type: String
     AllowedPattern: "[\\w+=,.@-]{1,64}"
-    Description: The arbitration function's role, by its name; docs/lab.md has the command that tells it
+    Description: The arbitration function's role, by its name; docs/internals/testing.md has the command that tells it
   Duration:
     Type: String
     Default: PT15M

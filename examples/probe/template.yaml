@@ -2,7 +2,7 @@ AWSTemplateFormatVersion: "2010-09-09"
 Transform: AWS::Serverless-2016-10-31
 Description: >-
   EIP Arbiter, a look from outside: whether the Elastic IPs answer by TCP. Optional; it moves nothing.
-  docs/probe.md says when it is worth having.
+  docs/monitoring.md says when it is worth having.
 
 Parameters:
   Targets:

@@ -1,4 +1,4 @@
-# Alerts on the metrics of the agents, docs/metrics.md. They need no AWS account, and still work while AWS does not.
+# Alerts on the metrics of the agents, docs/monitoring.md. They need no AWS account, and still work while AWS does not.
 # Replace docs/runbook.md by the address where your people read the runbook.
 #
 # critical: clients notice it now. warning: the service runs, but a failover may not work.

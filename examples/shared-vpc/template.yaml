@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
   EIP Arbiter: a role in the account that owns the route tables of a shared VPC. The functions of the
-  arbiter's stack, in another account, change the tagged tables with it. See docs/overlay.md.
+  arbiter's stack, in another account, change the tagged tables with it. See docs/overlay-ip.md.
 
 Parameters:
   ArbiterAccount:

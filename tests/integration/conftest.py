@@ -22,15 +22,15 @@ from eip_arbiter.aws.routes import Ec2ClientFactory
 from eip_arbiter.config import read_settings
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.health.problems import HealthChecker
-from support.cluster_driver import Cluster
-from support.fake_notifier import Silent
-from support.invocations import Invocations
-from support.local_arbiter import Local, client
-from support.local_reconciler import LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.fidelity import INSTANT
-from lab.embedded.world import World
+from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import Silent
+from tests.support.invocations import Invocations
+from tests.support.local_arbiter import Local, client
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.fidelity import INSTANT
+from tools.lab.emulator.world import World
 
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
@@ -42,11 +42,11 @@ NewCluster = Callable[..., Cluster]
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
     """Start the AWS emulator, and deploy the template."""
     work_dir = tmp_path_factory.mktemp("aws")
     # Retry asynchronous invocations without Lambda's one-minute delay.
-    with EmbeddedAws(
+    with AwsEmulator(
         ROOT / "template.yaml",
         work_dir=work_dir,
         async_retry_seconds=(0.05, 0.05),
@@ -57,19 +57,19 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedAws]:
 
 
 @pytest.fixture(scope="module")
-def invocations(running: EmbeddedAws) -> Invocations:
+def invocations(running: AwsEmulator) -> Invocations:
     return Invocations(running)
 
 
 @pytest.fixture
-def aws(running: EmbeddedAws) -> Iterator[EmbeddedAws]:
+def aws(running: AwsEmulator) -> Iterator[AwsEmulator]:
     """Provide the AWS emulator, and clear the injected faults after the test."""
     yield running
     running.faults.clear()
 
 
 @pytest.fixture(scope="module")
-def local_parts(running: EmbeddedAws) -> Local:
+def local_parts(running: AwsEmulator) -> Local:
     return Local(running)
 
 
@@ -84,7 +84,7 @@ def local(local_parts: Local) -> Iterator[Local]:
 
 @pytest.fixture
 def new_cluster(
-    aws: EmbeddedAws, invocations: Invocations, local: Local, tmp_path: Path
+    aws: AwsEmulator, invocations: Invocations, local: Local, tmp_path: Path
 ) -> NewCluster:
     """Return a factory for clusters of `nodes` nodes. Other arguments are passed to `World`."""
 
@@ -104,7 +104,7 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 
 @pytest.fixture
-def dashboard(aws: EmbeddedAws, local: Local) -> Dashboard:
+def dashboard(aws: AwsEmulator, local: Local) -> Dashboard:
     """Build the dashboard in this process."""
     environment = aws.functions.get("Dashboard").spec.environment
     return Dashboard(
@@ -124,7 +124,7 @@ def watched(cluster: Cluster, local: Local) -> LocalReconciler:
 
 
 def moving_routes(
-    aws: EmbeddedAws, local: Local, for_routes: Ec2ClientFactory | None = None, **environment: str
+    aws: AwsEmulator, local: Local, for_routes: Ec2ClientFactory | None = None, **environment: str
 ) -> None:
     """Replace the local arbiter with that of a stack that has overlay IPs enabled.
 
@@ -150,7 +150,7 @@ def moving_routes(
 
 
 @pytest.fixture
-def routing(aws: EmbeddedAws, local: Local) -> Local:
+def routing(aws: AwsEmulator, local: Local) -> Local:
     """Provide the arbiter in this process with overlay IPs enabled."""
     moving_routes(aws, local)
     return local

@@ -1,6 +1,6 @@
 """Tests of each assumption about undocumented AWS behavior, both when it holds and when it fails.
 
-docs/fidelity.md describes the expected behavior in each case. The assumptions about the tags of
+docs/internals/aws-assumptions.md describes the expected behavior in each case. The assumptions about the tags of
 network interfaces are tested with the arbitration function.
 """
 
@@ -23,19 +23,17 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
-from integration.arbitration.test_function_url import Keys, settings
-from integration.conftest import NewCluster, moving_routes
-from support.cluster_driver import Cluster
-from support.invocations import Invocations
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
 
-from lab.embedded import other_readings
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.fidelity import Guesses
-from lab.serve import WidgetServer
-
-pytestmark = pytest.mark.long
+from tests.integration.arbitration.test_function_url import Keys, settings
+from tests.integration.conftest import NewCluster, moving_routes
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import Invocations
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator import other_readings
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.fidelity import Guesses
+from tools.lab.serve import WidgetServer
 
 LONG_DEADLINE_MS = 60_000
 """No agent repeats reports here, so the deadline must outlast a cold start on a busy machine."""
@@ -59,7 +57,7 @@ class Setup:
 
 
 @pytest.fixture
-def guesses(aws: EmbeddedAws) -> Iterator[Guesses]:
+def guesses(aws: AwsEmulator) -> Iterator[Guesses]:
     yield aws.guesses
     for name in Guesses.__slots__:
         setattr(aws.guesses, name, getattr(Guesses(), name))
@@ -235,7 +233,7 @@ def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong
 
 
 def test_failover_succeeds_when_describe_instances_is_unavailable(
-    aws: EmbeddedAws, watched: LocalReconciler
+    aws: AwsEmulator, watched: LocalReconciler
 ) -> None:
     """`DescribeInstances` can fail while an Availability Zone is disrupted."""
     cluster, local = watched.cluster, watched.local

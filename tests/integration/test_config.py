@@ -9,19 +9,19 @@ from typing import Any
 import pytest
 from eip_arbiter.config import SettingsError, read_settings
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.pool import Function
-from lab.embedded.runtime import Invocation
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.pool import Function
+from tools.lab.emulator.runtime import Invocation
 
 
 @pytest.fixture
-def deployed(aws: EmbeddedAws) -> Mapping[str, str]:
+def deployed(aws: AwsEmulator) -> Mapping[str, str]:
     """Return the environment variables that the template sets for the arbitration function."""
     return aws.functions.get("Arbitration").spec.environment
 
 
 @pytest.fixture
-def invoke_with_environment(aws: EmbeddedAws) -> Iterator[Any]:
+def invoke_with_environment(aws: AwsEmulator) -> Iterator[Any]:
     functions = []
 
     def start(name: str, environment: Mapping[str, str]) -> Invocation:

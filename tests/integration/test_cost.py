@@ -10,12 +10,12 @@ from eip_arbiter.decision.liveness import SHORT_ID
 from eip_arbiter.decision.models import FailoverRequest, Takeover
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import RequestProgress
-from support.cluster_driver import Cluster
-from support.invocations import rules
-from support.local_arbiter import Local
-from support.writes import write_address, write_pause
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import rules
+from tests.support.local_arbiter import Local
+from tests.support.writes import write_address, write_pause
+from tools.lab.emulator.cloud import AwsEmulator
 
 WRITE_UNIT_BYTES = 1024
 
@@ -27,7 +27,7 @@ def count_operations(
 
 
 def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
@@ -39,7 +39,7 @@ def test_steady_state_heartbeat_costs_only_one_dynamodb_call(
 
 
 def test_planned_failover_costs_two_state_writes_one_ec2_call_one_history_write_and_one_event(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
@@ -73,7 +73,7 @@ def is_notified_after_move(cluster: Cluster, since: float) -> bool:
 
 
 def test_repeated_claims_add_only_their_own_writes_to_failover_from_dead_holder(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     since = aws.journal.now()

@@ -10,13 +10,11 @@ from typing import Any
 import pytest
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
-from iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
-from needs import needed
-from support.cluster_driver import Cluster
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
+from tests.support.prerequisites import require
+from tools.lab.emulator.cloud import AwsEmulator
 
 TAGGED = {"aws:ResourceTag/eip-arbiter:cluster": "web"}
 STACK_TAG = "aws:ResourceTag/eip-arbiter:stack"
@@ -38,18 +36,18 @@ FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Reconciler", "Api", "Dashboard
 @pytest.fixture(autouse=True)
 def _evaluator() -> None:
     """Skip the tests if Node.js or the policy evaluator is missing. In CI, fail instead."""
-    needed("node", there=shutil.which("node") is not None)
-    needed("what npm installs in tests/iam", there=(FOLDER / "node_modules").is_dir())
+    require("node", available=shutil.which("node") is not None)
+    require("what npm installs in tests/support/iam", available=(FOLDER / "node_modules").is_dir())
 
 
-def policies(aws: EmbeddedAws, function: str) -> list[Any]:
+def policies(aws: AwsEmulator, function: str) -> list[Any]:
     """Return the policies of a function's role, with every reference resolved."""
     function_role = "Arbitration" if function == "ArbitrationUrgent" else function
     role = aws.stack.resources[f"{function_role}Role"].properties
     return [policy["PolicyDocument"] for policy in role["Policies"]]
 
 
-def node_policy(aws: EmbeddedAws) -> list[Any]:
+def node_policy(aws: AwsEmulator) -> list[Any]:
     return [aws.stack.resources["NodePolicy"].properties["PolicyDocument"]]
 
 
@@ -62,15 +60,15 @@ def get_granted_actions(documents: list[Any]) -> set[str]:
     return actions
 
 
-def table(aws: EmbeddedAws, name: str = "") -> str:
+def table(aws: AwsEmulator, name: str = "") -> str:
     return f"arn:aws:dynamodb:{aws.region}:{ACCOUNT}:table/{name or aws.outputs['TableName']}"
 
 
-def bus(aws: EmbeddedAws, name: str = "") -> str:
+def bus(aws: AwsEmulator, name: str = "") -> str:
     return f"arn:aws:events:{aws.region}:{ACCOUNT}:event-bus/{name or aws.outputs['BusName']}"
 
 
-def put(aws: EmbeddedAws, *, source: str, kind: str, instance: str = "", to: str = "") -> Request:
+def put(aws: AwsEmulator, *, source: str, kind: str, instance: str = "", to: str = "") -> Request:
     """Build a `PutEvents` request with one entry.
 
     If a node sends the request, EC2 adds the ARN of the calling `instance` to the context.
@@ -81,7 +79,7 @@ def put(aws: EmbeddedAws, *, source: str, kind: str, instance: str = "", to: str
     return Request("events:PutEvents", bus(aws, to), context)
 
 
-def requests(aws: EmbeddedAws, action: str, context: Mapping[str, str] = TAGGED) -> list[Request]:
+def requests(aws: AwsEmulator, action: str, context: Mapping[str, str] = TAGGED) -> list[Request]:
     """Return the requests that IAM evaluates when a function calls `action`."""
     service, _, operation = action.partition(":")
     if service == "dynamodb":
@@ -100,7 +98,7 @@ def requests(aws: EmbeddedAws, action: str, context: Mapping[str, str] = TAGGED)
     return [Request(action, resource, dict(context)) for resource in kinds]
 
 
-def exercise(aws: EmbeddedAws, cluster: Cluster) -> None:
+def exercise(aws: AwsEmulator, cluster: Cluster) -> None:
     """Run every operation of the functions once."""
     cluster.send(cluster.claims("n1", lost=()))
     cluster.send(cluster.runs("n1"))
@@ -137,7 +135,7 @@ def _seen() -> dict[str, set[str]]:
 
 
 @pytest.fixture
-def used(aws: EmbeddedAws, cluster: Cluster, _seen: dict[str, set[str]]) -> dict[str, set[str]]:
+def used(aws: AwsEmulator, cluster: Cluster, _seen: dict[str, set[str]]) -> dict[str, set[str]]:
     """Return the actions that each function called during `exercise`."""
     if not _seen:
         since = aws.journal.now()
@@ -150,7 +148,7 @@ def used(aws: EmbeddedAws, cluster: Cluster, _seen: dict[str, set[str]]) -> dict
 
 
 def test_every_recorded_call_is_allowed_by_its_role(
-    aws: EmbeddedAws, used: dict[str, set[str]]
+    aws: AwsEmulator, used: dict[str, set[str]]
 ) -> None:
     assert used.keys() == set(FUNCTIONS)
     checks = [
@@ -177,7 +175,7 @@ RARELY_USED = {
 
 
 def test_roles_grant_only_actions_that_are_used(
-    aws: EmbeddedAws, used: dict[str, set[str]]
+    aws: AwsEmulator, used: dict[str, set[str]]
 ) -> None:
     # The two arbitration functions run the same code and share a role, so combine their calls.
     used_by_role = {**used, "Arbitration": used["Arbitration"] | used["ArbitrationUrgent"]}
@@ -192,7 +190,7 @@ def test_roles_grant_only_actions_that_are_used(
         )
 
 
-def test_unrelated_calls_are_denied_to_every_function(aws: EmbeddedAws) -> None:
+def test_unrelated_calls_are_denied_to_every_function(aws: AwsEmulator) -> None:
     checks: list[tuple[list[Any], Request]] = []
     for function in FUNCTIONS:
         own = policies(aws, function)
@@ -214,7 +212,7 @@ def test_unrelated_calls_are_denied_to_every_function(aws: EmbeddedAws) -> None:
 
 
 def test_association_is_denied_when_any_one_resource_is_untagged(
-    aws: EmbeddedAws,
+    aws: AwsEmulator,
 ) -> None:
     own = policies(aws, "Arbitration")
     for untagged in range(len(MOVE_RESOURCES)):
@@ -227,7 +225,7 @@ def test_association_is_denied_when_any_one_resource_is_untagged(
         assert results[untagged] != "Allowed"
 
 
-def test_address_of_another_stack_is_denied(aws: EmbeddedAws) -> None:
+def test_address_of_another_stack_is_denied(aws: AwsEmulator) -> None:
     checks = [
         (policies(aws, function), Request(action, MOVE_RESOURCES[0], {**TAGGED, STACK_TAG: stack}))
         for stack in (aws.site.name, "other")
@@ -244,13 +242,13 @@ class TestAdministrator:
     NODE = "i-0aaaaaaaaaaaaaaa1"
     SOURCE = build_event_source("aws", "eu-central-1", ACCOUNT, NODE)
 
-    def with_bus_policy(self, aws: EmbeddedAws, request: Request, role: str = "") -> Request:
+    def with_bus_policy(self, aws: AwsEmulator, request: Request, role: str = "") -> Request:
         role = role or request.principal
         policy = aws.stack.resources["Bus"].properties["Policy"]
         context = {**request.context, "aws:PrincipalArn": role}
         return replace(request, context=context, principal=role, resource_policy=policy)
 
-    def test_bus_policy_denies_forged_reports_and_notifications(self, aws: EmbeddedAws) -> None:
+    def test_bus_policy_denies_forged_reports_and_notifications(self, aws: AwsEmulator) -> None:
         forged = [
             put(aws, source=source, kind=kind, instance=instance)
             for source, kind in ((self.SOURCE, DETAIL_TYPE), ("eip-arbiter", "Address Moved"))
@@ -263,7 +261,7 @@ class TestAdministrator:
         results = evaluate([(self.ALLOW_ALL, request) for request in checks])
         assert results == ["Allowed"] * 5 + ["ExplicitlyDenied"] * 5
 
-    def test_bus_policy_still_allows_nodes_and_functions(self, aws: EmbeddedAws) -> None:
+    def test_bus_policy_still_allows_nodes_and_functions(self, aws: AwsEmulator) -> None:
         report = put(aws, source=self.SOURCE, kind=DETAIL_TYPE, instance=self.NODE)
         notification = put(aws, source="eip-arbiter", kind="Address Moved")
         checks = [(node_policy(aws), self.with_bus_policy(aws, report))]
@@ -272,7 +270,7 @@ class TestAdministrator:
             checks.append((policies(aws, function), self.with_bus_policy(aws, notification, role)))
         assert evaluate(checks) == ["Allowed"] * 4
 
-    def test_may_call_function_url_as_documented_limitation(self, aws: EmbeddedAws) -> None:
+    def test_may_call_function_url_as_documented_limitation(self, aws: AwsEmulator) -> None:
         function = aws.functions.get("ArbitrationUrgent").spec.arn
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
         request = Request("lambda:InvokeFunctionUrl", function, signed)
@@ -285,12 +283,12 @@ class TestNodePolicy:
     def source(self, instance: str) -> str:
         return build_event_source("aws", "eu-central-1", ACCOUNT, instance)
 
-    def test_may_report_for_itself_and_read_the_state(self, aws: EmbeddedAws) -> None:
+    def test_may_report_for_itself_and_read_the_state(self, aws: AwsEmulator) -> None:
         own = put(aws, source=self.source(self.ME), kind=DETAIL_TYPE, instance=self.ME)
         read = Request("dynamodb:GetItem", table(aws))
         assert evaluate([(node_policy(aws), r) for r in (own, read)]) == ["Allowed"] * 2
 
-    def test_may_invoke_arbiter_only_via_function_url(self, aws: EmbeddedAws) -> None:
+    def test_may_invoke_arbiter_only_via_function_url(self, aws: AwsEmulator) -> None:
         function = aws.functions.get("ArbitrationUrgent").spec.arn
         me = {"ec2:SourceInstanceARN": f"{EC2}:instance/{self.ME}"}
         signed = {"lambda:FunctionUrlAuthType": "AWS_IAM"}
@@ -314,7 +312,7 @@ class TestNodePolicy:
         )
         assert "Allowed" not in denied
 
-    def test_all_other_requests_are_denied(self, aws: EmbeddedAws) -> None:
+    def test_all_other_requests_are_denied(self, aws: AwsEmulator) -> None:
         me, own_source = self.ME, self.source(self.ME)
         report = put(aws, source=own_source, kind=DETAIL_TYPE, instance=me)
         mixed = {"events:source": [own_source, self.source(self.OTHER)]}
@@ -341,7 +339,7 @@ class TestNodePolicy:
         assert [r for r, a in zip(denied, results, strict=True) if a == "Allowed"] == []
 
 
-def test_operator_may_invoke_only_api_and_dashboard_functions(aws: EmbeddedAws) -> None:
+def test_operator_may_invoke_only_api_and_dashboard_functions(aws: AwsEmulator) -> None:
     own = [aws.stack.resources["OperatorPolicy"].properties["PolicyDocument"]]
     arns = {name: aws.functions.get(name).spec.arn for name in FUNCTIONS}
     checks = [(own, Request("lambda:InvokeFunction", arn)) for arn in arns.values()]
@@ -355,7 +353,7 @@ def test_operator_may_invoke_only_api_and_dashboard_functions(aws: EmbeddedAws) 
     }
 
 
-def test_operator_may_read_only_own_stack_and_dashboard(aws: EmbeddedAws) -> None:
+def test_operator_may_read_only_own_stack_and_dashboard(aws: AwsEmulator) -> None:
     own = [aws.stack.resources["OperatorPolicy"].properties["PolicyDocument"]]
     here = f"{aws.region}:{aws.account_id}"
     stack = f"arn:aws:cloudformation:{here}:stack"

@@ -10,12 +10,10 @@ from typing import Any
 
 import pytest
 from eip_contract.report import ResourceState
-from support.cluster_driver import Cluster
-from support.invocations import lines
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines
+from tools.lab.emulator.cloud import AwsEmulator
 
 ROOT = Path(__file__).parents[2]
 STOPPED = ResourceState("stopped", 0)
@@ -66,7 +64,7 @@ def queries() -> dict[str, str]:
 
 
 def test_lines_have_rfc_3339_timestamps_and_the_dashboard_shows_decisions_and_failures(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     """Lambda honors a line's level only if the line has an RFC 3339 timestamp."""
     cluster.settle_on_n1()
@@ -93,7 +91,7 @@ def test_query_finds_timeouts_and_crashes_although_they_have_no_level(query_name
 
 
 def test_each_function_logs_its_own_request_id_and_the_location_of_the_caller(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     cluster.send(cluster.report("n1", cause="release", resources={"eip": STOPPED}))

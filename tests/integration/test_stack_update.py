@@ -11,24 +11,22 @@ import pytest
 from eip_arbiter.config import EC2_READ_SECONDS
 from eip_arbiter.decision.models import Phase
 from eip_contract.state import from_attribute, to_attribute
-from simulation.versions import newer_item
-from support.cluster_driver import Cluster
-from support.invocations import Invocations
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.intrinsics import TemplateError
-from lab.embedded.stack import Stack
-from lab.embedded.translate import translate
-
-pytestmark = pytest.mark.long
+from tests.simulation.versions import newer_item
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import Invocations
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.intrinsics import TemplateError
+from tools.lab.emulator.stack import Stack
+from tools.lab.emulator.translate import translate
 
 ROOT = Path(__file__).parents[2]
 Update = Callable[..., Stack]
 
 
 @pytest.fixture
-def update(aws: EmbeddedAws) -> Iterator[Update]:
+def update(aws: AwsEmulator) -> Iterator[Update]:
     """Provide a function that updates the stack's parameters, and restore them after the test."""
 
     def apply(**parameters: str) -> Stack:
@@ -57,7 +55,7 @@ def eventually(condition: Callable[[], Any], description: str, seconds: float = 
 
 
 def test_update_during_ec2_call_loses_no_report_or_history_entry(
-    aws: EmbeddedAws, cluster: Cluster, invocations: Invocations, update: Update
+    aws: AwsEmulator, cluster: Cluster, invocations: Invocations, update: Update
 ) -> None:
     cluster.settle_on_n1()
     release_address(cluster)
@@ -101,7 +99,7 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
 
 
 def test_move_started_by_old_version_is_resumed_by_new_version(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, update: Update
+    aws: AwsEmulator, cluster: Cluster, local: Local, update: Update
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
@@ -134,7 +132,7 @@ def test_rolled_back_stack_reads_state_written_by_newer_version(
 
 
 def test_update_replaces_execution_environments_of_old_version(
-    aws: EmbeddedAws, cluster: Cluster, update: Update
+    aws: AwsEmulator, cluster: Cluster, update: Update
 ) -> None:
     cluster.settle_on_n1()
     cluster.send(cluster.runs("n1"))
@@ -146,7 +144,7 @@ def test_update_replaces_execution_environments_of_old_version(
 
 
 def test_emulator_refuses_unsupported_update_and_names_the_resource(
-    aws: EmbeddedAws, update: Update
+    aws: AwsEmulator, update: Update
 ) -> None:
     update(NotifyEmail="somebody@example.com")
     with pytest.raises(TemplateError, match=r"cannot delete.*EmailSubscription"):

@@ -1,4 +1,4 @@
-"""`python -m simulation --seeds N`: many runs, what was injected, what came of it, what broke.
+"""`python -m tests.simulation --seeds N`: many runs, what was injected, what came of it, what broke.
 
 Run from `tests/`. Exits with 1 if an invariant was broken, and shows the first such seed: its
 schedule, shrunk as far as it goes, and the timeline of that.
@@ -20,14 +20,12 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-PARTS = (".", "tests", "layers/contract/src", "layers/core/src", "node_agent/src")
-sys.path[:0] = [str(ROOT / part) for part in PARTS]
 
-from simulation import digests  # noqa: E402 - the path comes first
-from simulation.report import Summary, write_json  # noqa: E402
-from simulation.setup import Setup, make_setup, strangers_setup  # noqa: E402
-from simulation.shrink import shrink  # noqa: E402
-from simulation.world import Result, run  # noqa: E402
+from tests.simulation import digests
+from tests.simulation.report import Summary, write_json
+from tests.simulation.setup import Setup, make_setup, strangers_setup
+from tests.simulation.shrink import shrink
+from tests.simulation.world import Result, run
 
 Make = Callable[[int], Setup]
 """Makes the setup of a seed."""
@@ -41,7 +39,7 @@ DULL = ("rejected, stale", "R030: ", " monitor eip -> 0", " monitor vip -> 0")
 
 def main() -> int:
     """The command line."""
-    parser = argparse.ArgumentParser(prog="python -m simulation", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     parser.add_argument("--seeds", type=int, default=200, help="how many")
     parser.add_argument("--first", type=int, default=1, help="the first one")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
@@ -50,8 +48,12 @@ def main() -> int:
     parser.add_argument("--quiet", action="store_true", help="do not shrink what fails")
     parser.add_argument("--mutants", action="store_true", help="plant bugs and see them caught")
     parser.add_argument("--strangers", action="store_true", help="other instances have the tag")
-    parser.add_argument("--challenge-timeout-ms", type=int, help="how docs/timing.md chose it")
-    parser.add_argument("--report-seconds", type=float, help="how docs/cost.md chose them")
+    parser.add_argument(
+        "--challenge-timeout-ms", type=int, help="how docs/how-it-works.md chose it"
+    )
+    parser.add_argument(
+        "--report-seconds", type=float, help="how docs/alternatives-and-cost.md chose them"
+    )
     parser.add_argument("--only", default="", help="mutants whose name has this in it")
     parser.add_argument(
         "--digests",
@@ -74,7 +76,7 @@ def main() -> int:
         return digests.diff(arguments.first, arguments.diff)
     if arguments.mutants:
         # The planted bugs import the product's internals, which ordinary runs must not depend on.
-        from simulation import mutants  # noqa: PLC0415
+        from tests.simulation import mutants  # noqa: PLC0415
 
         return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
     chosen = {

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from simulation import truth
+from tests.simulation import truth
 
 if TYPE_CHECKING:
-    from simulation.faults import Fault
-    from simulation.node import Node
-    from simulation.world import SimulatedCluster, World
+    from tests.simulation.faults import Fault
+    from tests.simulation.node import Node
+    from tests.simulation.world import SimulatedCluster, World
 
 End = Callable[[], Any]
 

@@ -11,10 +11,10 @@ from collections.abc import Callable
 from eip_contract.report import ResourceState, Suspect
 from eip_contract.validation import MAX_COUNTER
 
-from simulation import truth
-from simulation.acts import End, Scene, cut_pairs
-from simulation.acts_cluster import MODES, begin_trouble, counted, die_for_good, holder_of
-from simulation.node import Node
+from tests.simulation import truth
+from tests.simulation.acts import End, Scene, cut_pairs
+from tests.simulation.acts_cluster import MODES, begin_trouble, counted, die_for_good, holder_of
+from tests.simulation.node import Node
 
 HOUR_MS, CLAIM_MS = 3_600_000, 250
 SEEN_SECONDS, STOPPED_SECONDS, HEARD_AGAIN_SECONDS = 1.5, 3.0, 12.0

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from simulation import truth
-from simulation.acts import Act, End, Scene, cut_pairs
-from simulation.node import Node
+from tests.simulation import truth
+from tests.simulation.acts import Act, End, Scene, cut_pairs
+from tests.simulation.node import Node
 
 UNIT = Path(__file__).parents[2] / "node_agent/systemd/eip-agent.service"
 MODES = ("hangs", "fails", "not_connected")

@@ -6,7 +6,7 @@ import dataclasses
 
 from eip_contract.validation import MAX_COUNTER
 
-from simulation.acts import Act, End, Scene
+from tests.simulation.acts import Act, End, Scene
 
 FLOOD_SECONDS = 0.25
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from simulation.acts import End, Scene
+from tests.simulation.acts import End, Scene
 
 DELETED = 0.3
 

@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Any
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
 
-from simulation import product
-from simulation.clock import EPOCH_SECONDS, Process
-from simulation.fake_aws import FakeArbiterClient, FakeMetadataService
-from simulation.fake_machine import FakeServer, FakeSystem
-from simulation.fake_tools import FakeController, FakeLinks, FakeTools
-from simulation.product import Agent, Environment, Identity, PacemakerEnvironment, Settings
+from tests.simulation import product
+from tests.simulation.clock import EPOCH_SECONDS, Process
+from tests.simulation.fake_aws import FakeArbiterClient, FakeMetadataService
+from tests.simulation.fake_machine import FakeServer, FakeSystem
+from tests.simulation.fake_tools import FakeController, FakeLinks, FakeTools
+from tests.simulation.product import Agent, Environment, Identity, PacemakerEnvironment, Settings
 
 if TYPE_CHECKING:
-    from simulation.node import Node
+    from tests.simulation.node import Node
 
 ALERT_SECONDS = 0.02
 """How long Pacemaker's alert agent takes to reach the agent's socket."""

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from lab.limits import Limit, RateLimit
-from simulation import truth
-from simulation.product import Address
+from tests.simulation import truth
+from tests.simulation.product import Address
+from tools.lab.limits import Limit, RateLimit
 
 if TYPE_CHECKING:
-    from simulation.node import Node
-    from simulation.watch import Watch
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
 
 CALL_LIMITS = {
     "associate": RateLimit.EC2_CHANGES,

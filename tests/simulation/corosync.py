@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from simulation.clock import Loop, Process
+from tests.simulation.clock import Loop, Process
 
 YOUNG_LINK_SECONDS = 5.0
 RETURNED_SECONDS = 0.9

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from lab.limits import Allowance, AllowanceLedger
+from tools.lab.limits import Allowance, AllowanceLedger
 
 
 @dataclass

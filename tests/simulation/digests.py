@@ -11,8 +11,8 @@ import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from simulation.setup import make_setup
-from simulation.world import Result, run
+from tests.simulation.setup import make_setup
+from tests.simulation.world import Result, run
 
 ROOT = Path(__file__).parents[2]
 DIGESTS = Path(__file__).with_name("digests.txt")
@@ -88,8 +88,8 @@ def diff(seed: int, commit: str) -> int:
         folder = Path(name)
         _run(ROOT, "git", "archive", "--output", str(folder / "tree.tar"), commit)
         _run(folder, "tar", "-xf", "tree.tar")
-        command = (sys.executable, "-m", "simulation", "--events", "--first", str(seed))
-        before = _run(folder / "tests", *command).splitlines()
+        command = (sys.executable, "-m", "tests.simulation", "--events", "--first", str(seed))
+        before = _run(folder, *command).splitlines()
     after = run(make_setup(seed), keep_timeline=True).event_lines
     difference = describe_first_difference(before, after)
     print(f"Seed {seed}, commit {commit} (-) and the working tree (+):")

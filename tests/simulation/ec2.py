@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from simulation.product import Address, Association, Node
+from tests.simulation.product import Address, Association, Node
 
 MEDDLED = -2
 """The term under which somebody changes an association by hand."""

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from lab.limits import ROUNDING_SECONDS, Allowance, Limit
-from simulation.clock import EPOCH_SECONDS
-from simulation.product import Address
-from simulation.truth import claims, is_half
+from tests.simulation.clock import EPOCH_SECONDS
+from tests.simulation.product import Address
+from tests.simulation.truth import claims, is_half
+from tools.lab.limits import ROUNDING_SECONDS, Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.watch import Watch
+    from tests.simulation.watch import Watch
 
 
 def _fresh_seconds(watch: Watch, report: NodeReport) -> float:

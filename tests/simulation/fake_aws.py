@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus
 
-from simulation.clock import EPOCH_SECONDS, Event
-from simulation.product import (
+from tests.simulation.clock import EPOCH_SECONDS, Event
+from tests.simulation.product import (
     FUNCTION_TIMEOUT_SECONDS,
     AwsClock,
     AwsError,
@@ -20,7 +20,7 @@ from simulation.product import (
 )
 
 if TYPE_CHECKING:
-    from simulation.node import Node
+    from tests.simulation.node import Node
 
 CREDENTIALS_SECONDS = 6 * 3600
 

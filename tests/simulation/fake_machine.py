@@ -6,8 +6,8 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Self
 
-from simulation.clock import BOOT_SECONDS, EPOCH_SECONDS, Condition, Event, Loop, Process
-from simulation.product import CommandResult, Files, Handler, System
+from tests.simulation.clock import BOOT_SECONDS, EPOCH_SECONDS, Condition, Event, Loop, Process
+from tests.simulation.product import CommandResult, Files, Handler, System
 
 RUN_DIRECTORY = "/run/eip-agent/"
 

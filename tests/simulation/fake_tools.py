@@ -11,7 +11,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from simulation.product import (
+from tests.simulation.product import (
     QUERY_TIMEOUT_SECONDS,
     CibCopy,
     ClusterView,
@@ -23,7 +23,7 @@ from simulation.product import (
 )
 
 if TYPE_CHECKING:
-    from simulation.node import Node
+    from tests.simulation.node import Node
 
 QUERY_SECONDS = 0.012
 CRM_RESOURCE_SECONDS = (0.05, 0.3)

@@ -10,7 +10,7 @@ import random
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from simulation import acts, acts_aimed, acts_cluster, acts_region, acts_routes, strangers
+from tests.simulation import acts, acts_aimed, acts_cluster, acts_region, acts_routes, strangers
 
 
 @dataclass(frozen=True, slots=True)

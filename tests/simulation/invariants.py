@@ -10,10 +10,9 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from lab.limits import ROUNDING_SECONDS, Allowance, Limit
-from simulation.ec2 import MEDDLED, Landing
-from simulation.product import Address, ClusterState, Phase
-from simulation.truth import (
+from tests.simulation.ec2 import MEDDLED, Landing
+from tests.simulation.product import Address, ClusterState, Phase
+from tests.simulation.truth import (
     address_of,
     by_allocation,
     claims,
@@ -22,11 +21,12 @@ from simulation.truth import (
     only_claimant_has_quorum,
     runs,
 )
+from tools.lab.limits import ROUNDING_SECONDS, Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.invocation import Invocation
-    from simulation.node import Node
-    from simulation.watch import Watch
+    from tests.simulation.invocation import Invocation
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
 
 LEAVES_REPORTS_ALONE = (
     "partition",

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulation.product import Address, ClusterState, StoreError
+from tests.simulation.product import Address, ClusterState, StoreError
 
 if TYPE_CHECKING:
-    from simulation.memory_store import MemoryStore
+    from tests.simulation.memory_store import MemoryStore
 
 
 class Killed(BaseException):

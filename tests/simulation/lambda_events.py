@@ -12,9 +12,9 @@ from typing import Any
 
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
-from support.lambda_context import ACCOUNT, REGION
 
-from simulation.clock import EPOCH_SECONDS
+from tests.simulation.clock import EPOCH_SECONDS
+from tests.support.lambda_context import ACCOUNT, REGION
 
 Event = dict[str, Any]
 

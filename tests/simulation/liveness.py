@@ -1,6 +1,6 @@
 """What must not last: judged while faults go on, and in the calm at a run's end.
 
-The limits and the allowances are in `lab.limits`.
+The limits and the allowances are in `tools.lab.limits`.
 """
 
 from __future__ import annotations
@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING
 
 from eip_contract.reply import IN_USE_ELSEWHERE, UNVERIFIED
 
-from lab.limits import Allowance, Limit
-from simulation import truth
-from simulation.deadline import Deadline
-from simulation.product import Phase, decide
+from tests.simulation import truth
+from tests.simulation.deadline import Deadline
+from tests.simulation.product import Phase, decide
+from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.node import Node
-    from simulation.watch import Watch
-    from simulation.world import SimulatedCluster
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
+    from tests.simulation.world import SimulatedCluster
 
 NEVER = -1e9
 

@@ -15,7 +15,7 @@ from typing import Any
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_plain_status, to_attribute
 
-from simulation.product import (
+from tests.simulation.product import (
     Address,
     ClusterState,
     Committed,

@@ -16,7 +16,7 @@ import multiprocessing
 from collections.abc import Iterator
 from pathlib import Path
 
-from simulation import (
+from tests.simulation import (
     mutant,
     planted_aimed,  # noqa: F401 - adds its own to the list, as the next ones do
     planted_moves,  # noqa: F401
@@ -25,11 +25,11 @@ from simulation import (
     planted_rules,  # noqa: F401
     planted_unkind,  # noqa: F401
 )
-from simulation.product import InvariantViolatedError
-from simulation.scenes import SCENES
-from simulation.setup import make_setup
-from simulation.shrink import broken
-from simulation.world import run
+from tests.simulation.product import InvariantViolatedError
+from tests.simulation.scenes import SCENES
+from tests.simulation.setup import make_setup
+from tests.simulation.shrink import broken
+from tests.simulation.world import run
 
 AT_LEAST = 2
 CAUGHT_BY = Path(__file__).with_name("caught_by.txt")

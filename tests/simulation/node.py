@@ -11,15 +11,15 @@ from typing import Any
 from eip_contract.report import ReasonCode
 from greenlet import getcurrent
 
-from simulation.agent import AgentProcess
-from simulation.clock import EPOCH_SECONDS, Loop, Process
-from simulation.configuration import GROUP
-from simulation.fake_machine import FakeFiles
-from simulation.pacemaker import PacemakerCluster
-from simulation.pacemaker_state import Peer
-from simulation.product import ClusterView
-from simulation.region import Region
-from simulation.resource_agent import KILLED, ResourceAgent
+from tests.simulation.agent import AgentProcess
+from tests.simulation.clock import EPOCH_SECONDS, Loop, Process
+from tests.simulation.configuration import GROUP
+from tests.simulation.fake_machine import FakeFiles
+from tests.simulation.pacemaker import PacemakerCluster
+from tests.simulation.pacemaker_state import Peer
+from tests.simulation.product import ClusterView
+from tests.simulation.region import Region
+from tests.simulation.resource_agent import KILLED, ResourceAgent
 
 AGENT_START_SECONDS = (0.3, 2.5)
 PARENT_SECONDS = 1.0

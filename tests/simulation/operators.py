@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from lab.limits import Allowance, Limit
-from simulation import standing_by, truth
-from simulation.product import ClusterState, FailoverRequest
+from tests.simulation import standing_by, truth
+from tests.simulation.product import ClusterState, FailoverRequest
+from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.invocation import Invocation
-    from simulation.watch import Watch
+    from tests.simulation.invocation import Invocation
+    from tests.simulation.watch import Watch
 
 DONE = ("moved", "accepted", "canceled", "paused", "resumed")
 

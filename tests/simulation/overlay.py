@@ -7,10 +7,10 @@ import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulation.product import ROUTE_KIND, Address, RouteSet
+from tests.simulation.product import ROUTE_KIND, Address, RouteSet
 
 if TYPE_CHECKING:
-    from simulation.setup import Setup
+    from tests.simulation.setup import Setup
 
 MOST_TABLES = 4
 

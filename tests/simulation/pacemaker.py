@@ -1,6 +1,6 @@
 """A modelled Pacemaker on a modelled Corosync: what it starts and stops, and what it shows.
 
-What to do next is decided by `lab.simulated.plan`; the resource agent that is run is the shipped
+What to do next is decided by `tools.lab.simulated.plan`; the resource agent that is run is the shipped
 one. The set-up is the classic one: stickiness, migration-threshold 1, no fencing; clusters of three
 and more may stop what lost its quorum. Of two copies it touches neither, as documented
 (`multiple-active=block`), or it chooses at once, as with `stop_unexpected`.
@@ -8,10 +8,10 @@ and more may stop what lost its quorum. Of two copies it touches neither, as doc
 
 from __future__ import annotations
 
-from simulation.pacemaker_state import Cib, Peer, Side
-from simulation.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
-from simulation.pacemaker_view import shown
-from simulation.product import ClusterView
+from tests.simulation.pacemaker_state import Cib, Peer, Side
+from tests.simulation.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
+from tests.simulation.pacemaker_view import shown
+from tests.simulation.product import ClusterView
 
 REJOIN_SECONDS = (0.5, 3.0)
 """From the start of Pacemaker's daemons, where Corosync runs, until they are members."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from lab.simulated.plan import Role
-from simulation.clock import Process
+from tests.simulation.clock import Process
+from tools.lab.simulated.plan import Role
 
 
 @dataclass

@@ -5,12 +5,12 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 
-from lab.simulated.plan import Member as PlanMember
-from lab.simulated.plan import Role, Step, next_step
-from simulation.clock import Loop
-from simulation.configuration import Configuration
-from simulation.corosync import Corosync
-from simulation.pacemaker_state import Here, Peer, Side, is_busy, merged
+from tests.simulation.clock import Loop
+from tests.simulation.configuration import Configuration
+from tests.simulation.corosync import Corosync
+from tests.simulation.pacemaker_state import Here, Peer, Side, is_busy, merged
+from tools.lab.simulated.plan import Member as PlanMember
+from tools.lab.simulated.plan import Role, Step, next_step
 
 DC_DEADTIME_SECONDS = 2.0
 MONITOR_SECONDS = 10.0

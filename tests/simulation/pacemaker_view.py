@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulation.configuration import GROUP
-from simulation.pacemaker_state import Peer, state_of
-from simulation.product import UNREACHABLE_SUFFIX, ClusterView, NodeMembership, ResourceStatus
+from tests.simulation.configuration import GROUP
+from tests.simulation.pacemaker_state import Peer, state_of
+from tests.simulation.product import UNREACHABLE_SUFFIX, ClusterView, NodeMembership, ResourceStatus
 
 if TYPE_CHECKING:
-    from simulation.pacemaker_transitions import Transitions
+    from tests.simulation.pacemaker_transitions import Transitions
 
 RED = ("Pacemaker node health is red",)
 

@@ -20,7 +20,7 @@ from eip_arbiter.decision import liveness, models
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import DRIFT_RULE, MAX_DRIFT_DOUBLINGS
 
-from simulation.mutant import Patch, cached, mutant
+from tests.simulation.mutant import Patch, cached, mutant
 
 
 @mutant

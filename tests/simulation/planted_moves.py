@@ -15,8 +15,8 @@ from eip_arbiter.decision import transition
 from eip_arbiter.decision.models import Address, ClusterState
 from eip_arbiter.ports import Association, Ec2Error
 
-from simulation.memory_store import MemoryStore
-from simulation.mutant import Patch, mutant
+from tests.simulation.memory_store import MemoryStore
+from tests.simulation.mutant import Patch, mutant
 
 # Commit conditions.
 

@@ -13,7 +13,7 @@ from eip_agent.pacemaker.actions import FailoverRequests, FailureCleanup
 from eip_arbiter.decision import replies
 from eip_arbiter.decision.context import RuleContext
 
-from simulation.mutant import Patch, mutant
+from tests.simulation.mutant import Patch, mutant
 
 
 @mutant

@@ -9,7 +9,7 @@ from typing import Any
 from eip_arbiter.aws import routes
 from eip_arbiter.aws.routes import TAG_ROUTES, RouteProvider, RouteSet, parse_route_tags
 
-from simulation.mutant import Patch, mutant
+from tests.simulation.mutant import Patch, mutant
 
 
 @mutant

@@ -15,7 +15,7 @@ from eip_arbiter.decision import rules as orders
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import EXCLUSIVE_QUORUM_MODES, ClusterState, Keep, Node
 
-from simulation.mutant import Patch, cached, mutant
+from tests.simulation.mutant import Patch, cached, mutant
 
 # The questions that rules ask.
 

@@ -25,9 +25,9 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Grant, Keep, Update
 from eip_arbiter.decision.replies import update_replies
 
-from simulation import acts_cluster
-from simulation.mutant import Patch, cached, mutant
-from simulation.planted_rules import replaced, with_policy
+from tests.simulation import acts_cluster
+from tests.simulation.mutant import Patch, cached, mutant
+from tests.simulation.planted_rules import replaced, with_policy
 
 
 @mutant

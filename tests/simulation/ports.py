@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from eip_contract.report import NodeReport
 from greenlet import getcurrent
 
-from simulation.invocation import Invocation, Killed, ServiceError
-from simulation.product import (
+from tests.simulation.invocation import Invocation, Killed, ServiceError
+from tests.simulation.product import (
     ALREADY_ASSOCIATED,
     Address,
     Association,
@@ -31,7 +31,7 @@ from simulation.product import (
 )
 
 if TYPE_CHECKING:
-    from simulation.region import Region
+    from tests.simulation.region import Region
 
 FUNCTION_SECONDS = 9.0
 EC2_CLIENT_SECONDS = 7.0

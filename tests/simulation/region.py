@@ -14,16 +14,14 @@ from typing import Any
 
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, from_attribute, read_plain_status
-from support.fake_telemetry import format_log_line
-from support.lambda_context import FakeLambdaContext
 
-from simulation import lambda_events, versions
-from simulation.clock import EPOCH_SECONDS, Loop
-from simulation.ec2 import ModelEc2
-from simulation.invocation import Invocation, Killed, ServiceError
-from simulation.memory_store import MemoryStore, to_status
-from simulation.ports import FUNCTION_SECONDS, Ports
-from simulation.product import (
+from tests.simulation import lambda_events, versions
+from tests.simulation.clock import EPOCH_SECONDS, Loop
+from tests.simulation.ec2 import ModelEc2
+from tests.simulation.invocation import Invocation, Killed, ServiceError
+from tests.simulation.memory_store import MemoryStore, to_status
+from tests.simulation.ports import FUNCTION_SECONDS, Ports
+from tests.simulation.product import (
     DIGEST_OUTCOMES,
     ELASTIC_IP,
     ROUTE_KIND,
@@ -37,8 +35,8 @@ from simulation.product import (
     encode_state_response,
     load_policy,
 )
-from simulation.product import Reconciler as WatchFunction
-from simulation.region_ports import (
+from tests.simulation.product import Reconciler as WatchFunction
+from tests.simulation.region_ports import (
     NotedStore,
     Notices,
     Preflight,
@@ -46,9 +44,11 @@ from simulation.region_ports import (
     WatchMemory,
     current_invocation,
 )
-from simulation.route_client import of_looks, of_moves
-from simulation.routes import RouteTables
-from simulation.weather import Weather
+from tests.simulation.route_client import of_looks, of_moves
+from tests.simulation.routes import RouteTables
+from tests.simulation.weather import Weather
+from tests.support.fake_telemetry import format_log_line
+from tests.support.lambda_context import FakeLambdaContext
 
 MOST_CALLS = 6
 LAG_SECONDS = 3.0

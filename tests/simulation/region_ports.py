@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, cast
 
 from greenlet import getcurrent
 
-from simulation.invocation import Invocation
-from simulation.memory_store import MemoryStore
-from simulation.ports import ElasticIpPort, Ports
-from simulation.product import (
+from tests.simulation.invocation import Invocation
+from tests.simulation.memory_store import MemoryStore
+from tests.simulation.ports import ElasticIpPort, Ports
+from tests.simulation.product import (
     ELASTIC_IP,
     Address,
     Association,
@@ -39,7 +39,7 @@ from simulation.product import (
 )
 
 if TYPE_CHECKING:
-    from simulation.region import Region
+    from tests.simulation.region import Region
 
 DESCRIBE_SECONDS, DRY_RUN_SECONDS = 0.3, 0.15
 

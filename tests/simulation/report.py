@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from lab.limits import Suite, describe_usage, format_usage
-from simulation.serving import ONE_MOVE_PER_FAULT
-from simulation.standing_by import FINAL_FAILOVER, SERVES_DURING_FAULTS
-from simulation.world import Result
+from tests.simulation.serving import ONE_MOVE_PER_FAULT
+from tests.simulation.standing_by import FINAL_FAILOVER, SERVES_DURING_FAULTS
+from tests.simulation.world import Result
+from tools.lab.limits import Suite, describe_usage, format_usage
 
 CONDITIONAL_CHECKS = (ONE_MOVE_PER_FAULT, SERVES_DURING_FAULTS, FINAL_FAILOVER)
 

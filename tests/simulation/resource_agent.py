@@ -15,8 +15,8 @@ from typing import Any
 
 from greenlet import getcurrent
 
-from simulation import clock
-from simulation.clock import Loop, Process
+from tests.simulation import clock
+from tests.simulation.clock import Loop, Process
 
 SOURCE = Path(__file__).parents[2] / "node_agent/ocf/eip"
 _LAST_LINE = "sys.exit(main())\n"

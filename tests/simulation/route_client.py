@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any, cast
 from botocore.config import Config
 from botocore.exceptions import ClientError, ReadTimeoutError
 
-from simulation import clock
-from simulation.ports import _Steps
-from simulation.product import (
+from tests.simulation import clock
+from tests.simulation.ports import _Steps
+from tests.simulation.product import (
     EC2_CONFIG,
     EC2_RECONCILER_CONFIG,
     EC2_ROUTE_READ_CONFIG,
@@ -27,8 +27,8 @@ from simulation.product import (
 if TYPE_CHECKING:
     from mypy_boto3_ec2 import EC2Client
 
-    from simulation.region import Region
-    from simulation.routes import RouteTables
+    from tests.simulation.region import Region
+    from tests.simulation.routes import RouteTables
 
 LOOK_SECONDS, CHANGE_SECONDS, SLOW_SECONDS = (0.1, 0.4), (0.2, 0.9), (1.0, 5.0)
 LATE_SECONDS = (5.0, 120.0)

@@ -11,8 +11,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from simulation.ec2 import DESCRIBED_SECONDS, DESCRIBED_SOONER, MEDDLED, Landing, ModelEc2
-from simulation.product import ROUTE_TAG_PREFIX, TAG_ROUTES, Address, Association, RouteSet
+from tests.simulation.ec2 import DESCRIBED_SECONDS, DESCRIBED_SOONER, MEDDLED, Landing, ModelEc2
+from tests.simulation.product import ROUTE_TAG_PREFIX, TAG_ROUTES, Address, Association, RouteSet
 
 DEFAULT_ROUTE = "0.0.0.0/0"
 

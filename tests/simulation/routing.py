@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from lab.limits import Allowance
-from simulation.invariants import may_repair_redundantly
-from simulation.product import Address, Phase
-from simulation.routes import RouteChange
+from tests.simulation.invariants import may_repair_redundantly
+from tests.simulation.product import Address, Phase
+from tests.simulation.routes import RouteChange
+from tools.lab.limits import Allowance
 
 if TYPE_CHECKING:
-    from simulation.watch import Watch
+    from tests.simulation.watch import Watch
 
 
 def only_declared_routes(watch: Watch, cluster_id: str, change: RouteChange) -> str | None:

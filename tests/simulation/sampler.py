@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from simulation import liveness, standing_by, truth
+from tests.simulation import liveness, standing_by, truth
 
 if TYPE_CHECKING:
-    from simulation.watch import Watch
+    from tests.simulation.watch import Watch
 
 
 class Sampler:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from simulation import truth
-from simulation.acts_cluster import begin_trouble
-from simulation.faults import Fault
-from simulation.region_ports import current_invocation
-from simulation.stage import Stage, says, scene
-from simulation.world import run
+from tests.simulation import truth
+from tests.simulation.acts_cluster import begin_trouble
+from tests.simulation.faults import Fault
+from tests.simulation.region_ports import current_invocation
+from tests.simulation.stage import Stage, says, scene
+from tests.simulation.world import run
 
 Play = Callable[[int], None]
 SCENES: dict[str, Play] = {}

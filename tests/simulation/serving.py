@@ -8,20 +8,20 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING
 
-from lab.limits import Allowance, Limit
-from simulation.invariants import NEVER, is_unforeseen
-from simulation.product import Address, Phase
-from simulation.truth import (
+from tests.simulation.invariants import NEVER, is_unforeseen
+from tests.simulation.product import Address, Phase
+from tests.simulation.truth import (
     address_of,
     holders,
     places_of,
     problems_of,
 )
+from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.faults import Fault
-    from simulation.node import Node
-    from simulation.watch import Watch
+    from tests.simulation.faults import Fault
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
 
 ONE_MOVE_PER_FAULT = "one move for a fault"
 """The name under which the summary counts the runs in which `i7_moves` applied."""

@@ -8,9 +8,8 @@ import itertools
 import random
 from dataclasses import dataclass, replace
 
-from lab.limits import Limit
-from simulation import versions
-from simulation.faults import (
+from tests.simulation import versions
+from tests.simulation.faults import (
     AIMED,
     BESIDE_STRANGERS,
     LASTING,
@@ -27,8 +26,9 @@ from simulation.faults import (
     through_an_outage,
     with_more,
 )
-from simulation.overlay import Overlay, with_overlay
-from simulation.weather import CLIMATE_LIMITS
+from tests.simulation.overlay import Overlay, with_overlay
+from tests.simulation.weather import CLIMATE_LIMITS
+from tools.lab.limits import Limit
 
 FIRST_FAULT_SECONDS = 30.0
 LONG, LONGEST_OUTAGE_SECONDS = 0.03, (120.0, 1_800.0)

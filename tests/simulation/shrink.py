@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 
-from simulation.setup import Setup
-from simulation.world import run
+from tests.simulation.setup import Setup
+from tests.simulation.world import run
 
 MOST_RUNS = 250
 

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from simulation import truth
-from simulation.acts import cut_pairs
-from simulation.faults import Fault
-from simulation.node import Node
-from simulation.overlay import Overlay
-from simulation.setup import Setup, lasting_setup
-from simulation.standing_by import serves
-from simulation.world import SimulatedCluster, World, run
+from tests.simulation import truth
+from tests.simulation.acts import cut_pairs
+from tests.simulation.faults import Fault
+from tests.simulation.node import Node
+from tests.simulation.overlay import Overlay
+from tests.simulation.setup import Setup, lasting_setup
+from tests.simulation.standing_by import serves
+from tests.simulation.world import SimulatedCluster, World, run
 
 
 class Stage:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from lab.limits import Allowance, Limit
-from simulation import liveness, truth
+from tests.simulation import liveness, truth
+from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.node import Node
-    from simulation.watch import Watch
-    from simulation.world import SimulatedCluster
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
+    from tests.simulation.world import SimulatedCluster
 
 SERVES_DURING_FAULTS = f"a node serves within {Limit.SERVICE_DURING_FAULTS.seconds} s"
 FINAL_FAILOVER = "the final failover works"

@@ -15,14 +15,14 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from lab.limits import Allowance
-from simulation import truth
-from simulation.ec2 import Landing
-from simulation.product import Address
+from tests.simulation import truth
+from tests.simulation.ec2 import Landing
+from tests.simulation.product import Address
+from tools.lab.limits import Allowance
 
 if TYPE_CHECKING:
-    from simulation.node import Node
-    from simulation.watch import Watch
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
 
 MANUAL_MOVE = "move-ip"
 

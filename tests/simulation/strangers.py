@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulation import standing_by, truth
-from simulation.product import Address
+from tests.simulation import standing_by, truth
+from tests.simulation.product import Address
 
 if TYPE_CHECKING:
-    from simulation.acts import Scene
-    from simulation.watch import Watch
+    from tests.simulation.acts import Scene
+    from tests.simulation.watch import Watch
 
 
 def boots(scene: Scene) -> None:

@@ -9,14 +9,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.agent.records import with_fields
 
-from simulation import truth
-from simulation.faults import Fault
-from simulation.node import Node
-from simulation.overlay import Overlay
-from simulation.stage import Stage, scene
-from simulation.world import run
+from tests.simulation import truth
+from tests.simulation.faults import Fault
+from tests.simulation.node import Node
+from tests.simulation.overlay import Overlay
+from tests.simulation.stage import Stage, scene
+from tests.simulation.world import run
+from tests.support.agent.records import with_fields
 
 
 def wait_for_report(stage: Stage, node: Node) -> float:

@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from lab.limits import Allowance, AllowanceLedger
-from simulation import liveness, serving, standing_by
-from simulation.faults import Fault
-from simulation.node import Node
-from simulation.report import Summary
-from simulation.stage import Stage, scene
-from simulation.world import run
+from tests.simulation import liveness, serving, standing_by
+from tests.simulation.faults import Fault
+from tests.simulation.node import Node
+from tests.simulation.report import Summary
+from tests.simulation.stage import Stage, scene
+from tests.simulation.world import run
+from tools.lab.limits import Allowance, AllowanceLedger
 
 HERE = Path(__file__).parent
-PRODUCT = ("eip_", "simulation.product")
+PRODUCT = ("eip_", "tests.simulation.product")
 CHECK_MODULES = (
     *("bounds", "deadline", "evidence", "invariants", "liveness", "operators", "routing"),
     *("sampler", "serving", "standing_by", "stopped_target", "strangers", "told_by_nodes"),
@@ -55,7 +55,7 @@ def test_check_reads_no_number_from_the_product(module: str) -> None:
 
 
 def test_every_allowance_in_the_table_is_granted_by_a_check() -> None:
-    lab = HERE.parents[1] / "lab"
+    lab = HERE.parents[1] / "tools/lab"
     files = [*(HERE / f"{module}.py" for module in CHECK_MODULES), HERE / "test_third_vote.py"]
     files += [*lab.glob("rounds/*.py"), *lab.glob("promises/*.py")]
     granted = {name for file in files for name in re.findall(r"Allowance\.(\w+)", file.read_text())}
@@ -152,7 +152,7 @@ def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> 
         "the final failover works": 3,
     }
     assert document["allowances"]["frozen_start"]["used"] == 3
-    assert any(line.startswith("frozen_start 3 5 s docs/timing.md") for line in lines)
+    assert any(line.startswith("frozen_start 3 5 s docs/how-it-works.md") for line in lines)
     assert any('"one move for a fault" applied in 2 of 3 runs' in line for line in lines)
 
 

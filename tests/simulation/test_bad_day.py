@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from simulation import acts_aimed
-from simulation.acts import Scene
-from simulation.faults import Fault
-from simulation.stage import Stage
+from tests.simulation import acts_aimed
+from tests.simulation.acts import Scene
+from tests.simulation.faults import Fault
+from tests.simulation.stage import Stage
 
 
 @pytest.fixture

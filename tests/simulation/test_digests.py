@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from source_tree import copy_project, isolated_environment
 
-from simulation import digests
-from simulation.event_log import EventLog
-from simulation.faults import Fault
-from simulation.setup import make_setup
-from simulation.stage import scene
-from simulation.world import Result, run
+from tests.simulation import digests
+from tests.simulation.event_log import EventLog
+from tests.simulation.faults import Fault
+from tests.simulation.setup import make_setup
+from tests.simulation.stage import scene
+from tests.simulation.world import Result, run
+from tools.source_tree import copy_project, isolated_environment
 
 PRODUCT = ("layers/contract/src", "layers/core/src", "node_agent/src", "functions")
 PACKAGES = ("eip_contract", "eip_arbiter", "eip_agent")
@@ -97,8 +97,8 @@ def project(tmp_path: Path, baseline: list[Result]) -> Path:
 
 def simulate(root: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "simulation", *arguments],
-        cwd=root / "tests",
+        [sys.executable, "-m", "tests.simulation", *arguments],
+        cwd=root,
         env=isolated_environment() | {"PYTHONHASHSEED": "12345"},
         capture_output=True,
         text=True,
@@ -136,7 +136,6 @@ def move_packages(root: Path) -> None:
     edit_sources(root, (".",), lambda source: name.sub(r"moved_\1", source))
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_digests_stay_the_same_when_messages_are_reworded_and_code_is_moved(project: Path) -> None:
     """The copy also runs with another hash seed, and in worker processes."""
@@ -148,7 +147,6 @@ def test_digests_stay_the_same_when_messages_are_reworded_and_code_is_moved(proj
     assert f"All {len(SEEDS)} seeds match" in done.stdout, done.stdout + done.stderr
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_changed_rule_id_fails_the_comparison_and_is_shown_as_the_first_difference(
     project: Path,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from simulation.acts import cut_pairs
-from simulation.node import Node
-from simulation.stage import Stage
-from simulation.world import SimulatedCluster
+from tests.simulation.acts import cut_pairs
+from tests.simulation.node import Node
+from tests.simulation.stage import Stage
+from tests.simulation.world import SimulatedCluster
 
 
 @pytest.fixture(params=[1, 2, 3])

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from simulation.faults import Fault
-from simulation.mutants import planted, play
-from simulation.overlay import Overlay
-from simulation.scenes import SCENES
-from simulation.stage import says, scene
-from simulation.world import run
+from tests.simulation.faults import Fault
+from tests.simulation.mutants import planted, play
+from tests.simulation.overlay import Overlay
+from tests.simulation.scenes import SCENES
+from tests.simulation.stage import says, scene
+from tests.simulation.world import run
 
 
 def test_a_table_that_ec2_refuses_keeps_no_service_from_starting_where_the_others_lead() -> None:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from simulation.digests import RECORDED_SEEDS, describe_changes, read_digests
-from simulation.mutants import MUTANTS, catch, caught_by
-from simulation.setup import make_setup
-from simulation.world import Result, run
+from tests.simulation.digests import RECORDED_SEEDS, describe_changes, read_digests
+from tests.simulation.mutants import MUTANTS, catch, caught_by
+from tests.simulation.setup import make_setup
+from tests.simulation.world import Result, run
 
 SEEDS = 25
 TESTS = Path(__file__).parents[1]
@@ -25,7 +25,7 @@ def results() -> list[Result]:
 
 def test_no_invariant_breaks(results: list[Result]) -> None:
     broken = {r.setup.seed: r.violations[:2] for r in results if r.violations}
-    assert not broken, "see python -m simulation --first SEED --seeds 1"
+    assert not broken, "see python -m tests.simulation --first SEED --seeds 1"
 
 
 def test_failover_is_valid_while_the_report_of_a_crm_mon_recovery_is_in_transit() -> None:
@@ -37,7 +37,6 @@ def test_seeds_match_their_recorded_digests(results: list[Result]) -> None:
     assert not changes, changes
 
 
-@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_remaining_seeds_match_their_recorded_digests() -> None:
     remaining = [run(make_setup(seed)) for seed in RECORDED_SEEDS if seed > SEEDS]
@@ -53,12 +52,11 @@ def test_the_runs_were_worth_their_time(results: list[Result]) -> None:
     assert sum(result.happened.total() for result in results) > 100 * SEEDS
 
 
-@pytest.mark.long
 def test_a_seed_is_the_same_in_another_process() -> None:
     """Nothing but the seed decides: neither this process's past nor the order of its sets."""
     here = run(make_setup(7), keep_timeline=True)
     script = (
-        "from simulation.setup import make_setup\nfrom simulation.world import run\n"
+        "from tests.simulation.setup import make_setup\nfrom tests.simulation.world import run\n"
         "print('\\n'.join(run(make_setup(7), keep_timeline=True).timeline))"
     )
     for hash_seed in ("1", "2"):
@@ -70,7 +68,7 @@ def test_a_seed_is_the_same_in_another_process() -> None:
         there = subprocess.run(
             [sys.executable, "-c", script],
             env=environment,
-            cwd=TESTS,
+            cwd=TESTS.parent,
             check=True,
             capture_output=True,
             text=True,
@@ -78,7 +76,6 @@ def test_a_seed_is_the_same_in_another_process() -> None:
         assert there.stdout.splitlines() == "\n".join(here.timeline).splitlines()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", [mutant.name for mutant in MUTANTS])
 def test_a_planted_bug_is_caught(name: str) -> None:
     """By a seed, of its scene if it has one, that passes without the bug."""

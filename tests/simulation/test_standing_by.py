@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from simulation import operators, truth
-from simulation.configuration import Configuration
-from simulation.node import Node
-from simulation.overlay import Overlay
-from simulation.stage import Stage
+from tests.simulation import operators, truth
+from tests.simulation.configuration import Configuration
+from tests.simulation.node import Node
+from tests.simulation.overlay import Overlay
+from tests.simulation.stage import Stage
 
 
 @pytest.fixture(params=[1, 2])

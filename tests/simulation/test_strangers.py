@@ -6,11 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from simulation.product import Membership, membership
-from simulation.setup import Setup, strangers_setup
-from simulation.world import run
-
-pytestmark = pytest.mark.long
+from tests.simulation.product import Membership, membership
+from tests.simulation.setup import Setup, strangers_setup
+from tests.simulation.world import run
 
 
 def is_new_at_a_failover(setup: Setup) -> bool:

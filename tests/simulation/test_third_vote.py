@@ -1,6 +1,6 @@
 """The node's lease and the arbiter's count together, under random faults: never two votes.
 
-Corosync, Pacemaker and the network are fakes. The real ones are in tests/cluster/test_vote.py.
+Corosync, Pacemaker and the network are fakes. The real ones are in tests/e2e/cluster/test_vote.py.
 """
 
 from __future__ import annotations
@@ -18,11 +18,9 @@ import pytest
 from eip_contract.report import NodeReport, ReasonCode, Suspect
 from eip_contract.state import ClusterStatus, read_plain_status
 from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LENT, REFUSED, Ballot
-from support.builders import NOW, POLICY, address, instance_id, node, node_report
 
-from lab.limits import Allowance, Limit
-from simulation.memory_store import MemoryStore
-from simulation.product import (
+from tests.simulation.memory_store import MemoryStore
+from tests.simulation.product import (
     NEVER,
     VOTE_PENDING,
     ArbiterView,
@@ -37,6 +35,8 @@ from simulation.product import (
     qdevice,
     quorum_device,
 )
+from tests.support.builders import NOW, POLICY, address, instance_id, node, node_report
+from tools.lab.limits import Allowance, Limit
 
 SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
 KINDS = ("ring", "power", "hung", "restart", "sends", "hears", "failed", "mend")

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from lab.limits import Limit
-from simulation import operators
-from simulation.node import Node
-from simulation.overlay import Overlay
-from simulation.stage import Stage
-from simulation.test_standing_by import seed
+from tests.simulation import operators
+from tests.simulation.node import Node
+from tests.simulation.overlay import Overlay
+from tests.simulation.stage import Stage
+from tests.simulation.test_standing_by import seed
+from tools.lab.limits import Limit
 
 __all__ = ["seed"]
 

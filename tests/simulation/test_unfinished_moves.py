@@ -10,15 +10,15 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.agent.records import with_fields
 
-from simulation import truth
-from simulation.node import Node
-from simulation.overlay import Overlay
-from simulation.product import Address, Phase, RuleContext
-from simulation.stage import Stage
-from simulation.test_standing_by import seed
-from simulation.world import SimulatedCluster
+from tests.simulation import truth
+from tests.simulation.node import Node
+from tests.simulation.overlay import Overlay
+from tests.simulation.product import Address, Phase, RuleContext
+from tests.simulation.stage import Stage
+from tests.simulation.test_standing_by import seed
+from tests.simulation.world import SimulatedCluster
+from tests.support.agent.records import with_fields
 
 __all__ = ["seed"]
 

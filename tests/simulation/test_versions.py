@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from simulation.setup import Setup
-from simulation.versions import AGENTS, STACK
-from simulation.world import run
+from tests.simulation.setup import Setup
+from tests.simulation.versions import AGENTS, STACK
+from tests.simulation.world import run
 
 ONE_FAILOVER = Setup(1, (2,), 1, 1.0, False, {}, (), serial=False, calm_from=40.0, second_way=True)
 """Without faults: every run ends with the death of the active node."""

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from lab.limits import Allowance
-from simulation import invariants, liveness, serving, standing_by, truth, ways
-from simulation.watch import NEVER, Watch
+from tests.simulation import invariants, liveness, serving, standing_by, truth, ways
+from tests.simulation.watch import NEVER, Watch
+from tools.lab.limits import Allowance
 
 if TYPE_CHECKING:
-    from simulation.faults import Fault
-    from simulation.node import Node
-    from simulation.world import SimulatedCluster
+    from tests.simulation.faults import Fault
+    from tests.simulation.node import Node
+    from tests.simulation.world import SimulatedCluster
 
 NOT_RUNNING = 7
 

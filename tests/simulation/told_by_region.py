@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
-from lab.limits import Allowance, Limit
-from simulation import (
+from tests.simulation import (
     bounds,
     evidence,
     invariants,
@@ -20,14 +19,15 @@ from simulation import (
     truth,
     ways,
 )
-from simulation.clock import EPOCH_SECONDS
-from simulation.ec2 import Landing
-from simulation.product import Address, ClusterState, Committed
-from simulation.watch import NEVER, Grant, Heard, Watch
+from tests.simulation.clock import EPOCH_SECONDS
+from tests.simulation.ec2 import Landing
+from tests.simulation.product import Address, ClusterState, Committed
+from tests.simulation.watch import NEVER, Grant, Heard, Watch
+from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.invocation import Invocation
-    from simulation.routes import RouteChange
+    from tests.simulation.invocation import Invocation
+    from tests.simulation.routes import RouteChange
 
 RULE_ID = re.compile(r"R\d{3}")
 MINUTE_SECONDS = 60.0

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 from eip_contract.report import NodeReport
 
-from lab.limits import Limit
-from simulation.product import Address, Phase
+from tests.simulation.product import Address, Phase
+from tools.lab.limits import Limit
 
 if TYPE_CHECKING:
-    from simulation.node import Node
-    from simulation.watch import Watch
-    from simulation.world import SimulatedCluster
+    from tests.simulation.node import Node
+    from tests.simulation.watch import Watch
+    from tests.simulation.world import SimulatedCluster
 
 
 REAL_QUORUM = ("majority", "device")

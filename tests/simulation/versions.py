@@ -8,8 +8,8 @@ from typing import Any
 from eip_contract import state as key
 from eip_contract.report import NodeReport
 
-from simulation.memory_store import read_item
-from simulation.product import ClusterState, encode_state_for_nodes
+from tests.simulation.memory_store import read_item
+from tests.simulation.product import ClusterState, encode_state_for_nodes
 
 STACK, AGENTS = "stack", "agents"
 ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list": [1, None]}}

@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
-from lab.limits import Allowance, AllowanceLedger
-from simulation import bounds
-from simulation.clock import EPOCH_SECONDS
-from simulation.ec2 import Landing
-from simulation.event_log import Field
-from simulation.product import Address
+from tests.simulation import bounds
+from tests.simulation.clock import EPOCH_SECONDS
+from tests.simulation.ec2 import Landing
+from tests.simulation.event_log import Field
+from tests.simulation.product import Address
+from tools.lab.limits import Allowance, AllowanceLedger
 
 if TYPE_CHECKING:
-    from simulation.faults import Fault
-    from simulation.node import Node
-    from simulation.stopped_target import CallDecision
-    from simulation.world import SimulatedCluster, World
+    from tests.simulation.faults import Fault
+    from tests.simulation.node import Node
+    from tests.simulation.stopped_target import CallDecision
+    from tests.simulation.world import SimulatedCluster, World
 
 NEVER = -1e9
 

@@ -11,14 +11,14 @@ import random
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from lab.limits import Allowance, Limit
-from simulation.ec2 import Landing
-from simulation.node import Node
-from simulation.product import Address, Association, ClusterState, Phase
+from tests.simulation.ec2 import Landing
+from tests.simulation.node import Node
+from tests.simulation.product import Address, Association, ClusterState, Phase
+from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
-    from simulation.watch import Watch
-    from simulation.world import SimulatedCluster
+    from tests.simulation.watch import Watch
+    from tests.simulation.world import SimulatedCluster
 
 MAPPING_SECONDS = (3.0, 20.0)
 """From AssociateAddress until packets flow by the address: what people measured."""

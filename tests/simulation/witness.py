@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Any
 
 from eip_contract.report import NodeReport
 
-from lab.limits import Limit
-from simulation import bounds, liveness, operators, serving, standing_by, truth
-from simulation.sampler import Sampler
-from simulation.told_by_nodes import ToldByNodes
-from simulation.told_by_region import ToldByRegion
-from simulation.watch import NEVER
+from tests.simulation import bounds, liveness, operators, serving, standing_by, truth
+from tests.simulation.sampler import Sampler
+from tests.simulation.told_by_nodes import ToldByNodes
+from tests.simulation.told_by_region import ToldByRegion
+from tests.simulation.watch import NEVER
+from tools.lab.limits import Limit
 
 if TYPE_CHECKING:
-    from simulation.world import SimulatedCluster
+    from tests.simulation.world import SimulatedCluster
 
 
 class Witness(ToldByRegion, ToldByNodes):

@@ -10,26 +10,26 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from lab.limits import Limit
-from simulation import clock, operators, truth
-from simulation.acts import Scene
-from simulation.clock import Loop
-from simulation.configuration import Configuration
-from simulation.ec2 import MEDDLED, Instance
-from simulation.event_log import EventLog
-from simulation.faults import ACTS, Fault
-from simulation.invocation import Invocation
-from simulation.node import Node
-from simulation.pacemaker import PacemakerCluster
-from simulation.pacemaker_state import Peer
-from simulation.product import Address, configure_agent_log
-from simulation.product import Node as NodeFacts
-from simulation.region import Region
-from simulation.setup import Setup
-from simulation.watch import NEVER
-from simulation.ways import PublicWays
-from simulation.weather import Weather
-from simulation.witness import Witness
+from tests.simulation import clock, operators, truth
+from tests.simulation.acts import Scene
+from tests.simulation.clock import Loop
+from tests.simulation.configuration import Configuration
+from tests.simulation.ec2 import MEDDLED, Instance
+from tests.simulation.event_log import EventLog
+from tests.simulation.faults import ACTS, Fault
+from tests.simulation.invocation import Invocation
+from tests.simulation.node import Node
+from tests.simulation.pacemaker import PacemakerCluster
+from tests.simulation.pacemaker_state import Peer
+from tests.simulation.product import Address, configure_agent_log
+from tests.simulation.product import Node as NodeFacts
+from tests.simulation.region import Region
+from tests.simulation.setup import Setup
+from tests.simulation.watch import NEVER
+from tests.simulation.ways import PublicWays
+from tests.simulation.weather import Weather
+from tests.simulation.witness import Witness
+from tools.lab.limits import Limit
 
 RUNS_RED = 4
 """In each fourth run Pacemaker runs its resources on unhealthy nodes as well."""

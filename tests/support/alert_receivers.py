@@ -9,9 +9,9 @@ from typing import Any
 import jsonschema
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
-from lab.embedded import patterns
-from lab.embedded.eventbridge import _payload
-from lab.embedded.intrinsics import Resolver
+from tools.lab.emulator import patterns
+from tools.lab.emulator.eventbridge import _payload
+from tools.lab.emulator.intrinsics import Resolver
 
 ROOT = Path(__file__).parents[2]
 SAMPLES = {

@@ -17,22 +17,22 @@ from eip_arbiter.decision.models import Address, ClusterState
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE, NodeReport
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.journal import Call, Move
-from lab.embedded.runtime import Invocation
-from lab.embedded.world import World
-from support.builders import node_report
-from support.invocations import Invocations, Item
+from tests.support.builders import node_report
+from tests.support.invocations import Invocations, Item
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.journal import Call, Move
+from tools.lab.emulator.runtime import Invocation
+from tools.lab.emulator.world import World
 
 if TYPE_CHECKING:
-    from support.local_arbiter import Local
+    from tests.support.local_arbiter import Local
 
 
 @dataclass
 class Cluster:
     """The nodes n1, n2, ... of one cluster. Each report gets its node's next sequence number."""
 
-    aws: EmbeddedAws
+    aws: AwsEmulator
     world: World
     invocations: Invocations
     local: Local

@@ -13,7 +13,7 @@ from eip_arbiter.health.models import CheckResult, ProbeResult
 from eip_arbiter.health.problems import ClusterRecord, HealthChecker
 from eip_contract.report import ReasonCode
 
-from support.builders import (
+from tests.support.builders import (
     N1,
     N2,
     N3,
@@ -25,7 +25,7 @@ from support.builders import (
     snapshot,
     standing_by,
 )
-from support.fake_telemetry import FakeTelemetry
+from tests.support.fake_telemetry import FakeTelemetry
 
 ARN = "arn:aws:lambda:eu-central-1:123456789012:function:eip-arbiter"
 ZONES = {N1: "eu-central-1a", N2: "eu-central-1b", N3: "eu-central-1c"}

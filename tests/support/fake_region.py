@@ -25,12 +25,12 @@ from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
-from simulation.memory_store import MemoryStore
 
-from support import builders
-from support.fake_notifier import Silent
-from support.fake_telemetry import FakeTelemetry
-from support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
+from tests.simulation.memory_store import MemoryStore
+from tests.support import builders
+from tests.support.fake_notifier import Silent
+from tests.support.fake_telemetry import FakeTelemetry
+from tests.support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
 
 ROOT = Path(__file__).parents[2]
 SCHEMA = json.loads((ROOT / "events" / "node-report.schema.json").read_text())

@@ -10,8 +10,8 @@ from typing import Any
 from botocore.config import Config
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 
-from support import local_arbiter
-from support.cluster_driver import Cluster
+from tests.support import local_arbiter
+from tests.support.cluster_driver import Cluster
 
 Item = dict[str, Any]
 MAX_BATCH_ITEMS = 25

@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.runtime import Invocation
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.runtime import Invocation
 
 Item = dict[str, Any]
 
@@ -17,7 +17,7 @@ Item = dict[str, Any]
 class Invocations:
     """Records finished invocations, so that a test can wait for the one that it caused."""
 
-    def __init__(self, aws: EmbeddedAws) -> None:
+    def __init__(self, aws: AwsEmulator) -> None:
         self._ended: list[tuple[Any, Invocation]] = []
         self._news = threading.Condition()
         aws.subscribe_to_invocations(self._note)
@@ -102,7 +102,7 @@ def refused(response: Item) -> str:
     return str(response["message"])
 
 
-def dead_letters(aws: EmbeddedAws) -> list[Item]:
+def dead_letters(aws: AwsEmulator) -> list[Item]:
     """Remove and return all messages in the dead-letter queue."""
     sqs, url = aws.client("sqs", "inspector"), aws.stack.resources["DeadLetters"].ref
     return list(_drain(sqs, url))

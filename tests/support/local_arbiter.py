@@ -26,11 +26,11 @@ from eip_arbiter.aws.notifier import AwsNotifier
 from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
 
-from lab.embedded.cloud import EmbeddedAws
-from support.cluster_driver import Cluster
-from support.fake_notifier import Silent
-from support.fake_telemetry import FakeTelemetry
-from support.lambda_context import FakeLambdaContext
+from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import Silent
+from tests.support.fake_telemetry import FakeTelemetry
+from tests.support.lambda_context import FakeLambdaContext
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 class CrashedHere(Exception):
@@ -113,7 +113,7 @@ class Local:
         calls: The recorded DynamoDB and EC2 calls.
     """
 
-    def __init__(self, aws: EmbeddedAws) -> None:
+    def __init__(self, aws: AwsEmulator) -> None:
         self.now_ms = int(time.time() * 1000)
         self.telemetry = FakeTelemetry()
         self.dynamodb = dynamodb = client(aws, "dynamodb", DYNAMODB_CONFIG)
@@ -179,7 +179,7 @@ class Local:
         context = FakeLambdaContext(self.timeouts_ms["Api"], invocation_id)
         return dispatch(replace(dependencies, **overrides), payload, context)
 
-    def build_notifier(self, aws: EmbeddedAws, **changes: Any) -> AwsNotifier:
+    def build_notifier(self, aws: AwsEmulator, **changes: Any) -> AwsNotifier:
         """Build the production notifier with clients for the AWS emulator."""
         settings = replace(self.settings, **changes)
         notifier = AwsNotifier(client(aws, "events", EVENTS_CONFIG), settings, self.telemetry)
@@ -245,7 +245,7 @@ class Local:
         raise AssertionError(f"there was no call {after}: {self.calls.made}")
 
 
-def client(aws: EmbeddedAws, service: str, config: Any) -> Any:
+def client(aws: AwsEmulator, service: str, config: Any) -> Any:
     """Create a client whose calls the AWS emulator attributes to the principal `local`."""
     key, secret = aws.credentials("local")
     return boto3.client(

@@ -14,9 +14,9 @@ from eip_arbiter.health.problems import FleetReader
 from eip_arbiter.ports import TagScan
 from eip_arbiter.reconciler.loop import Reconciler
 
-from support.cluster_driver import Cluster
-from support.lambda_context import FakeLambdaContext
-from support.local_arbiter import Local
+from tests.support.cluster_driver import Cluster
+from tests.support.lambda_context import FakeLambdaContext
+from tests.support.local_arbiter import Local
 
 HEALTHY_GAUGES = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
 """The gauges of a healthy fleet."""

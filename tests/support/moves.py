@@ -6,8 +6,8 @@ from typing import Any
 
 from eip_arbiter.ports import Committed, Store
 
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 ASSOCIATE = "AssociateAddress"
 

@@ -6,23 +6,20 @@ Run it with `make screenshots`. The data is fixed, but Chromium uses the local m
 from __future__ import annotations
 
 import base64
-import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-SOURCES = ("", "tests", "layers/contract/src", "layers/core/src")
-sys.path[:0] = [str(ROOT / part) for part in SOURCES]
 
-from selenium.webdriver import Chrome  # noqa: E402
+from selenium.webdriver import Chrome
 
-from lab.demo_page import Visit, dashboard  # noqa: E402
-from lab.playground import Playground  # noqa: E402
-from lab.widget_page import cleaned  # noqa: E402
-from support.chromium import chromium  # noqa: E402 - needs sys.path
-from support.fake_fleet import ARN, Clusters, build_dashboard, fleet, ill, moved, well  # noqa: E402
+from tests.support.chromium import chromium
+from tests.support.fake_fleet import ARN, Clusters, build_dashboard, fleet, ill, moved, well
+from tools.lab.demo_page import Visit, dashboard
+from tools.lab.playground import Playground
+from tools.lab.widget_page import cleaned
 
 PICTURES = ROOT / "docs" / "pictures"
 WIDTH = 1200

@@ -1,4 +1,4 @@
-"""The constraints from docs/timing.md between the timeouts, none of which is configurable."""
+"""The constraints from docs/how-it-works.md between the timeouts, none of which is configurable."""
 
 from __future__ import annotations
 

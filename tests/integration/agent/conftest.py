@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.agent.fake_commands import FakeCommands
-from support.agent.fake_node import FakeNode
+
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.fake_node import FakeNode
 
 
 @pytest.fixture

@@ -8,11 +8,10 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
-from support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode, wait_until
-from support.agent.hostile import build_response
-from support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode, wait_until
+from tests.support.agent.hostile import build_response
+from tests.support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGTERM, signal.SIGKILL])

@@ -7,9 +7,10 @@ from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, ImdsClient
-from integration.agent.aws.test_client import KEYS, settings
-from support.agent.builders import report
-from support.agent.fake_node import ME, FakeNode
+
+from tests.integration.agent.aws.test_client import KEYS, settings
+from tests.support.agent.builders import report
+from tests.support.agent.fake_node import ME, FakeNode
 
 
 @pytest.mark.parametrize(

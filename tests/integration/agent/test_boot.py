@@ -9,13 +9,11 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
-import pytest
-from support.agent.fake_node import ROOT, FakeNode, wait_until
+from tests.support.agent.fake_node import ROOT, FakeNode, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-pytestmark = pytest.mark.long
 
 UNIT = ROOT / "node_agent/systemd/eip-agent.service"
 

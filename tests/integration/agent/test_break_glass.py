@@ -12,11 +12,10 @@ import pytest
 from eip_agent.arbiter import CachedStatus
 from eip_agent.tools.break_glass import plan_failover
 from eip_contract.state import NO_PRIVATE_IP
-from support.agent.builders import ME, PEER, status, with_view
-from support.agent.fake_node import PUBLIC_IP, FakeNode, wait_until
-from support.agent.ocf_actions import start_in_background
 
-pytestmark = pytest.mark.long
+from tests.support.agent.builders import ME, PEER, status, with_view
+from tests.support.agent.fake_node import PUBLIC_IP, FakeNode, wait_until
+from tests.support.agent.ocf_actions import start_in_background
 
 ASSOCIATE = (
     "aws ec2 associate-address --region eu-central-1 --allocation-id eipalloc-0123456789abcdef0 "

@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from integration.agent.test_socket import send_request
-from support.agent.fake_node import ME, PEER, PUBLIC_IP, RESOURCE_AGENT, FakeNode, wait_until
-from support.agent.ocf_actions import start_agent_and_resource, start_in_background
+
+from tests.integration.agent.test_socket import send_request
+from tests.support.agent.fake_node import ME, PEER, PUBLIC_IP, RESOURCE_AGENT, FakeNode, wait_until
+from tests.support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 
 def start_in_partition(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.Popen[str]:

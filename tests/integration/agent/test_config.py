@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings, SettingsError, load_settings
-from support.agent.fake_node import ROOT, SOURCE_DIRS
+
+from tests.support.agent.fake_node import ROOT, SOURCE_DIRS
 
 MINIMAL_CONFIG = "[agent]\ncluster_id = c\nbus = b\ntable = tab\n"
 

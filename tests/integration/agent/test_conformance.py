@@ -10,15 +10,16 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from needs import needed
-from support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode
+
+from tests.support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode
+from tests.support.prerequisites import require
 
 DTD = Path("/usr/share/resource-agents/ra-api-1.dtd")
 
 
 def test_ocf_metadata_is_valid_against_the_dtd(tmp_path: Path) -> None:
-    needed("xmllint", there=shutil.which("xmllint") is not None)
-    needed("resource-agents", there=DTD.exists())
+    require("xmllint", available=shutil.which("xmllint") is not None)
+    require("resource-agents", available=DTD.exists())
     text = subprocess.run([RESOURCE_AGENT, "meta-data"], capture_output=True, check=True).stdout
     (tmp_path / "ra-api-1.dtd").write_bytes(DTD.read_bytes())
     (tmp_path / "meta.xml").write_bytes(text)
@@ -27,8 +28,8 @@ def test_ocf_metadata_is_valid_against_the_dtd(tmp_path: Path) -> None:
 
 
 def test_resource_agent_passes_ocf_tester(tmp_path: Path) -> None:
-    needed("ocf-tester", there=shutil.which("ocf-tester") is not None)
-    needed("root", there=os.getuid() == 0)
+    require("ocf-tester", available=shutil.which("ocf-tester") is not None)
+    require("root", available=os.getuid() == 0)
     node = FakeNode(tmp_path)
     # ocf-tester runs meta-data as the user "nobody", so the script must be world-readable.
     with tempfile.TemporaryDirectory() as directory:
@@ -78,7 +79,7 @@ def test_action_returns_ocf_exit_code_without_the_daemon(
 
 
 def test_unit_passes_systemd_analyze_verify(tmp_path: Path) -> None:
-    needed("systemd-analyze", there=shutil.which("systemd-analyze") is not None)
+    require("systemd-analyze", available=shutil.which("systemd-analyze") is not None)
     text = (ROOT / "node_agent/systemd/eip-agent.service").read_text()
     unit = tmp_path / "eip-agent.service"
     # systemd-analyze checks that the executable exists, but the package is not installed here.

@@ -10,9 +10,10 @@ from typing import Any
 
 from eip_agent.control import ControlServer
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
-from support.agent.builders import ME
-from support.agent.fake_node import FakeNode
-from support.agent.log import capture_log, format_without_details, get_fields
+
+from tests.support.agent.builders import ME
+from tests.support.agent.fake_node import FakeNode
+from tests.support.agent.log import capture_log, format_without_details, get_fields
 
 
 def test_handler_error_is_returned_and_logged_once(tmp_path: Path) -> None:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import time
 
 import pytest
-from support.agent.fake_node import ME, FakeNode, wait_until
-from support.agent.ocf_actions import start_agent_and_resource
 
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import ME, FakeNode, wait_until
+from tests.support.agent.ocf_actions import start_agent_and_resource
 
 
 @pytest.fixture

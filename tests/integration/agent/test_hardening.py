@@ -15,11 +15,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import pytest
-from needs import needed
-from support.agent.fake_node import ROOT, FakeNode
-
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import ROOT, FakeNode
+from tests.support.prerequisites import require
 
 UNIT = ROOT / "node_agent/systemd/eip-agent.service"
 ALERT_AGENT = ROOT / "node_agent/alert/eip-agent-alert"
@@ -32,7 +29,7 @@ CLIENT_SCRIPT = (
 
 
 def test_unit_exposure_is_at_most_1_2_and_each_exception_is_explained() -> None:
-    needed("systemd-analyze", there=shutil.which("systemd-analyze") is not None)
+    require("systemd-analyze", available=shutil.which("systemd-analyze") is not None)
     result = subprocess.run(
         ["systemd-analyze", "security", "--offline=true", "--no-pager", UNIT],
         env={"PATH": os.defpath, "LANG": "C.UTF-8"},
@@ -97,8 +94,8 @@ def send_alert_as(uid: int, gid: int, groups: Sequence[int]) -> str:
 
 
 def test_socket_accepts_only_root_and_cluster_users() -> None:
-    needed("root", there=os.geteuid() == 0)
-    needed("pacemaker", there="haclient" in {group.gr_name for group in grp.getgrall()})
+    require("root", available=os.geteuid() == 0)
+    require("pacemaker", available="haclient" in {group.gr_name for group in grp.getgrall()})
     haclient = grp.getgrnam("haclient").gr_gid
     hacluster, _ = get_uid_and_gid("hacluster")
     for uid, gid, groups, is_allowed in (
@@ -156,7 +153,7 @@ def test_agent_runs_without_writable_executable_memory(node: FakeNode) -> None:
     wrapper.write_text(f'#!/bin/sh\nexec /usr/bin/python3 -c "{deny_code}; {exec_code}" "$@"\n')
     wrapper.chmod(0o755)
     probe = subprocess.run([wrapper, "-c", "import ctypes"], check=False, timeout=20)
-    needed("a kernel with PR_SET_MDWE", there=probe.returncode == 0)
+    require("a kernel with PR_SET_MDWE", available=probe.returncode == 0)
     node.python = str(wrapper)
     node.write_config(corosync_cfgtool="")
     node.start()

@@ -16,9 +16,10 @@ from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor, Hysteresis, check_http, check_tcp
 from eip_agent.log import NOTICE
 from eip_agent.pacemaker.actions import HealthAttribute
-from support.agent.fake_commands import FakeCommands
-from support.agent.fake_node import FakeNode, wait_until
-from support.agent.log import capture_log, get_fields
+
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.fake_node import FakeNode, wait_until
+from tests.support.agent.log import capture_log, get_fields
 
 
 @pytest.mark.parametrize(

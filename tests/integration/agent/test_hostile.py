@@ -28,13 +28,18 @@ from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import LibraryLinks, is_corosync_stopped
 from eip_agent.tools.status import AgentUnavailableError, query_agent
 from eip_contract.validation import parse_json_object
-from integration.agent.aws.test_client import KEYS, settings
-from needs import needed
-from support.agent.builders import report
-from support.agent.fake_node import ME, FakeNode, wait_until
-from support.agent.hostile import MUTATIONS, Fuzzer, build_response, endless_response, slow_response
 
-pytestmark = pytest.mark.long
+from tests.integration.agent.aws.test_client import KEYS, settings
+from tests.support.agent.builders import report
+from tests.support.agent.fake_node import ME, FakeNode, wait_until
+from tests.support.agent.hostile import (
+    MUTATIONS,
+    Fuzzer,
+    build_response,
+    endless_response,
+    slow_response,
+)
+from tests.support.prerequisites import require
 
 RNG = random.Random(1)  # noqa: S311 - not used for security
 
@@ -253,7 +258,7 @@ def test_closed_log_neither_raises_nor_prevents_fatal_exit(
 
 
 def test_unprivileged_listener_is_not_mistaken_for_corosync() -> None:
-    needed("root", there=os.geteuid() == 0)
+    require("root", available=os.geteuid() == 0)
     name = f"eip-squat-{os.getpid()}"
     code = (
         "import os, socket, sys, time\nos.setuid(65534)\nc = socket.socket(socket.AF_UNIX)\n"

@@ -11,10 +11,11 @@ from eip_agent.tools.doctor.node import check_agent
 from eip_agent.tools.status import format_status
 from eip_contract.state import NodeStatus
 from eip_contract.validation import MAX_COUNTER
-from support.agent.builders import ME, status
-from support.agent.fake_node import FakeNode, wait_until
-from support.agent.records import update_store
-from unit.agent.test_reporter import Node
+
+from tests.support.agent.builders import ME, status
+from tests.support.agent.fake_node import FakeNode, wait_until
+from tests.support.agent.records import update_store
+from tests.unit.agent.test_reporter import Node
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -13,9 +13,10 @@ from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient
 from eip_agent.config import Settings
 from eip_agent.tools.doctor import aws
-from support.agent.builders import report
-from support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, _Handler, wait_until
-from support.agent.ocf_actions import start_in_background
+
+from tests.support.agent.builders import report
+from tests.support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, _Handler, wait_until
+from tests.support.agent.ocf_actions import start_in_background
 
 ROLES, ROLE = "security-credentials/", "security-credentials/node"
 BROKEN_ROLES: dict[str, dict[str, tuple[int, str] | None]] = {
@@ -27,7 +28,6 @@ BROKEN_ROLES: dict[str, dict[str, tuple[int, str] | None]] = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fault", BROKEN_ROLES)
 def test_start_succeeds_after_a_manual_move_when_the_role_has_no_credentials(
     node: FakeNode, fault: str
@@ -52,7 +52,6 @@ def test_start_succeeds_after_a_manual_move_when_the_role_has_no_credentials(
     assert status["credentials"] != "ok"
 
 
-@pytest.mark.long
 def test_credentials_are_refreshed_when_addresses_cannot_be_read(node: FakeNode) -> None:
     node.region.metadata_faults, node.region.behavior = {ROLES: (404, ""), "macs/": None}, "drop"
     node.start()
@@ -126,7 +125,6 @@ def test_doctor_does_not_blame_the_function_url_for_missing_credentials(node: Fa
     assert (levels["Credentials"], levels["Function URL"]) == ("failure", "note")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("path", [ROLE, "macs/"])
 def test_break_glass_prints_the_move_when_imds_and_corosync_hang(node: FakeNode, path: str) -> None:
     node.start()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, wait_until
-from support.agent.ocf_actions import start_agent_and_resource, start_in_background
+from tests.support.agent.fake_node import PEER, PUBLIC_IP, FakeNode, wait_until
+from tests.support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 OCF_SUCCESS, OCF_NOT_RUNNING = 0, 7
 ALL_ENDPOINTS = ("events", "dynamodb", "url")

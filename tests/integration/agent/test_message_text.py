@@ -12,9 +12,10 @@ from collections.abc import Iterator
 
 import pytest
 from eip_agent.tools import status as client
-from support.agent.fake_node import PEER, FakeNode, wait_until
-from support.agent.hostile import build_response
-from support.agent.ocf_actions import start_agent_and_resource
+
+from tests.support.agent.fake_node import PEER, FakeNode, wait_until
+from tests.support.agent.hostile import build_response
+from tests.support.agent.ocf_actions import start_agent_and_resource
 
 TEXTS = {
     "noise": "zq7 xv",
@@ -63,7 +64,6 @@ def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:
     }
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("fault", "remediations"),
@@ -105,7 +105,6 @@ def test_doctor_gives_the_same_findings_for_any_message_text(
     assert results == dict.fromkeys(TEXTS, original)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", TEXTS)
 def test_resource_agent_exit_codes_do_not_depend_on_message_text(node: FakeNode, name: str) -> None:
     replace_text(node, TEXTS[name])

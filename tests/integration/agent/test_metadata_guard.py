@@ -9,10 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from needs import needed
-from support.agent.fake_node import ROOT
 
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import ROOT
+from tests.support.prerequisites import require
 
 GUARD = ROOT / "node_agent/guard/metadata-guard"
 UNIT = ROOT / "node_agent/systemd/eip-metadata-guard.service"
@@ -33,9 +32,11 @@ def run_in_namespace(*command: str | Path) -> subprocess.CompletedProcess[str]:
 @pytest.fixture
 def fake_imds(tmp_path: Path) -> Iterator[None]:
     """Create a network namespace with an HTTP server on the IMDS address."""
-    needed("root", there=os.geteuid() == 0)
+    require("root", available=os.geteuid() == 0)
     for tool in ("nft", "iptables", "curl"):
-        needed(tool, there=shutil.which(tool, path="/usr/sbin:/usr/bin:/sbin:/bin") is not None)
+        require(
+            tool, available=shutil.which(tool, path="/usr/sbin:/usr/bin:/sbin:/bin") is not None
+        )
     subprocess.run(["ip", "netns", "add", NAMESPACE], check=True, timeout=20)
     server = None
     try:

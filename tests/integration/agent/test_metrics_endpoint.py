@@ -9,8 +9,9 @@ import threading
 
 import pytest
 from eip_agent import metrics
-from support.agent.fake_node import wait_until
-from support.agent.log import capture_log, format_without_details
+
+from tests.support.agent.fake_node import wait_until
+from tests.support.agent.log import capture_log, format_without_details
 
 
 @pytest.fixture(scope="module")

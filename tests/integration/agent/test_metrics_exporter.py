@@ -18,11 +18,12 @@ from eip_agent.config import Settings
 from eip_agent.metrics import METRICS, PREFIX, Exporter
 from eip_agent.state import ClusterView, RuntimeFiles, StateStore
 from eip_contract.state import NodeStatus
-from needs import needed
-from support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
-from support.agent.log import capture_log, format_without_details
-from support.agent.metrics import STATUS, free_port, scrape
-from support.agent.records import update_store
+
+from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
+from tests.support.agent.log import capture_log, format_without_details
+from tests.support.agent.metrics import STATUS, free_port, scrape
+from tests.support.agent.records import update_store
+from tests.support.prerequisites import require
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +39,9 @@ def parse_metric_names(text: str) -> set[str]:
 
 
 def test_all_metrics_are_exported_and_valid_in_both_formats(node: FakeNode) -> None:
-    needed("promtool (Debian's package prometheus)", there=shutil.which("promtool") is not None)
+    require(
+        "promtool (Debian's package prometheus)", available=shutil.which("promtool") is not None
+    )
     port, path = free_port(), node.folder / "eip-agent.prom"
     node.region.holder, node.region.public_ips = ME, [PUBLIC_IP]
     node.write_config(metrics_file=path, metrics_port=port)
@@ -61,7 +64,7 @@ def test_all_metrics_are_exported_and_valid_in_both_formats(node: FakeNode) -> N
 
 def test_node_exporter_serves_symlinked_file_while_pacemaker_is_down(node: FakeNode) -> None:
     program = shutil.which("prometheus-node-exporter")
-    needed("Debian's package prometheus-node-exporter", there=program is not None)
+    require("Debian's package prometheus-node-exporter", available=program is not None)
     (node.folder / "crm_mon").write_text("#!/bin/sh\nexit 1\n")
     port, path, folder = free_port(), node.folder / "eip-agent.prom", node.folder / "textfile"
     folder.mkdir()

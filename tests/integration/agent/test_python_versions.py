@@ -8,10 +8,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from pythons import interpreter
-from support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode, wait_until
 
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode, wait_until
+from tools.interpreters import interpreter
 
 CURRENT_VERSION = f"{sys.version_info[0]}.{sys.version_info[1]}"
 VERSIONS = ("3.9", "3.10", "3.11", "3.12", "3.13", "3.14")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from support.agent.fake_node import FakeNode, wait_until
+from tests.support.agent.fake_node import FakeNode, wait_until
 
 
 def get_placement(node: FakeNode) -> dict[str, Any]:

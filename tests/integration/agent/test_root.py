@@ -16,9 +16,10 @@ import pytest
 from eip_agent.__main__ import main
 from eip_agent.config import load_settings
 from eip_agent.control import ControlServer
-from support.agent.fake_node import ME, PEER, ROOT, FakeNode
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(30)]
+from tests.support.agent.fake_node import ME, PEER, ROOT, FakeNode
+
+pytestmark = pytest.mark.timeout(30)
 
 ALLOCATION, INTERFACE = "eipalloc-0123456789abcdef0", "eni-0aaaaaaaaaaaaaaa1"
 INJECTED = "\x1b[2J\nreboot"
@@ -184,9 +185,9 @@ def test_resource_agent_ignores_a_released_flag_that_is_a_symlink(node: FakeNode
 def test_scripts_and_docs_do_not_use_the_shared_temporary_directory() -> None:
     directories = (
         "examples/ansible",
-        "examples/classic",
+        "examples/cluster",
         "node_agent",
-        "acceptance/on_node",
+        "tools/acceptance/on_node",
         "docs",
     )
     result = subprocess.run(

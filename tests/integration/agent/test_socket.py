@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from needs import needed
-from support.agent.fake_node import FakeNode
+
+from tests.support.agent.fake_node import FakeNode
+from tests.support.prerequisites import require
 
 
 def send_request(node: FakeNode, text: bytes) -> dict[str, Any]:
@@ -47,7 +48,7 @@ def test_request_that_overflows_returns_an_error_and_the_agent_survives(
 
 
 def test_unauthorized_user_is_denied() -> None:
-    needed("root, to connect as another user", there=os.getuid() == 0)
+    require("root, to connect as another user", available=os.getuid() == 0)
     code = (
         "import _socket,sys\nc=_socket.socket(_socket.AF_UNIX)\nc.connect(sys.argv[1])\n"
         # The agent may deny access and disconnect before the request is sent.

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-from support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
-
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import ME, PUBLIC_IP, FakeNode, wait_until
 
 
 def test_service_started_without_its_ip_keeps_running(

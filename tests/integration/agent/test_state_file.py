@@ -8,8 +8,9 @@ import signal
 from pathlib import Path
 
 import pytest
-from support.agent.fake_node import PEER, FakeNode, wait_until
-from support.agent.ocf_actions import start_agent_and_resource
+
+from tests.support.agent.fake_node import PEER, FakeNode, wait_until
+from tests.support.agent.ocf_actions import start_agent_and_resource
 
 RECURRING_MONITOR = {"OCF_RESKEY_CRM_meta_interval": "10000"}
 

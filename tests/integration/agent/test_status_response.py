@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
 from eip_agent.tools.status import format_status
-from support.agent.fake_node import FakeNode, wait_until
 
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_node import FakeNode, wait_until
 
 
 def test_status_has_the_last_accepted_report_and_the_failure_duration(node: FakeNode) -> None:

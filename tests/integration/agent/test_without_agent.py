@@ -7,7 +7,8 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from support.agent.fake_node import PUBLIC_IP, FakeNode
+
+from tests.support.agent.fake_node import PUBLIC_IP, FakeNode
 
 if TYPE_CHECKING:
     from pathlib import Path

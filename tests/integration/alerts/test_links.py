@@ -10,12 +10,12 @@ import pytest
 from eip_arbiter.aws.notifier import format_email
 from eip_arbiter.config import read_settings
 from eip_arbiter.health.models import RUNBOOK_SECTIONS
-from integration.template.translated import EVENTS, SECTIONS
-from support.alert_receivers import ROOT, SAMPLES, delivered
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.intrinsics import TemplateError
-from lab.embedded.translate import parameter_values, translate
+from tests.integration.template.translated import EVENTS, SECTIONS
+from tests.support.alert_receivers import ROOT, SAMPLES, delivered
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.intrinsics import TemplateError
+from tools.lab.emulator.translate import parameter_values, translate
 
 TEMPLATE = ROOT / "template.yaml"
 RUNBOOK_URL_PARAMETER = translate(TEMPLATE).template["Parameters"]["RunbookUrl"]
@@ -34,7 +34,7 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
     tmp_path: Path, url: str
 ) -> None:
     parameters = {"RunbookUrl": url} if url else {}
-    with EmbeddedAws(TEMPLATE, work_dir=tmp_path, minute_seconds=0, parameters=parameters) as aws:
+    with AwsEmulator(TEMPLATE, work_dir=tmp_path, minute_seconds=0, parameters=parameters) as aws:
         resources, outputs = aws.stack.resources, aws.outputs
     alarms = [
         r.properties["AlarmDescription"] for r in resources.values() if r.type.endswith("::Alarm")

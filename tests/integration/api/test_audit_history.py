@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 from eip_arbiter.arbitration.history import ALL_RESOURCES
-from support.cluster_driver import Cluster
 
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
 
 AUTHOR = {"by": "alice", "reason": "kernel update"}
 

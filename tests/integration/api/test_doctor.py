@@ -12,12 +12,10 @@ from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 class TestDoctor:
@@ -30,7 +28,7 @@ class TestDoctor:
         return failed
 
     def test_healthy_cluster_is_ok_with_a_message_for_each_check(
-        self, aws: EmbeddedAws, cluster: Cluster
+        self, aws: AwsEmulator, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
         cluster.send(cluster.runs("n1"))
@@ -53,7 +51,7 @@ class TestDoctor:
         assert cluster.moves(since) == []
 
     def test_reports_a_dry_run_that_ec2_refuses(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1"))
@@ -84,7 +82,7 @@ class TestDoctor:
         )
 
     def test_stale_ec2_data_is_not_reported_as_drift(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1"))
@@ -93,7 +91,7 @@ class TestDoctor:
         assert self.find_failed_checks(local, cluster) == {}
 
     def test_reports_the_error_code_when_ec2_refuses_a_move(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
@@ -123,7 +121,7 @@ class TestWithoutEc2:
 
     @pytest.mark.parametrize("operation", ["DescribeAddresses", "AssociateAddress"])
     def test_ec2_timeout_fails_one_check_and_skips_the_remaining_ec2_checks(
-        self, aws: EmbeddedAws, cluster: Cluster, operation: str
+        self, aws: AwsEmulator, cluster: Cluster, operation: str
     ) -> None:
         cluster.settle_on_n1()
         # No agent repeats these reports, so they must stay fresh throughout a slow test.

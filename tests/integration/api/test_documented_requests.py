@@ -1,4 +1,4 @@
-"""Tests that the requests in docs/operate.md, sent in order, get the documented responses."""
+"""Tests that the requests in docs/reference/api-and-metrics.md, sent in order, get the documented responses."""
 
 from __future__ import annotations
 
@@ -7,10 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-import pytest
-from support.cluster_driver import Cluster
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
 
 PAGE = Path(__file__).parents[3] / "docs" / "operate.md"
 

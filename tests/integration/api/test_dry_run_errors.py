@@ -14,13 +14,13 @@ from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.ports import Ec2Error
 from eip_contract.reply import EC2_DENIED, Reply
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local, client
-from support.local_reconciler import LocalReconciler
-from support.moves import ASSOCIATE
-from support.writes import write_address
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local, client
+from tests.support.local_reconciler import LocalReconciler
+from tests.support.moves import ASSOCIATE
+from tests.support.writes import write_address
+from tools.lab.emulator.cloud import AwsEmulator
 
 INCONCLUSIVE: dict[str, dict[str, Any]] = {
     "throttled": {"mode": "throttle"},
@@ -31,13 +31,13 @@ INCONCLUSIVE: dict[str, dict[str, Any]] = {
 }
 
 
-def fail_dry_runs(aws: EmbeddedAws, fault: dict[str, Any], **overrides: Any) -> None:
+def fail_dry_runs(aws: AwsEmulator, fault: dict[str, Any], **overrides: Any) -> None:
     aws.faults.set(**fault, **overrides, principal="local", operation=ASSOCIATE)
 
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
 def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, fault: str
+    aws: AwsEmulator, cluster: Cluster, local: Local, fault: str
 ) -> None:
     local.settle_on_n1(cluster)
     fail_dry_runs(aws, INCONCLUSIVE[fault])
@@ -47,7 +47,7 @@ def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
 
 
 def test_forced_move_proceeds_after_one_throttled_dry_run(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.stands_by("n1"))
@@ -57,7 +57,7 @@ def test_forced_move_proceeds_after_one_throttled_dry_run(
 
 
 def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403})
@@ -68,7 +68,7 @@ def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
 def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
-    aws: EmbeddedAws, watched: LocalReconciler, fault: str
+    aws: AwsEmulator, watched: LocalReconciler, fault: str
 ) -> None:
     watched.send_heartbeats()
     fail_dry_runs(aws, INCONCLUSIVE[fault])
@@ -77,7 +77,7 @@ def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
 
 @pytest.mark.parametrize("fault", ["throttled", "connection reset"])
 def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
-    aws: EmbeddedAws, watched: LocalReconciler, fault: str
+    aws: AwsEmulator, watched: LocalReconciler, fault: str
 ) -> None:
     """The denial of n1 is lifted only if EC2 really refuses the active node and accepts n1."""
     cluster, local = watched.cluster, watched.local
@@ -108,7 +108,7 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
     ],
 )
 def test_unreadable_response_to_a_dry_run_is_inconclusive(
-    aws: EmbeddedAws, status: int, body: bytes
+    aws: AwsEmulator, status: int, body: bytes
 ) -> None:
     ec2 = client(aws, "ec2", EC2_CONFIG)
     response = AWSResponse("", status, HTTPHeaders(), SimpleNamespace(stream=lambda: [body]))

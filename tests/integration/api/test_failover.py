@@ -11,12 +11,12 @@ import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import ResourceState
-from integration.conftest import NewCluster
-from support.cluster_driver import Cluster
-from support.invocations import lines, refused
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.integration.conftest import NewCluster
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines, refused
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 ROOT = Path(__file__).parents[3]
 
@@ -27,7 +27,6 @@ ACTIONS = (
 )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("path", SAMPLES, ids=lambda path: path.stem)
 def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     cluster.settle_on_n1()
@@ -76,7 +75,7 @@ def test_every_action_has_a_sample_payload() -> None:
     ],
 )
 def test_failover_with_invalid_node_resource_or_cluster_is_refused(
-    aws: EmbeddedAws, cluster: Cluster, fields: dict[str, str], template: str
+    aws: AwsEmulator, cluster: Cluster, fields: dict[str, str], template: str
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.item(), aws.journal.now()

@@ -10,13 +10,11 @@ import pytest
 from eip_arbiter.api.queries import DEFAULT_CLUSTERS
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
-from support.cluster_driver import Cluster
-from support.fleet import Item, build_recording_store, fleet
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.fleet import Item, build_recording_store, fleet
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 NAMES = [f"c{number:03d}" for number in range(300)]
 UNREADABLE = "The state of {} cannot be read. Reason: "
@@ -128,7 +126,7 @@ def test_unprocessed_keys_are_retried_a_limited_number_of_times(
     )
 
 
-def test_every_cluster_is_down_when_batch_reads_fail(aws: EmbeddedAws, settled: Cluster) -> None:
+def test_every_cluster_is_down_when_batch_reads_fail(aws: AwsEmulator, settled: Cluster) -> None:
     with fleet(settled, ["a", "b"]):
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
         response = list_clusters(settled)
@@ -136,7 +134,7 @@ def test_every_cluster_is_down_when_batch_reads_fail(aws: EmbeddedAws, settled: 
     assert response["message"].startswith(UNREADABLE.format("a") + "DynamoDB call failed")
 
 
-def test_list_is_refused_when_all_dynamodb_calls_fail(aws: EmbeddedAws, settled: Cluster) -> None:
+def test_list_is_refused_when_all_dynamodb_calls_fail(aws: AwsEmulator, settled: Cluster) -> None:
     aws.faults.set("error", service="dynamodb")
     response = list_clusters(settled)
     assert response["outcome"] == "refused"

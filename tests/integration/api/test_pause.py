@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.text import format_timestamp
-from support.cluster_driver import Cluster
-from support.invocations import lines, rules
-from support.local_arbiter import Local
+
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines, rules
+from tests.support.local_arbiter import Local
 
 
 def test_pause_blocks_a_move_and_resume_runs_it_immediately(cluster: Cluster) -> None:

@@ -10,13 +10,11 @@ import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import format_time, format_timestamp
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import writable
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import writable
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 def test_timestamp_is_formatted_in_utc_with_milliseconds() -> None:
@@ -42,7 +40,7 @@ class TestHistory:
         assert (first["rule"], first["term"], first["resource"]) == ("R050", 1, "eip")
         assert completed["at"] > moved["at"] > first["at"]
 
-    def test_history_with_a_limit_makes_one_query(self, aws: EmbeddedAws, cluster: Cluster) -> None:
+    def test_history_with_a_limit_makes_one_query(self, aws: AwsEmulator, cluster: Cluster) -> None:
         cluster.settle_on_n1()
         cluster.local.switch_over(cluster)
         since = aws.journal.now()
@@ -65,7 +63,7 @@ class TestPlan:
         return dict(address)
 
     def test_plan_for_the_active_node_predicts_the_failover_and_changes_nothing(
-        self, aws: EmbeddedAws, cluster: Cluster
+        self, aws: AwsEmulator, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
         cluster.send(cluster.runs("n1", for_ms=0))

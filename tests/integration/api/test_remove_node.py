@@ -8,10 +8,9 @@ from typing import Any
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import NodeReport, ReportRejected
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 MAX_SAFE_INTEGER = 2**53 - 1
 

@@ -8,10 +8,9 @@ from typing import Any
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import ReasonCode
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 BAN = "constraint cli-ban-eip-on-n2 keeps eip off"
 BANNED = {

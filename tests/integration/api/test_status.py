@@ -6,14 +6,14 @@ from datetime import datetime
 
 from eip_arbiter.api.failover import REQUEST_TIMEOUT_MS
 from eip_arbiter.text import format_timestamp
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
@@ -71,7 +71,7 @@ def test_status_shows_the_pending_request_and_when_it_expires(
 
 
 def test_status_shows_the_address_as_moving_when_ec2_refuses_the_move(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)

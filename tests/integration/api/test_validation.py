@@ -9,14 +9,12 @@ from typing import Any
 import pytest
 from eip_arbiter.api.requests import RefusedError, find_address
 from eip_contract.validation import format_untrusted
-from support.builders import address, snapshot
-from support.cluster_driver import Cluster
-from support.invocations import refused
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.builders import address, snapshot
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import refused
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 ACTIONS = (
     "cancel, doctor, failover, history, leave, list, move-ip, pause, "
@@ -43,7 +41,7 @@ def test_resource_defaults_to_the_only_address_or_to_eip(
 
 
 def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
@@ -155,7 +153,7 @@ def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) ->
     ],
 )
 def test_all_validation_errors_are_returned_together(
-    aws: EmbeddedAws, payload: dict[str, Any], problems: list[str]
+    aws: AwsEmulator, payload: dict[str, Any], problems: list[str]
 ) -> None:
     assert refused(aws.invoke("Api", payload).result).split("; ") == problems
 
@@ -172,7 +170,7 @@ def test_all_validation_errors_are_returned_together(
     ],
 )
 def test_unknown_action_is_refused_with_the_list_of_valid_actions(
-    aws: EmbeddedAws, payload: Any, shown_action: str
+    aws: AwsEmulator, payload: Any, shown_action: str
 ) -> None:
     reason = refused(aws.invoke("Api", payload).result)
     assert reason == f"action is {shown_action}: expected one of {ACTIONS}"

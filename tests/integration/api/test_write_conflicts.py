@@ -8,10 +8,9 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.requests import MAX_ATTEMPTS, RefusedError
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 
 class ConflictingStore:

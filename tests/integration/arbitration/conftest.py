@@ -6,14 +6,14 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.moves import ASSOCIATE
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.faults import Fault, Mode
+from tests.support.moves import ASSOCIATE
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.faults import Fault, Mode
 
 
 @pytest.fixture
-def at_ec2(aws: EmbeddedAws) -> Callable[..., Fault]:
+def at_ec2(aws: AwsEmulator) -> Callable[..., Fault]:
     """Return a function that injects a fault into AssociateAddress calls.
 
     By default, the fault affects the in-process arbiter. Pass `principal` to affect a Lambda

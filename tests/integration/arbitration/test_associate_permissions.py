@@ -16,16 +16,14 @@ from eip_arbiter.aws import ec2 as ec2_address
 from eip_arbiter.aws.ec2 import ElasticIpProvider
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
-from support.cluster_driver import Cluster
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.fidelity import INSTANT, Times
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.fidelity import INSTANT, Times
 
 
 @pytest.fixture(autouse=True)
-def _reset_emulator_guesses(aws: EmbeddedAws) -> Iterator[None]:
+def _reset_emulator_guesses(aws: AwsEmulator) -> Iterator[None]:
     yield
     aws.times, aws.guesses.dry_runs_are_slow = INSTANT, False
     aws.guesses.by_instance_checks_interface = aws.guesses.by_interface_checks_instance = False

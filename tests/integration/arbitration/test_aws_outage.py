@@ -8,19 +8,17 @@ from __future__ import annotations
 import pytest
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
-from support.cluster_driver import Cluster
-from support.invocations import dead_letters, refused, rules
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.faults import Mode
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import dead_letters, refused, rules
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.faults import Mode
 
 
 @pytest.mark.parametrize("mode", ["throttle", "refuse", "error"])
 def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
-    aws: EmbeddedAws, cluster: Cluster, mode: Mode
+    aws: AwsEmulator, cluster: Cluster, mode: Mode
 ) -> None:
     cluster.settle_on_n1()
     cluster.send(cluster.report("n1", cause="release"))
@@ -42,7 +40,7 @@ def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
 
 
 def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     client_attempts = 1
     throttled = aws.faults.set(
@@ -58,7 +56,7 @@ def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
 
 
 def test_report_becomes_a_dead_letter_if_the_node_lookup_fails(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     aws.faults.set("throttle", principal="Arbitration", operation="DescribeInstances")
     event = cluster.put(cluster.claims("n1", lost=()))
@@ -68,7 +66,7 @@ def test_report_becomes_a_dead_letter_if_the_node_lookup_fails(
 
 
 def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")

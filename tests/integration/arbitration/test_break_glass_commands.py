@@ -7,13 +7,11 @@ import shlex
 import shutil
 import subprocess
 
-import pytest
 from eip_agent.tools.break_glass import build_move_command
-from needs import needed
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.prerequisites import require
 
 
 def build_command(cluster: Cluster, target: str) -> str:
@@ -51,7 +49,7 @@ def test_manually_moved_ip_stays_on_the_target_and_is_recorded_in_the_history(
 
 def run_aws_cli(cluster: Cluster, command: str) -> None:
     """Run an AWS CLI command as an operator with EC2 permissions."""
-    needed("awscli", there=shutil.which("aws") is not None)
+    require("awscli", available=shutil.which("aws") is not None)
     key, secret = cluster.aws.credentials("lab")[:2]
     credentials = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}
     subprocess.run(

@@ -13,12 +13,10 @@ from dataclasses import dataclass
 import pytest
 from eip_arbiter.decision.models import Phase
 from eip_contract.report import NodeReport
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 Step = Callable[[], object]
 TimedReport = tuple[float, NodeReport]
@@ -196,7 +194,7 @@ CRASH_POINTS = [
 
 @pytest.mark.parametrize(("scenario", "after"), CRASH_POINTS)
 def test_later_reports_recover_from_a_crash_after_any_call(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, scenario: Scenario, after: int
+    aws: AwsEmulator, cluster: Cluster, local: Local, scenario: Scenario, after: int
 ) -> None:
     step = scenario.prepare(cluster, local)
     since = aws.journal.now()

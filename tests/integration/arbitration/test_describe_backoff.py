@@ -14,16 +14,14 @@ import pytest
 from eip_arbiter.arbitration.ratelimit import MAX_TRACKED_INSTANCES, DescribeBackoff
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import NodeReport, ReportRejected
-from support import builders
-from support.cluster_driver import Cluster
-from support.invocations import metrics
-from support.local_arbiter import Local
-from support.writes import remove_nodes
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import CLUSTER_TAG
-
-pytestmark = pytest.mark.long
+from tests.support import builders
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import metrics
+from tests.support.local_arbiter import Local
+from tests.support.writes import remove_nodes
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import CLUSTER_TAG
 
 REGISTRATION_CALLS = ["DescribeInstances", "DescribeAddresses"]
 FLOOD_SIZE = 20
@@ -69,7 +67,7 @@ def test_report_flood_causes_no_more_ec2_calls_than_one_registration(
 
 
 def test_report_flood_causes_one_ec2_call_while_ec2_fails(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     fault = aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
@@ -114,7 +112,7 @@ def test_backoff_evicts_the_oldest_instance_when_it_is_full() -> None:
 
 
 def test_tag_that_is_added_late_is_found_after_the_backoff(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     ec2: Any = aws.client("ec2", "inspector")
     instance = cluster.instance("n1")

@@ -6,22 +6,19 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-import pytest
 from eip_arbiter.decision.models import ELASTIC_IP, Phase
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.moves import after_the_deadline
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.faults import Fault
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.moves import after_the_deadline
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.faults import Fault
 
 
 class StaleOnceProvider:
     """An Elastic IP provider whose first lookup returns EC2's state as of an earlier time."""
 
-    def __init__(self, local: Local, aws: EmbeddedAws, as_of: float) -> None:
+    def __init__(self, local: Local, aws: AwsEmulator, as_of: float) -> None:
         self._ips, self._faults = local.arbiter.providers[ELASTIC_IP], aws.faults
         self._faults.describe_as_of = as_of
 
@@ -56,15 +53,14 @@ class TestStaleDescriptions:
         return since
 
     def test_grant_that_supersedes_a_move_calls_ec2_despite_a_stale_description(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+        self, aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         aws.faults.describe_as_of = self.back_to_n1(cluster, local, at_ec2)
         local.deliver(cluster.runs("n1"))
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
-    @pytest.mark.quick  # it catches a planted bug
     def test_resumed_move_is_not_confirmed_by_the_previous_association(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+        self, aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         since = self.back_to_n1(cluster, local, at_ec2)
         fault = at_ec2("refuse")
@@ -79,7 +75,7 @@ class TestStaleDescriptions:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_resumed_move_is_not_confirmed_by_an_association_older_than_the_last_move(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+        self, aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
     ) -> None:
         local.settle_on_n1(cluster)
         since, claim = aws.journal.now(), local.n1_dies(cluster)
@@ -96,7 +92,7 @@ class TestStaleDescriptions:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_drift_is_checked_twice_before_the_address_is_associated_again(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         since = aws.journal.now()

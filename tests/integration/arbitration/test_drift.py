@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from eip_arbiter.decision.models import Phase
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.moves import moved_once_to
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.moves import moved_once_to
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 class TestR080Drift:
     def test_address_is_restored_when_the_holder_reports_that_it_is_missing(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.wait(65)
@@ -40,7 +40,7 @@ class TestR080Drift:
         assert local.calls.made == ["UpdateItem"]
 
     def test_address_is_not_associated_again_if_ec2_shows_it_on_the_holder(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         since = aws.journal.now()

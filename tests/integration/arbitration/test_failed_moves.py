@@ -7,21 +7,20 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-import pytest
 from eip_arbiter.decision.models import ClusterState, Phase
 from eip_arbiter.ports import Store
 from eip_contract.report import ResourceState
-from support.cluster_driver import Cluster
-from support.invocations import lines, messages, metrics, rules
-from support.local_arbiter import Local
-from support.moves import ASSOCIATE, after_the_deadline, changes_of_place, moved_once_to
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.faults import Fault
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines, messages, metrics, rules
+from tests.support.local_arbiter import Local
+from tests.support.moves import ASSOCIATE, after_the_deadline, changes_of_place, moved_once_to
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.faults import Fault
 
 
 def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
@@ -34,7 +33,7 @@ def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
 
 
 def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_time(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
@@ -48,9 +47,8 @@ def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_tim
     assert "Move failed; will retry" in str(local.telemetry)
 
 
-@pytest.mark.long
 def test_move_waits_for_a_response_that_takes_four_seconds(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     claim, since = local.n1_dies(cluster), aws.journal.now()
@@ -60,9 +58,8 @@ def test_move_waits_for_a_response_that_takes_four_seconds(
     assert moved_once_to(cluster, "n2", since)
 
 
-@pytest.mark.long
 def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respond(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     aws.faults.set("slow", principal="Arbitration", service="dynamodb", seconds=0.5, times=2)
@@ -100,7 +97,7 @@ def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled
 
 
 def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
@@ -126,7 +123,7 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
 
 
 def test_denied_move_is_logged_counted_and_resumed_later(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
@@ -154,7 +151,7 @@ def test_denied_move_is_logged_counted_and_resumed_later(
 
 
 def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
@@ -174,7 +171,7 @@ def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
 
 
 def test_two_addresses_move_together_to_separate_private_ips(
-    aws: EmbeddedAws, new_cluster: Callable[..., Cluster], local: Local
+    aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
 

@@ -16,8 +16,9 @@ import pytest
 from eip_contract.report import ReportRejected, Suspect
 from eip_contract.state import read_status
 from eip_contract.vote import REFUSED, Ballot
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
+
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 
 @contextlib.contextmanager

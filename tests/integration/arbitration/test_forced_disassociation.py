@@ -19,13 +19,11 @@ from eip_arbiter.ports import (
     FailureKind,
     FloatingIps,
 )
-from support import builders
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support import builders
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 NODE = replace(builders.node(2, None), private_ips=("10.0.0.2",))
 MOVING_ADDRESS = Address(
@@ -150,7 +148,7 @@ def test_associated_address_is_not_taken_without_reassociation(
 
 @pytest.mark.parametrize("code", ["Unavailable", ""], ids=["from EC2", "from a front end"])
 def test_server_error_is_not_a_denial(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, code: str
+    aws: AwsEmulator, cluster: Cluster, local: Local, code: str
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", service="ec2", operation="AssociateAddress", code=code, status=503)

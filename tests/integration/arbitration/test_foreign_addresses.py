@@ -11,10 +11,11 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_contract.reply import IN_USE_ELSEWHERE, UNBLOCKED
 from eip_contract.report import ReportRejected, ResourceState
-from integration.conftest import NewCluster, moving_routes
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
+
+from tests.integration.conftest import NewCluster, moving_routes
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
 
 
 def tag(local: Local, resource: str, key: str, value: str) -> None:

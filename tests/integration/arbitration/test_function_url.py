@@ -14,10 +14,10 @@ from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_status
-from support.cluster_driver import Cluster
-from support.invocations import lines, metrics
 
-from lab.embedded.runtime import Invocation
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines, metrics
+from tools.lab.emulator.runtime import Invocation
 
 
 class Keys:

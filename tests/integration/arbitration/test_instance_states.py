@@ -10,14 +10,12 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from support.cluster_driver import Cluster
-from support.invocations import dead_letters, rules
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.runtime import Invocation
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import dead_letters, rules
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.runtime import Invocation
 
 
 def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Invocation]:
@@ -35,7 +33,7 @@ def change_instance_state(cluster: Cluster, node: str, *states: str) -> list[Inv
     "states", [("stopping", "stopped"), ("shutting-down", "terminated")], ids="-".join
 )
 def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
-    aws: EmbeddedAws, cluster: Cluster, states: tuple[str, ...]
+    aws: AwsEmulator, cluster: Cluster, states: tuple[str, ...]
 ) -> None:
     cluster.settle_on_n1()
     waiting = cluster.send(cluster.keeps_claiming("n2"))
@@ -52,7 +50,7 @@ def test_claimant_gets_the_address_immediately_when_the_holder_instance_stops(
     assert "EC2 reports that n1 is" in entry["message"]["S"]
 
 
-def test_state_event_is_retried_after_dynamodb_errors(aws: EmbeddedAws, cluster: Cluster) -> None:
+def test_state_event_is_retried_after_dynamodb_errors(aws: AwsEmulator, cluster: Cluster) -> None:
     # EC2 sends the event only once. Without it, n2 would have to wait for the holder to time out.
     cluster.settle_on_n1()
     cluster.send(cluster.keeps_claiming("n2"))
@@ -93,7 +91,7 @@ def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
 
 
 def test_claim_after_a_state_event_is_granted_immediately(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
@@ -104,7 +102,7 @@ def test_claim_after_a_state_event_is_granted_immediately(
 
 
 def test_state_event_of_an_unknown_instance_costs_one_read_and_changes_nothing(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     before, since = cluster.table(), aws.journal.now()
     stopping, stopped = change_instance_state(cluster, "n1", "stopping", "stopped")

@@ -11,13 +11,11 @@ from eip_arbiter.aws.tags import TAG_CLUSTER, validate_address_tags, validate_in
 from eip_arbiter.decision.models import Node
 from eip_contract.report import ReportRejected
 from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 @pytest.mark.parametrize("value", ["one", "1.0", "-1", "+1", " 1", "0x1", "1e3", "²", "9" * 7])
@@ -65,7 +63,7 @@ def test_invalid_interface_nofailover_and_resource_tags_are_reported() -> None:
 
 
 @pytest.fixture
-def ec2(aws: EmbeddedAws) -> Any:
+def ec2(aws: AwsEmulator) -> Any:
     return aws.client("ec2", "inspector")
 
 
@@ -175,7 +173,7 @@ class TestAddressTags:
 
 class TestNodeTags:
     def test_invalid_interface_tag_is_reported_in_the_log_the_state_and_the_doctor(
-        self, aws: EmbeddedAws, ec2: Any, watched: LocalReconciler, cluster: Cluster
+        self, aws: AwsEmulator, ec2: Any, watched: LocalReconciler, cluster: Cluster
     ) -> None:
         before = node(cluster, "n2")
         tag(ec2, before.instance_id, "interface", "eni-gone")

@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 from eip_contract.reply import UNVERIFIED
 from eip_contract.report import ResourceState
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
+
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
 
 
 @pytest.fixture

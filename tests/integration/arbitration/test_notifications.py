@@ -11,20 +11,18 @@ import jsonschema
 import pytest
 from eip_arbiter.arbitration.notifications import SOURCE
 from eip_contract.report import DETAIL_TYPE, ResourceState
-from support.cluster_driver import Cluster
-from support.invocations import lines, metrics
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines, metrics
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 EVENTS = Path(__file__).parents[3] / "events"
 Event = dict[str, Any]
 
 
 @pytest.fixture(scope="module")
-def bus(running: EmbeddedAws) -> list[Event]:
+def bus(running: AwsEmulator) -> list[Event]:
     """Collect every event from the control plane that the event bus accepts."""
     events: list[Event] = []
 
@@ -46,14 +44,14 @@ def published_details(bus: list[Event], cluster: Cluster, kind: str = "") -> lis
 
 
 @pytest.fixture
-def publishing(aws: EmbeddedAws, local: Local) -> Local:
+def publishing(aws: AwsEmulator, local: Local) -> Local:
     """Return the in-process arbiter, configured to publish events."""
     local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     return local
 
 
 def test_move_is_published_once_after_it_settles(
-    aws: EmbeddedAws, cluster: Cluster, bus: list[Event]
+    aws: AwsEmulator, cluster: Cluster, bus: list[Event]
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
@@ -88,7 +86,7 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
 
 
 def test_move_is_published_even_if_the_ec2_response_was_lost(
-    aws: EmbeddedAws, cluster: Cluster, publishing: Local, bus: list[Event]
+    aws: AwsEmulator, cluster: Cluster, publishing: Local, bus: list[Event]
 ) -> None:
     publishing.settle_on_n1(cluster)
     aws.faults.set("lost_reply", principal="local", operation="AssociateAddress", times=2)
@@ -101,7 +99,7 @@ def test_move_is_published_even_if_the_ec2_response_was_lost(
 
 class TestEventBusUnavailable:
     def test_move_completes_and_the_lost_event_is_counted_and_logged_in_full(
-        self, aws: EmbeddedAws, cluster: Cluster, bus: list[Event]
+        self, aws: AwsEmulator, cluster: Cluster, bus: list[Event]
     ) -> None:
         cluster.settle_on_n1()
         aws.faults.set("throttle", principal="Arbitration", operation="PutEvents")
@@ -122,7 +120,7 @@ class TestEventBusUnavailable:
         ]
 
     def test_invocation_finishes_in_time_if_eventbridge_does_not_respond(
-        self, aws: EmbeddedAws, cluster: Cluster
+        self, aws: AwsEmulator, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
         aws.faults.set("blackhole", principal="Arbitration", operation="PutEvents")
@@ -131,7 +129,7 @@ class TestEventBusUnavailable:
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
     def test_entry_that_eventbridge_rejects_is_counted_as_lost(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+        self, aws: AwsEmulator, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         local.settle_on_n1(cluster)
         local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
@@ -144,7 +142,7 @@ class TestEventBusUnavailable:
 
 
 def test_simultaneous_moves_are_published_after_both_have_settled(
-    aws: EmbeddedAws, new_cluster: Any, publishing: Local, bus: list[Event]
+    aws: AwsEmulator, new_cluster: Any, publishing: Local, bus: list[Event]
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
     overrides = {

@@ -6,8 +6,9 @@ import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_contract.state import BALLOT, REPORTS, VOTES, read_status
 from eip_contract.vote import KEPT, LENT, REFUSED, Ballot
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
+
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 PARTITIONED = Ballot(12, 8)
 

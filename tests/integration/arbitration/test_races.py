@@ -14,13 +14,13 @@ import pytest
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import ELASTIC_IP, ClusterState, Phase
 from eip_arbiter.ports import Committed
-from support.cluster_driver import Cluster
-from support.fake_telemetry import FakeTelemetry
-from support.invocations import rules
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import CLUSTER_TAG
+from tests.support.cluster_driver import Cluster
+from tests.support.fake_telemetry import FakeTelemetry
+from tests.support.invocations import rules
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import CLUSTER_TAG
 
 SUPERSEDED = "Decision superseded by a newer state"
 
@@ -77,7 +77,7 @@ def record_report(local: Local, report: Any) -> ClusterState:
 
 @pytest.mark.parametrize("arbiters", [2, 10])
 def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, arbiters: int
+    aws: AwsEmulator, cluster: Cluster, local: Local, arbiters: int
 ) -> None:
     local.settle_on_n1(cluster)
     state = record_report(local, local.n1_dies(cluster))
@@ -89,7 +89,7 @@ def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
 
 @pytest.mark.parametrize("claimants", [2, 10])
 def test_concurrent_claims_of_different_nodes_result_in_one_grant(
-    aws: EmbeddedAws, new_cluster: Callable[..., Cluster], local: Local, claimants: int
+    aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: Local, claimants: int
 ) -> None:
     cluster = new_cluster(nodes=1 + claimants)
     local.settle_on_n1(cluster)
@@ -109,7 +109,7 @@ def test_concurrent_claims_of_different_nodes_result_in_one_grant(
 
 
 def test_unfinished_move_is_resumed_by_only_one_arbiter(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     claim = local.n1_dies(cluster)
@@ -130,7 +130,7 @@ def test_unfinished_move_is_resumed_by_only_one_arbiter(
 
 
 def test_concurrent_lambda_invocations_with_claims_make_one_move(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     cluster.send(cluster.report("n1", cause="release"))
@@ -145,7 +145,7 @@ def test_concurrent_lambda_invocations_with_claims_make_one_move(
 
 
 def test_grant_is_superseded_by_a_newer_report_of_the_holder(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     stale_state = record_report(local, local.n1_dies(cluster))
@@ -159,7 +159,7 @@ def test_grant_is_superseded_by_a_newer_report_of_the_holder(
 
 
 def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     stale_state = record_report(local, local.n1_dies(cluster))
@@ -264,7 +264,7 @@ class TestRequestBetweenGrantAndConfirmation:
 
 
 def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     """Otherwise, the pending EC2 call could take effect after another node got the address."""
     local.settle_on_n1(cluster)
@@ -310,7 +310,7 @@ class TestLateCallAfterNewerMove:
         arbiter.on_report(claim, local.now_ms)
 
     def test_invocation_that_made_the_late_call_moves_the_address_back(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         since = aws.journal.now()
         self.fail_over_with_late_call(local, cluster, then=local.clear_records)
@@ -328,7 +328,7 @@ class TestLateCallAfterNewerMove:
         assert cluster.snapshot.outbox == ()
 
     def test_holder_report_restores_the_address_if_the_lookup_fails(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         def break_address_lookup() -> None:
             aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
@@ -344,7 +344,7 @@ class TestLateCallAfterNewerMove:
 
 class TestLateCallDuringNewerMove:
     def test_newer_move_is_repeated_by_its_own_invocation_only(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         """A failover's slow call for n2 takes effect after an operator moved the IP back to n1.
 

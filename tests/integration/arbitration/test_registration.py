@@ -19,24 +19,22 @@ from eip_arbiter.decision.models import (
 from eip_arbiter.ports import Committed
 from eip_contract.report import ReportRejected
 from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
-from support import builders
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import CLUSTER_TAG
-
-pytestmark = pytest.mark.long
+from tests.support import builders
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import CLUSTER_TAG
 
 
-def tag(aws: EmbeddedAws, resource: str, name: str, value: str) -> None:
+def tag(aws: AwsEmulator, resource: str, name: str, value: str) -> None:
     aws.client("ec2", "inspector").create_tags(
         Resources=[resource], Tags=[{"Key": name, "Value": value}]
     )
 
 
 def test_agent_restart_refreshes_the_node_from_ec2(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
@@ -54,7 +52,7 @@ def test_agent_restart_refreshes_the_node_from_ec2(
 
 
 def test_agent_restart_adds_a_newly_tagged_address(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     ec2 = aws.client("ec2", "inspector")
@@ -71,7 +69,7 @@ class TestNodeWithItsOwnElasticIp:
     """EC2 disassociates a node's own Elastic IP when a floating IP takes the same private IP."""
 
     @staticmethod
-    def associate_own_ip(aws: EmbeddedAws, cluster: Cluster, private_ip: str | None = None) -> str:
+    def associate_own_ip(aws: AwsEmulator, cluster: Cluster, private_ip: str | None = None) -> str:
         """Associate an unmanaged Elastic IP with n2, by default with its primary private IP."""
         ec2, interface = aws.client("ec2", "inspector"), cluster.world.nodes["n2"].interface_id
         own = ec2.allocate_address(Domain="vpc")
@@ -82,7 +80,7 @@ class TestNodeWithItsOwnElasticIp:
         return str(own["PublicIp"])
 
     def test_is_reported_when_the_agent_starts(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster)
@@ -102,7 +100,7 @@ class TestNodeWithItsOwnElasticIp:
         assert own_entry[1] == own
 
     def test_is_refused_as_a_target_unless_forced(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster)
@@ -115,7 +113,7 @@ class TestNodeWithItsOwnElasticIp:
             assert local.call_api({**request, "force": True})["outcome"] == "would-move"
 
     def test_is_a_valid_target_when_the_ip_is_on_another_private_ip(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         node = cluster.world.nodes["n2"]
         ec2 = aws.client("ec2", "inspector")
@@ -132,7 +130,7 @@ class TestNodeWithItsOwnElasticIp:
         assert local.request_failover(cluster)["outcome"] == "accepted"
 
     def test_auto_assigned_ip_and_floating_ip_do_not_count_as_own_ips(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         ec2 = aws.client("ec2", "inspector")
         local.settle_on_n1(cluster)
@@ -151,7 +149,7 @@ class TestNodeWithItsOwnElasticIp:
         assert description[1].own_elastic_ips == {}
 
 
-def retag_to_new_elastic_ip(aws: EmbeddedAws, cluster: Cluster) -> str:
+def retag_to_new_elastic_ip(aws: AwsEmulator, cluster: Cluster) -> str:
     """Move the cluster tag to a new Elastic IP, and return the new public IP."""
     ec2 = aws.client("ec2", "inspector")
     old = cluster.world.addresses["eip"].allocation_id
@@ -162,7 +160,7 @@ def retag_to_new_elastic_ip(aws: EmbeddedAws, cluster: Cluster) -> str:
 
 
 def test_agent_restart_does_not_replace_a_granted_elastic_ip(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     before = cluster.address
@@ -172,7 +170,7 @@ def test_agent_restart_does_not_replace_a_granted_elastic_ip(
 
 
 def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.deliver(cluster.stands_by("n2"))  # Before the first grant, the IP can still be replaced.
     old_ip, new_ip = cluster.public_ip, retag_to_new_elastic_ip(aws, cluster)
@@ -197,12 +195,12 @@ def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
     assert "is tagged for this cluster" in str(local.telemetry)
 
 
-def untag(aws: EmbeddedAws, resource: str) -> None:
+def untag(aws: AwsEmulator, resource: str) -> None:
     aws.client("ec2", "inspector").delete_tags(Resources=[resource], Tags=[{"Key": CLUSTER_TAG}])
 
 
 def test_untagged_node_is_removed_when_its_agent_restarts(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
@@ -217,7 +215,7 @@ def test_untagged_node_is_removed_when_its_agent_restarts(
 
 
 def test_untagged_holder_keeps_its_address(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     untag(aws, cluster.instance("n1"))
@@ -227,7 +225,7 @@ def test_untagged_holder_keeps_its_address(
 
 
 def test_retagged_node_leaves_its_old_cluster_on_its_first_report_to_the_new_one(
-    aws: EmbeddedAws, cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
+    aws: AwsEmulator, cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     other, instance = new_cluster(), cluster.instance("n2")
@@ -250,7 +248,7 @@ def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
 
 @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
 def test_registration_is_kept_when_describe_instances_fails(
-    aws: EmbeddedAws, cluster: Cluster, local: Local, mode: Any
+    aws: AwsEmulator, cluster: Cluster, local: Local, mode: Any
 ) -> None:
     local.settle_on_n1(cluster)
     before = cluster.snapshot.nodes[cluster.instance("n2")]
@@ -328,7 +326,7 @@ def test_ipv6_only_interface_has_no_private_ips() -> None:
 
 
 def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     refused = aws.faults.set("error", principal="local", operation="AssociateAddress", status=500)
@@ -346,7 +344,7 @@ def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
 
 
 def test_wrongly_tagged_second_address_does_not_block_node_registration(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     """Otherwise an address that the service does not use would leave it without a standby node."""
     local.settle_on_n1(cluster)

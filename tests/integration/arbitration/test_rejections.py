@@ -9,15 +9,13 @@ from pathlib import Path
 from typing import Any, Self
 
 import pytest
-from support.cluster_driver import Cluster
-from support.invocations import Invocations, dead_letters, lines, metrics
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.runtime import Invocation
-from lab.embedded.world import CLUSTER_TAG, World
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import Invocations, dead_letters, lines, metrics
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.runtime import Invocation
+from tools.lab.emulator.world import CLUSTER_TAG, World
 
 ROOT = Path(__file__).parents[3]
 
@@ -27,7 +25,7 @@ ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
 
 @pytest.fixture(scope="module")
 def shared_cluster(
-    running: EmbeddedAws, invocations: Invocations, local_parts: Local, tmp_path_factory: Any
+    running: AwsEmulator, invocations: Invocations, local_parts: Local, tmp_path_factory: Any
 ) -> Cluster:
     """Return a cluster that the tests in this module share and must not change."""
     directory: Path = tmp_path_factory.mktemp("metadata")

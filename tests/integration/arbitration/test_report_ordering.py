@@ -10,14 +10,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from eip_arbiter.decision.models import Phase
 from eip_contract.report import NodeReport, ReportRejected
-from support.cluster_driver import Cluster
-from support.invocations import lines
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.tampering import Tampering
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.tampering import Tampering
 
 SentReport = tuple[float, NodeReport]
 """The time at which a node sent a report, in seconds, and the report."""
@@ -68,7 +66,7 @@ def simulate_delivery(
 @pytest.mark.parametrize("seed", [2, 9, 11])
 @pytest.mark.parametrize("scenario", [power_loss, planned_stop])
 def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
-    aws: EmbeddedAws,
+    aws: AwsEmulator,
     cluster: Cluster,
     local: Local,
     scenario: Callable[[Cluster], Iterator[SentReport]],
@@ -102,7 +100,7 @@ def test_claim_delayed_too_long_by_eventbridge_is_not_granted(cluster: Cluster) 
 
 
 def test_address_moves_once_when_eventbridge_duplicates_and_reorders_reports(
-    aws: EmbeddedAws, cluster: Cluster
+    aws: AwsEmulator, cluster: Cluster
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()

@@ -8,18 +8,16 @@ from typing import Any
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import PRIVATE_IP_INDEX_TAG
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import PRIVATE_IP_INDEX_TAG
 
 
 @pytest.fixture
-def second_ip_cluster(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Cluster:
+def second_ip_cluster(aws: AwsEmulator, new_cluster: Any, local: Local) -> Cluster:
     """Return a cluster in which each node has two private IPs, and n1 has the Elastic IP."""
     cluster: Cluster = new_cluster(resources=("eip", "vip"))
     ec2 = aws.client("ec2", "lab")
@@ -34,14 +32,14 @@ def second_ip_cluster(aws: EmbeddedAws, new_cluster: Any, local: Local) -> Clust
     return cluster
 
 
-def associated_private_ip(aws: EmbeddedAws, cluster: Cluster) -> str:
+def associated_private_ip(aws: AwsEmulator, cluster: Cluster) -> str:
     allocation_id = cluster.world.addresses["eip"].allocation_id
     response = aws.client("ec2", "lab").describe_addresses(AllocationIds=[allocation_id])
     return str(response["Addresses"][0]["PrivateIpAddress"])
 
 
 def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
-    aws: EmbeddedAws, second_ip_cluster: Cluster, local: Local
+    aws: AwsEmulator, second_ip_cluster: Cluster, local: Local
 ) -> None:
     """The node still has the Elastic IP, so its reports do not reveal the drift."""
     n1 = second_ip_cluster.world.nodes["n1"]
@@ -74,7 +72,7 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
 
 
 @pytest.fixture
-def missing_ip_cluster(aws: EmbeddedAws, second_ip_cluster: Cluster, local: Local) -> Cluster:
+def missing_ip_cluster(aws: AwsEmulator, second_ip_cluster: Cluster, local: Local) -> Cluster:
     """Return the cluster after n2 has lost its second private IP."""
     n2 = second_ip_cluster.world.nodes["n2"]
     aws.client("ec2", "lab").unassign_private_ip_addresses(

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.decision.models import Phase
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.moves import ASSOCIATE, StallsAfterTheGrant
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.moves import ASSOCIATE, StallsAfterTheGrant
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
@@ -77,7 +77,7 @@ def test_move_completes_when_every_invocation_is_delayed(cluster: Cluster, local
 
 
 def test_repair_is_resumed_after_two_seconds_when_only_a_read_from_ec2_failed(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 DAY_SECONDS = 86_400
 
 
 def test_unused_address_stays_for_a_day_and_moves_on_the_next_claim(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     local.settle_on_n1(cluster)
     before, since = cluster.address, aws.journal.now()

@@ -10,13 +10,13 @@ import pytest
 from eip_arbiter.dashboard.pages import Dashboard, render_diagram
 from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from eip_arbiter.health.models import CheckResult
-from integration.arbitration.test_races import Meanwhile, long_running
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
-from support.moves import ASSOCIATE, after_the_deadline
 
-from lab.embedded.faults import Fault
+from tests.integration.arbitration.test_races import Meanwhile, long_running
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
+from tests.support.moves import ASSOCIATE, after_the_deadline
+from tools.lab.emulator.faults import Fault
 
 
 @pytest.fixture

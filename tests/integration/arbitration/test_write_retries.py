@@ -12,19 +12,17 @@ from typing import Any
 import pytest
 from eip_arbiter.decision.models import Phase
 from eip_contract.report import ReportRejected
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 AUTHOR = {"by": "alice", "reason": "kernel update"}
 CLIENT_ATTEMPTS = 2
 
 
 @pytest.fixture
-def drop_responses(aws: EmbeddedAws) -> Callable[..., None]:
+def drop_responses(aws: AwsEmulator) -> Callable[..., None]:
     """Return a function that drops `times` responses, starting with call number `first_call`."""
 
     def drop_responses(first_call: int = 1, times: int = 1, operation: str = "UpdateItem") -> None:
@@ -144,7 +142,7 @@ class TestAllAttemptsFail:
         assert accepted.endswith(" (by alice: “kernel update”)")
 
     def test_resume_succeeds_when_only_the_later_writes_fail(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
@@ -162,7 +160,7 @@ class TestAllAttemptsFail:
 
 class TestHistoryWriteFails:
     def test_move_completes_and_its_entry_is_written_later(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         claim = local.n1_dies(cluster)
@@ -184,7 +182,7 @@ class TestHistoryWriteFails:
         assert local.calls.made == ["UpdateItem"]
 
     def test_history_query_shows_the_author_of_an_accepted_request(
-        self, aws: EmbeddedAws, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")

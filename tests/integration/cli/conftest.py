@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 from eip_arbiter_cli.__main__ import main
-from integration.conftest import (  # noqa: F401 - fixtures
+
+from tests.integration.conftest import (  # noqa: F401 - fixtures
     aws,
     cluster,
     invocations,
@@ -18,8 +19,7 @@ from integration.conftest import (  # noqa: F401 - fixtures
     new_cluster,
     running,
 )
-
-from lab.embedded.cloud import EmbeddedAws
+from tools.lab.emulator.cloud import AwsEmulator
 
 VARIABLES = ("AWS_PROFILE", "AWS_DEFAULT_REGION", "EIP_ARBITER_STACK", "EIP_ARBITER_CONFIG")
 
@@ -48,7 +48,7 @@ Run = Callable[..., Ran]
 
 
 @pytest.fixture
-def shell(aws: EmbeddedAws, monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> pytest.MonkeyPatch:  # noqa: F811
+def shell(aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> pytest.MonkeyPatch:  # noqa: F811
     """Set up an operator's environment, with AWS credentials and a region."""
     for name in VARIABLES:
         monkeypatch.delenv(name, raising=False)

@@ -1,4 +1,4 @@
-"""Tests for interactive and scripted use of the CLI. docs/command.md lists the exit codes."""
+"""Tests for interactive and scripted use of the CLI. docs/operations.md lists the exit codes."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from eip_arbiter_cli import output
 from eip_arbiter_cli.options import Context
-from integration.cli.conftest import Run
-from integration.conftest import NewCluster
-from support.cluster_driver import Cluster
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.integration.cli.conftest import Run
+from tests.integration.conftest import NewCluster
+from tests.support.cluster_driver import Cluster
+from tools.lab.emulator.cloud import AwsEmulator
 
 COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]
 
@@ -249,13 +249,13 @@ class TestActions:
 
 
 class TestErrors:
-    def test_unreachable_api_exits_with_5(self, run: Run, aws: EmbeddedAws, web: Cluster) -> None:
+    def test_unreachable_api_exits_with_5(self, run: Run, aws: AwsEmulator, web: Cluster) -> None:
         aws.faults.set("error", service="lambda")
         result = run("status", web.id)
         assert (result.status, len(result.err.splitlines())) == (5, 1)
 
     def test_action_with_an_unknown_outcome_exits_with_4(
-        self, run: Run, aws: EmbeddedAws, web: Cluster
+        self, run: Run, aws: AwsEmulator, web: Cluster
     ) -> None:
         aws.faults.set("error", service="dynamodb", operation="UpdateItem")
         result = run("pause", web.id)

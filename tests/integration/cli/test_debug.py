@@ -13,8 +13,9 @@ from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 from eip_arbiter_cli.client import ExitCode
 from eip_arbiter_cli.debug import logger
-from integration.cli.conftest import Run
-from support.cluster_driver import Cluster
+
+from tests.integration.cli.conftest import Run
+from tests.support.cluster_driver import Cluster
 
 TOKEN = "example-session-token"
 

@@ -12,10 +12,11 @@ from pathlib import Path
 
 import pytest
 from eip_arbiter_cli import installer
-from integration.cli.conftest import Run
-from integration.cli.test_commands import healthy
-from pythons import interpreter
-from support.cluster_driver import Cluster
+
+from tests.integration.cli.conftest import Run
+from tests.integration.cli.test_commands import healthy
+from tests.support.cluster_driver import Cluster
+from tools.interpreters import interpreter
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -40,7 +41,7 @@ def check_output(*command: str | Path, cwd: Path) -> str:
 def source(tmp_path: Path) -> Path:
     """Copy the sources without the .git directory, as in a release tarball."""
     ignored = shutil.ignore_patterns("__pycache__", "build", "*.egg-info")
-    for directory in ("cli", "node_agent", "layers/contract", "examples/classic"):
+    for directory in ("cli", "node_agent", "layers/contract", "examples/cluster"):
         shutil.copytree(ROOT / directory, tmp_path / "source" / directory, ignore=ignored)
     return tmp_path / "source"
 

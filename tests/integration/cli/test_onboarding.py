@@ -21,14 +21,14 @@ from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLV
 from eip_arbiter_cli import installer
 from eip_arbiter_cli.account import _has_internet_access
 from eip_arbiter_cli.client import ExitCode
-from integration.cli.conftest import Run
-from integration.conftest import NewCluster, moving_routes
-from support.cluster_driver import Cluster
-from support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 
-from lab.embedded.buckets import Bucket
-from lab.embedded.cloud import EmbeddedAws
-from release import deploy
+from tests.integration.cli.conftest import Run
+from tests.integration.conftest import NewCluster, moving_routes
+from tests.support.cluster_driver import Cluster
+from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
+from tools.lab.emulator.buckets import Bucket
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.release import deploy
 
 LOADER = functools.cache(create_loader)
 """A cached loader, so that botocore does not reload its service models for each CLI run."""
@@ -48,10 +48,10 @@ WRITE_PREFIXES = (
 
 
 @pytest.fixture(autouse=True)
-def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: EmbeddedAws) -> None:
+def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: AwsEmulator) -> None:
     """Replace the installer with a script that prints its path, directory mode and settings.
 
-    tests/packages/test_installer.py tests the real installer.
+    tests/e2e/packages/test_installer.py tests the real installer.
     """
     script = 'echo "$0 $(stat -c %a "$(dirname "$0")") {}"\n'
     monkeypatch.setattr(
@@ -133,12 +133,12 @@ def expected_setup(cluster: Cluster) -> dict[str, Any]:
     }
 
 
-def list_writes(aws: EmbeddedAws, since: float) -> list[str]:
+def list_writes(aws: AwsEmulator, since: float) -> list[str]:
     calls = aws.journal.calls(since=since, principal="operator")
     return [call.operation for call in calls if call.operation.startswith(WRITE_PREFIXES)]
 
 
-def list_moves(aws: EmbeddedAws, since: float) -> list[Any]:
+def list_moves(aws: AwsEmulator, since: float) -> list[Any]:
     entries: list[Any] = [*aws.journal.moves(), *aws.journal.reroutes()]
     return [entry for entry in entries if entry.at >= since]
 
@@ -185,11 +185,11 @@ def test_join_without_confirmation_only_shows_the_plan(run: Run, web: Cluster) -
     assert (list_writes(web.aws, since), web.aws.s3.buckets) == ([], {})
 
 
-def read_lifecycle_rules(aws: EmbeddedAws) -> list[dict[str, Any]]:
+def read_lifecycle_rules(aws: AwsEmulator) -> list[dict[str, Any]]:
     return list(aws.client("s3", "lab").get_bucket_lifecycle_configuration(Bucket=BUCKET)["Rules"])
 
 
-def list_expiring_keys(aws: EmbeddedAws) -> set[str]:
+def list_expiring_keys(aws: AwsEmulator) -> set[str]:
     """Return the keys that S3 deletes after one day."""
     prefixes = tuple(
         rule["Filter"]["Prefix"]
@@ -199,7 +199,7 @@ def list_expiring_keys(aws: EmbeddedAws) -> set[str]:
     return {key for key in aws.s3.buckets[BUCKET].objects if key.startswith(prefixes)}
 
 
-def assert_installers_expire(aws: EmbeddedAws) -> None:
+def assert_installers_expire(aws: AwsEmulator) -> None:
     assert list_expiring_keys(aws) == set(aws.s3.buckets[BUCKET].objects) != set()
 
 
@@ -569,7 +569,7 @@ def report_left(cluster: Cluster, *nodes: str) -> None:
         cluster.local.deliver(replace(cluster.stands_by(node, cause="shutdown"), left=True))
 
 
-def list_clusters_for_stack_removal(aws: EmbeddedAws) -> list[str]:
+def list_clusters_for_stack_removal(aws: AwsEmulator) -> list[str]:
     target = deploy.Target("eip-arbiter", aws.region, aws.client)
     return deploy._clusters(target, aws.outputs["TableName"]) or []  # noqa: SLF001
 

@@ -16,14 +16,14 @@ from typing import Any
 
 import pytest
 from eip_contract.report import ReasonCode
-from integration.cli.conftest import Run
-from support.alert_receivers import ROOT, delivered
-from support.cluster_driver import Cluster
-from support.local_reconciler import LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.mailbox import Mailbox
-from lab.widget_page import cleaned
+from tests.integration.cli.conftest import Run
+from tests.support.alert_receivers import ROOT, delivered
+from tests.support.cluster_driver import Cluster
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.mailbox import Mailbox
+from tools.lab.widget_page import cleaned
 
 BANNED: dict[str, Any] = {
     "could_run": False,
@@ -37,7 +37,7 @@ HOSTILE = ("[/data] is full", "<!channel> @here", "<https://evil.example/sso|run
 class AlertChannels:
     """A cluster and the alerts that the real reconciler sent about it on each channel."""
 
-    def __init__(self, aws: EmbeddedAws, cluster: Cluster, events: list[dict[str, Any]]) -> None:
+    def __init__(self, aws: AwsEmulator, cluster: Cluster, events: list[dict[str, Any]]) -> None:
         self.aws, self.cluster, self.events, self.mailbox = aws, cluster, events, Mailbox(aws)
 
     def simulate_reports(self, n1_fields: dict[str, Any], n2_fields: dict[str, Any]) -> None:
@@ -64,7 +64,7 @@ class AlertChannels:
 
 
 @pytest.fixture
-def channels(aws: EmbeddedAws, cluster: Cluster) -> Iterator[AlertChannels]:
+def channels(aws: AwsEmulator, cluster: Cluster) -> Iterator[AlertChannels]:
     events: list[dict[str, Any]] = []
     aws.events.subscribe(lambda _bus, event: events.append(event))
     yield AlertChannels(aws, cluster, events)

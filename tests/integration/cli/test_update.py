@@ -1,4 +1,4 @@
-"""Tests the upgrade from 0.2 by running the operator's commands from docs/deploying.md.
+"""Tests the upgrade from 0.2 by running the operator's commands from docs/deploy.md.
 
 Reports simulate the nodes, and the stack runs the new version throughout.
 """
@@ -8,11 +8,11 @@ from __future__ import annotations
 import json
 import shlex
 
-from docs.pages import blocks
-from integration.cli.conftest import Run
-from support.cluster_driver import Cluster
-from support.invocations import messages
-from support.local_arbiter import Local
+from tests.e2e.docs.pages import blocks
+from tests.integration.cli.conftest import Run
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import messages
+from tests.support.local_arbiter import Local
 
 NOT_REPORTING = "n1 stopped reporting"
 

@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from needs import needed
 from selenium.webdriver import Chrome
-from support.chromium import chromium
+
+from tests.support.chromium import chromium
+from tests.support.prerequisites import require
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -17,7 +18,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("browser") is None:
         return
     for name in ("chromium", "chromedriver"):
-        needed(name, there=shutil.which(name) is not None)
+        require(name, available=shutil.which(name) is not None)
 
 
 @pytest.fixture

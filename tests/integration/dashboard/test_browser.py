@@ -24,19 +24,19 @@ from selenium.webdriver import Chrome
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
-from support.builders import node_report
-from support.fake_fleet import fleet, ill, well
-from support.screenshots import show
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import World
-from lab.serve import WidgetServer
+from tests.support.builders import node_report
+from tests.support.fake_fleet import fleet, ill, well
+from tests.support.screenshots import show
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import World
+from tools.lab.serve import WidgetServer
 
 ROOT = Path(__file__).parents[3]
 PHONE, DESKTOP = (390, 844), (1400, 900)
 XSS_PAYLOAD = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
 
-pytestmark = [pytest.mark.long, pytest.mark.browser, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.browser, pytest.mark.timeout(180)]
 
 
 def eventually(condition: Callable[[], Any], seconds: float = 40) -> Any:
@@ -88,7 +88,7 @@ def demo() -> Iterator[str]:
     # The demo does not use pytest's temporary directory, whose path is too long for the agents'
     # sockets.
     process = subprocess.Popen(
-        [sys.executable, "-m", "lab", "demo", "--serve"],
+        [sys.executable, "-m", "tools.lab", "demo", "--serve"],
         cwd=ROOT,
         env={**os.environ, "PYTHONUNBUFFERED": "1"},
         stdout=subprocess.PIPE,
@@ -194,7 +194,7 @@ def test_pages_fit_window_and_unhealthy_clusters_are_visible_without_scrolling(
 
 
 def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path: Path) -> None:
-    with EmbeddedAws(ROOT / "template.yaml", work_dir=tmp_path / "aws", minute_seconds=0) as aws:
+    with AwsEmulator(ROOT / "template.yaml", work_dir=tmp_path / "aws", minute_seconds=0) as aws:
         world = World(aws, tmp_path / "metadata", cluster_id="web", node_names=("n1",))
         node = world.nodes["n1"]
         detail = node_report(1, failing=(XSS_PAYLOAD[:48], XSS_PAYLOAD[48:])).to_detail()

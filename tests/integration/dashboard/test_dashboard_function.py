@@ -12,14 +12,12 @@ import pytest
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import DESCRIPTION, Dashboard
 from eip_arbiter.health.models import WARNING, AlertState, CheckResult, Ec2Findings, Problem
-from support.cluster_driver import Cluster
-from support.fleet import build_recording_store, fleet
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.widget_page import ACTION, cleaned
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.fleet import build_recording_store, fleet
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.widget_page import ACTION, cleaned
 
 XSS_PAYLOAD = "<img src=x onerror=alert(1)>&amp;\"'"
 
@@ -45,7 +43,7 @@ def render_page(dashboard: Dashboard, cluster: Cluster) -> str:
 
 
 def test_cluster_page_makes_three_calls_and_writes_nothing(
-    aws: EmbeddedAws, steady_cluster: Cluster
+    aws: AwsEmulator, steady_cluster: Cluster
 ) -> None:
     invoke_widget(steady_cluster)
     before, since = steady_cluster.table(), aws.journal.now()
@@ -71,7 +69,7 @@ def test_overview_of_300_clusters_makes_seven_calls(
 
 
 def test_page_shows_unknown_zones_while_ec2_fails(
-    aws: EmbeddedAws, steady_cluster: Cluster, local: Local, dashboard: Dashboard
+    aws: AwsEmulator, steady_cluster: Cluster, local: Local, dashboard: Dashboard
 ) -> None:
     local.deliver(steady_cluster.runs("n1"))
     fault = aws.faults.set("error", service="ec2", operation="DescribeInstances")
@@ -82,14 +80,14 @@ def test_page_shows_unknown_zones_while_ec2_fails(
 
 @pytest.mark.parametrize("operation", ["GetItem", "Query"])
 def test_page_shows_error_when_dynamodb_fails(
-    aws: EmbeddedAws, steady_cluster: Cluster, operation: str
+    aws: AwsEmulator, steady_cluster: Cluster, operation: str
 ) -> None:
     aws.faults.set("error", service="dynamodb", operation=operation)
     assert "The state of the clusters cannot be read" in invoke_widget(steady_cluster)
 
 
 def test_api_function_accepts_requests_of_buttons(
-    aws: EmbeddedAws, steady_cluster: Cluster
+    aws: AwsEmulator, steady_cluster: Cluster
 ) -> None:
     api_arn, dashboard_arn = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
     outcomes = {}

@@ -10,10 +10,9 @@ from typing import Any
 import pytest
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
 
 PROBE = Path(__file__).parents[3] / "examples/probe/function/handler.py"
 REFUSED = "203.0.113.1:443: Connection refused"

@@ -21,12 +21,10 @@ from eip_arbiter.reconciler.loop import (
     _has_active_move,
     _rotate_clusters,
 )
-from support.builders import NOW, POLICY, address, snapshot
-from support.local_reconciler import LocalReconciler, SingleClusterEc2
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support.builders import NOW, POLICY, address, snapshot
+from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 def test_cluster_of_another_stack_is_ignored(watched: LocalReconciler, new_cluster: Any) -> None:
@@ -135,7 +133,7 @@ def test_clusters_are_read_in_batch_and_id_list_spans_multiple_items(
 
 
 def test_clusters_are_read_individually_when_batch_read_fails(
-    watched: LocalReconciler, aws: EmbeddedAws
+    watched: LocalReconciler, aws: AwsEmulator
 ) -> None:
     fault = aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
     try:

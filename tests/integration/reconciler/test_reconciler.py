@@ -9,17 +9,17 @@ from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings, Problem
 from eip_arbiter.ports import Ec2Error
-from support.cluster_driver import Cluster
-from support.invocations import lines, metrics
-from support.local_arbiter import Local
-from support.local_reconciler import HEALTHY_GAUGES, IsolatedFleetStore, LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.support.cluster_driver import Cluster
+from tests.support.invocations import lines, metrics
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import HEALTHY_GAUGES, IsolatedFleetStore, LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
 
 
 class TestDeployedFunction:
     def test_run_on_healthy_cluster_makes_two_describe_calls_and_only_dry_runs(
-        self, aws: EmbeddedAws, cluster: Cluster
+        self, aws: AwsEmulator, cluster: Cluster
     ) -> None:
         cluster.settle_on_n1()
         cluster.send(cluster.runs("n1"))
@@ -51,7 +51,7 @@ class TestDeployedFunction:
         assert metrics(invocation) == gauges
         assert lines(invocation) == []
 
-    def test_schedule_invokes_reconciler_every_minute(self, aws: EmbeddedAws) -> None:
+    def test_schedule_invokes_reconciler_every_minute(self, aws: AwsEmulator) -> None:
         (rule,) = [
             rule
             for rule in aws.client("events", "inspector").list_rules()["Rules"]
@@ -65,7 +65,7 @@ class TestDeployedFunction:
         assert target["Arn"] == reconciler_arn
         assert aws.functions.refusal(reconciler_arn, "events.amazonaws.com", rule["Arn"]) is None
 
-    def test_aws_error_fails_run_and_is_counted_as_unchecked(self, aws: EmbeddedAws) -> None:
+    def test_aws_error_fails_run_and_is_counted_as_unchecked(self, aws: AwsEmulator) -> None:
         aws.faults.set("error", principal="Reconciler", operation="DescribeAddresses", status=500)
         invocation = aws.invoke("Reconciler", {})
         assert invocation.error is not None
@@ -74,7 +74,6 @@ class TestDeployedFunction:
         ]
 
 
-@pytest.mark.long
 class TestReadiness:
     def test_healthy_cluster_is_ready_and_its_state_is_unchanged(
         self, watched: LocalReconciler
@@ -110,7 +109,7 @@ class TestReadiness:
         assert watched.last_check == CheckResult()
 
     def test_dry_run_detects_missing_permission_before_failover(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         aws.faults.set(
             "error",
@@ -127,7 +126,7 @@ class TestReadiness:
         )
 
     def test_dry_run_error_is_kept_until_next_dry_run(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         code, move = "UnauthorizedOperation", "AssociateAddress"
         fault = aws.faults.set("error", principal="local", operation=move, code=code, status=403)
@@ -157,7 +156,7 @@ class TestReadiness:
         assert watched.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
 
     def test_unhealthy_standby_node_gets_no_dry_run(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         watched.send_heartbeats(failing=("disk full",))
         since = aws.journal.now()
@@ -166,7 +165,7 @@ class TestReadiness:
         assert "AssociateAddress" not in operations
 
     def test_stale_ec2_data_right_after_move_is_not_drift(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         aws.faults.describe_lag_seconds = 600.0
         for _ in range(2):
@@ -188,7 +187,7 @@ class TestReadiness:
         )
 
     def test_address_that_lost_its_tag_is_still_checked(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         watched.send_heartbeats()
         watched.run_once(1)
@@ -203,10 +202,9 @@ class TestReadiness:
         )
 
 
-@pytest.mark.long
 class TestAwsFailures:
     def test_alert_is_retried_after_eventbridge_error_and_counts_as_sent_despite_sns_error(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         arbiter = replace(watched.local.arbiter, notifier=watched.local.build_notifier(aws))
         watched.reconciler = replace(watched.reconciler, arbiter=arbiter)
@@ -222,7 +220,7 @@ class TestAwsFailures:
         )
 
     def test_outage_alert_is_sent_while_ec2_fails(
-        self, aws: EmbeddedAws, watched: LocalReconciler
+        self, aws: AwsEmulator, watched: LocalReconciler
     ) -> None:
         watched.send_heartbeats()
         watched.run_once(1)
@@ -249,7 +247,6 @@ class TestAwsFailures:
         assert watched.notifier.kinds == ["Problem Opened"]
 
 
-@pytest.mark.long
 class TestWithoutReports:
     def test_interrupted_move_is_resumed(
         self, watched: LocalReconciler, cluster: Cluster, local: Local
@@ -263,7 +260,7 @@ class TestWithoutReports:
         assert "Address Moved" in watched.notifier.kinds
 
     def test_move_that_ec2_keeps_rejecting_raises_critical_alert(
-        self, aws: EmbeddedAws, watched: LocalReconciler, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, watched: LocalReconciler, cluster: Cluster, local: Local
     ) -> None:
         aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
         local.deliver(cluster.report("n1", cause="release"))

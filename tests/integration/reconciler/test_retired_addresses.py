@@ -5,18 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import CLUSTER_TAG
-
-pytestmark = pytest.mark.long
+from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import CLUSTER_TAG
 
 HOUR_SECONDS = 3600
 
 
 @pytest.fixture
-def untagged(aws: EmbeddedAws, watched: LocalReconciler) -> LocalReconciler:
+def untagged(aws: AwsEmulator, watched: LocalReconciler) -> LocalReconciler:
     """Return a cluster whose address lost its tag after the reconciler had checked it."""
     watched.send_heartbeats()
     watched.run_once(1)
@@ -24,7 +22,7 @@ def untagged(aws: EmbeddedAws, watched: LocalReconciler) -> LocalReconciler:
     return watched
 
 
-def set_tag(aws: EmbeddedAws, watched: LocalReconciler, *, present: bool) -> None:
+def set_tag(aws: AwsEmulator, watched: LocalReconciler, *, present: bool) -> None:
     ec2, tag = aws.client("ec2", "inspector"), {"Key": CLUSTER_TAG}
     allocation_id = watched.cluster.world.addresses["eip"].allocation_id
     if present:
@@ -56,7 +54,7 @@ def test_untagged_cluster_without_reports_alerts_for_an_hour_and_is_then_retired
 
 
 def test_retired_cluster_returns_when_its_address_is_tagged_again(
-    aws: EmbeddedAws, untagged: LocalReconciler
+    aws: AwsEmulator, untagged: LocalReconciler
 ) -> None:
     untagged.run_once(2 * HOUR_SECONDS)
     assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()

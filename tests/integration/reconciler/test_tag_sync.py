@@ -10,18 +10,16 @@ from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.decision.models import Node, Phase
 from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
-from support.local_reconciler import LocalReconciler
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.world import CLUSTER_TAG, PRIVATE_IP_INDEX_TAG, RESOURCE_TAG
-
-pytestmark = pytest.mark.long
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import CLUSTER_TAG, PRIVATE_IP_INDEX_TAG, RESOURCE_TAG
 
 
 @pytest.fixture
-def ec2(aws: EmbeddedAws) -> Any:
+def ec2(aws: AwsEmulator) -> Any:
     return aws.client("ec2", "inspector")
 
 
@@ -137,7 +135,7 @@ class TestNodeSync:
 
     @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
     def test_nodes_are_kept_and_move_is_resumed_when_describe_instances_fails(
-        self, aws: EmbeddedAws, ec2: Any, watched: LocalReconciler, mode: Any
+        self, aws: AwsEmulator, ec2: Any, watched: LocalReconciler, mode: Any
     ) -> None:
         untag(ec2, watched.cluster.instance("n1"))
         watched.local.deliver(watched.cluster.report("n1", cause="release"))
@@ -154,7 +152,7 @@ class TestNodeSync:
         )
 
     def test_node_is_kept_when_describing_it_by_id_fails(
-        self, aws: EmbeddedAws, watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
+        self, aws: AwsEmulator, watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(Ec2, "describe_tagged_nodes", lambda _self: {})
         aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
@@ -175,7 +173,7 @@ class TestAddressSync:
     )
     def test_edited_tag_is_reported_until_restored_and_does_not_block_failover(
         self,
-        aws: EmbeddedAws,
+        aws: AwsEmulator,
         watched: LocalReconciler,
         local: Local,
         *,
@@ -235,7 +233,7 @@ class TestAddressSync:
 
     def test_retagging_for_another_cluster_puts_cluster_at_risk_while_its_nodes_report(
         self,
-        aws: EmbeddedAws,
+        aws: AwsEmulator,
         ec2: Any,
         watched: LocalReconciler,
         local: Local,
@@ -266,7 +264,7 @@ class TestAddressSync:
         assert watched.cluster.id not in watched.reconciler.fleet_store.list_cluster_ids()
 
     def test_address_with_duplicate_tags_is_reported_and_not_registered(
-        self, aws: EmbeddedAws, ec2: Any, watched: LocalReconciler
+        self, aws: AwsEmulator, ec2: Any, watched: LocalReconciler
     ) -> None:
         before = watched.cluster.snapshot.addresses
         second = ec2.allocate_address(Domain="vpc")

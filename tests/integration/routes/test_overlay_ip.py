@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 from eip_arbiter.decision.models import Phase
-from integration.conftest import NewCluster
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local
 
-from lab.embedded.cloud import EmbeddedAws
+from tests.integration.conftest import NewCluster
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local
+from tools.lab.emulator.cloud import AwsEmulator
 
 VIP = "10.99.0.10"
 
@@ -31,7 +31,7 @@ def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: 
 
 
 def test_stale_describe_results_neither_delay_nor_skip_a_move(
-    aws: EmbeddedAws, cluster: Cluster, routing: Local
+    aws: AwsEmulator, cluster: Cluster, routing: Local
 ) -> None:
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))
@@ -44,7 +44,7 @@ def test_stale_describe_results_neither_delay_nor_skip_a_move(
 
 
 def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
-    aws: EmbeddedAws, cluster: Cluster, routing: Local
+    aws: AwsEmulator, cluster: Cluster, routing: Local
 ) -> None:
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))

@@ -14,20 +14,18 @@ from eip_arbiter.decision.models import Phase
 from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
-from integration.conftest import NewCluster, moving_routes
-from integration.routes.test_overlay_ip import refuse
-from support.cluster_driver import Cluster
-from support.local_arbiter import Local, client
-from support.local_reconciler import (
+
+from tests.integration.conftest import NewCluster, moving_routes
+from tests.integration.routes.test_overlay_ip import refuse
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import Local, client
+from tests.support.local_reconciler import (
     IsolatedFleetStore,
     RecordingNotifier,
     SingleClusterEc2,
     writable,
 )
-
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tools.lab.emulator.cloud import AwsEmulator
 
 VIP = "10.99.0.10"
 ROUTE_TAG = f"eip-arbiter:route:{VIP}/32"
@@ -39,7 +37,7 @@ def overlay_cluster(new_cluster: NewCluster) -> Cluster:
 
 
 @pytest.fixture
-def ec2(aws: EmbeddedAws) -> Any:
+def ec2(aws: AwsEmulator) -> Any:
     return aws.client("ec2", "inspector")
 
 
@@ -68,7 +66,7 @@ def build_reconciler(cluster: Cluster, routing: Local) -> Reconciler:
     )
 
 
-def denied_role(aws: EmbeddedAws) -> Callable[[Config], Any]:
+def denied_role(aws: AwsEmulator) -> Callable[[Config], Any]:
     """Return a factory for EC2 clients whose role can no longer be assumed."""
 
     def deny(**_: Any) -> None:
@@ -85,7 +83,7 @@ def denied_role(aws: EmbeddedAws) -> Callable[[Config], Any]:
 
 
 def test_route_is_not_created_when_the_tags_cannot_be_read(
-    aws: EmbeddedAws, ec2: Any, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, ec2: Any, overlay_cluster: Cluster, routing: Local
 ) -> None:
     untagged_table, *others = settle(routing, overlay_cluster)
     ec2.delete_tags(Resources=[untagged_table], Tags=[{"Key": ROUTE_TAG}])
@@ -99,7 +97,7 @@ def test_route_is_not_created_when_the_tags_cannot_be_read(
 
 
 def test_throttled_describe_does_not_block_a_move(
-    aws: EmbeddedAws, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
 ) -> None:
     settle(routing, overlay_cluster)
     aws.faults.set("throttle", service="ec2", operation="DescribeRouteTables")
@@ -168,7 +166,7 @@ def test_overlay_ip_is_removed_when_it_is_tagged_for_another_cluster(
 
 
 def test_denial_by_all_tables_is_not_attributed_to_the_target_node(
-    aws: EmbeddedAws, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
 ) -> None:
     settle(routing, overlay_cluster)
     denied: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
@@ -184,7 +182,7 @@ def test_denial_by_all_tables_is_not_attributed_to_the_target_node(
 
 
 def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
-    aws: EmbeddedAws, new_cluster: NewCluster, routing: Local
+    aws: AwsEmulator, new_cluster: NewCluster, routing: Local
 ) -> None:
     cluster = new_cluster(resources=("eip",), overlays={"vip": VIP})
 
@@ -204,7 +202,7 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
 
 
 def test_route_role_that_cannot_be_assumed_does_not_block_elastic_ips(
-    aws: EmbeddedAws, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: Local
 ) -> None:
     moving_routes(aws, local, denied_role(aws))
     local.deliver(cluster.claims("n1", lost=()))
@@ -218,7 +216,7 @@ def test_route_role_that_cannot_be_assumed_does_not_block_elastic_ips(
 
 
 def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
-    aws: EmbeddedAws, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
 ) -> None:
     settle(routing, overlay_cluster)
     moving_routes(aws, routing, denied_role(aws))
@@ -263,7 +261,7 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
 
 
 def test_dry_run_covers_each_table_and_raises_on_throttling(
-    aws: EmbeddedAws, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
 ) -> None:
     tables = settle(routing, overlay_cluster)
     address = overlay_cluster.address

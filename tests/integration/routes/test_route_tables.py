@@ -10,13 +10,11 @@ from eip_arbiter.aws.clients import EC2_CONFIG, EC2_ROUTE_READ_CONFIG
 from eip_arbiter.aws.routes import RouteProvider
 from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Ec2Error
-from integration.conftest import NewCluster
-from support.cluster_driver import Cluster
-from support.local_arbiter import client
 
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.integration.conftest import NewCluster
+from tests.support.cluster_driver import Cluster
+from tests.support.local_arbiter import client
+from tools.lab.emulator.cloud import AwsEmulator
 
 VIP = "10.99.0.10"
 ROUTE_TAG = f"eip-arbiter:route:{VIP}/32"
@@ -28,12 +26,12 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 
 @pytest.fixture
-def ec2(aws: EmbeddedAws) -> Any:
+def ec2(aws: AwsEmulator) -> Any:
     return aws.client("ec2", "inspector")
 
 
 @pytest.fixture
-def routes(aws: EmbeddedAws) -> RouteProvider:
+def routes(aws: AwsEmulator) -> RouteProvider:
     return RouteProvider(client(aws, "ec2", EC2_CONFIG), client(aws, "ec2", EC2_ROUTE_READ_CONFIG))
 
 
@@ -110,7 +108,7 @@ def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(
 
 
 def test_prefix_list_moves_with_one_call_per_table(
-    aws: EmbeddedAws, ec2: Any, cluster: Cluster, routes: RouteProvider
+    aws: AwsEmulator, ec2: Any, cluster: Cluster, routes: RouteProvider
 ) -> None:
     def create_prefix_list(name: str, *entries: str) -> str:
         response = ec2.create_managed_prefix_list(

@@ -11,8 +11,9 @@ import boto3
 from botocore.config import Config
 from eip_contract.report import NodeReport
 from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
-from simulation.memory_store import MemoryStore
-from simulation.product import (
+
+from tests.simulation.memory_store import MemoryStore
+from tests.simulation.product import (
     DYNAMODB_CONFIG,
     Address,
     ClusterState,
@@ -23,9 +24,8 @@ from simulation.product import (
     ReportVersion,
     Store,
 )
-from support import builders
-
-from lab.embedded.cloud import EmbeddedAws
+from tests.support import builders
+from tools.lab.emulator.cloud import AwsEmulator
 
 NOW = builders.NOW
 LONG_TIMEOUT_CONFIG = Config(read_timeout=30)
@@ -55,7 +55,7 @@ class Subject:
     retried: Retried
 
 
-def in_dynamodb(aws: EmbeddedAws) -> Subject:
+def in_dynamodb(aws: AwsEmulator) -> Subject:
     access_key, secret = aws.credentials("contract")
     client: Any = boto3.client(
         "dynamodb",

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 import pytest
-from integration.store.both_stores import NOW, Subject, in_dynamodb, in_memory, read, report, unheld
-from simulation.product import (
+
+from tests.integration.store.both_stores import (
+    NOW,
+    Subject,
+    in_dynamodb,
+    in_memory,
+    read,
+    report,
+    unheld,
+)
+from tests.simulation.product import (
     ClusterState,
 )
-from support import builders
+from tests.support import builders
 
 
 @pytest.fixture(params=["memory", "DynamoDB"])

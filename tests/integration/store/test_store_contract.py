@@ -12,7 +12,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from integration.store.both_stores import (
+
+from tests.integration.store.both_stores import (
     NOW,
     Subject,
     granted,
@@ -23,7 +24,7 @@ from integration.store.both_stores import (
     seen,
     unheld,
 )
-from simulation.product import (
+from tests.simulation.product import (
     ClusterState,
     Committed,
     Conflict,
@@ -33,9 +34,9 @@ from simulation.product import (
     StaleReport,
     Unregistered,
 )
-from support import builders
-from support.builders import refused
-from support.writes import write_address, write_pause
+from tests.support import builders
+from tests.support.builders import refused
+from tests.support.writes import write_address, write_pause
 
 
 def test_unknown_cluster_has_no_state(subject: Subject, cluster_id: str) -> None:

@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from integration.store.both_stores import (
+
+from tests.integration.store.both_stores import (
     NOW,
     Subject,
     in_dynamodb,
@@ -20,7 +21,7 @@ from integration.store.both_stores import (
     seen,
     unheld,
 )
-from simulation.product import (
+from tests.simulation.product import (
     SHUTDOWN_STATES,
     ClusterState,
     FailoverRequest,
@@ -29,13 +30,10 @@ from simulation.product import (
     Store,
     Takeover,
 )
-from support import builders
-from support.builders import refused
-from support.writes import remove_nodes, write_pause
-
-from lab.embedded.cloud import EmbeddedAws
-
-pytestmark = pytest.mark.long
+from tests.support import builders
+from tests.support.builders import refused
+from tests.support.writes import remove_nodes, write_pause
+from tools.lab.emulator.cloud import AwsEmulator
 
 STEP_WEIGHTS = {
     "record": 4,
@@ -233,7 +231,7 @@ class StorePair:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_both_stores_return_the_same_result_for_every_step(aws: EmbeddedAws, seed: int) -> None:
+def test_both_stores_return_the_same_result_for_every_step(aws: AwsEmulator, seed: int) -> None:
     pair = StorePair(in_memory(), in_dynamodb(aws), seed)
     for _ in range(90):
         pair.step()

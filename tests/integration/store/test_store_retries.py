@@ -7,7 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from integration.store.both_stores import (
+
+from tests.integration.store.both_stores import (
     NOW,
     Subject,
     granted,
@@ -17,17 +18,15 @@ from integration.store.both_stores import (
     report,
     seen,
 )
-from simulation.product import (
+from tests.simulation.product import (
     ClusterState,
     Committed,
     Conflict,
     Phase,
     StaleReport,
 )
-from support import builders
-from support.writes import remove_nodes, write_address, write_pause
-
-pytestmark = pytest.mark.long
+from tests.support import builders
+from tests.support.writes import remove_nodes, write_address, write_pause
 
 
 def test_entry_stays_in_the_outbox_from_its_commit_until_it_is_flushed(

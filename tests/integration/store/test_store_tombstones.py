@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from integration.store.both_stores import (
+
+from tests.integration.store.both_stores import (
     NOW,
     Subject,
     granted,
     read,
     report,
 )
-from simulation.product import (
+from tests.simulation.product import (
     MAX_TOMBSTONES,
     ClusterState,
     Committed,
@@ -22,8 +23,8 @@ from simulation.product import (
     StaleReport,
     Unregistered,
 )
-from support import builders
-from support.writes import remove_nodes, write_address
+from tests.support import builders
+from tests.support.writes import remove_nodes, write_address
 
 
 def test_removal_deletes_the_node_and_keeps_other_nodes_and_addresses(

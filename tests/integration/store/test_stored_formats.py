@@ -13,7 +13,8 @@ from eip_arbiter.aws import codec as state_item
 from eip_arbiter.aws import fleet_store
 from eip_arbiter.aws.codec import Codec
 from eip_contract import state as keys
-from support.local_reconciler import LocalReconciler
+
+from tests.support.local_reconciler import LocalReconciler
 
 STATE_ITEM = Path(__file__).with_name("item-0.2.json").read_text()
 Document = dict[str, Any]

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from lab.embedded.translate import Translation, translate
+from tools.lab.emulator.translate import Translation, translate
 
 ROOT = Path(__file__).parents[3]
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.telemetry import ALARM_METRICS, PowertoolsTelemetry
-from integration.template.translated import ROOT, SECTIONS, properties
 
-from acceptance.plan import MADE
+from tests.integration.template.translated import ROOT, SECTIONS, properties
+from tools.acceptance.plan import MADE
 
 GAUGES = {"Unchecked"}
 """The metrics that the reconciler emits every minute and that have an alarm."""
@@ -185,7 +185,7 @@ def test_documented_cost_counts_each_alarm_metric(
     metric_count = sum(len(alarm_metrics(alarm)) for alarm in alarms(resources))
     assert (
         f"| {metric_count} at 0.10 | {metric_count * 0.1:.2f} |"
-        in (ROOT / "docs/cost.md").read_text()
+        in (ROOT / "docs/alternatives-and-cost.md").read_text()
     )
     planned = next(planned for planned in MADE if "alarms" in planned.what)
     assert planned.count == len(alarms(resources))

@@ -13,10 +13,19 @@ from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.decision.models import Grant
 from eip_arbiter.decision.transition import apply_change
 from eip_arbiter.health.models import RUNBOOK_SECTIONS
-from integration.template.translated import EVENTS, SECTIONS, properties, rule_for, sample
-from support.builders import N1, NOW, POLICY, address, claiming, decided, snapshot, standing_by
 
-from lab.embedded import patterns
+from tests.integration.template.translated import EVENTS, SECTIONS, properties, rule_for, sample
+from tests.support.builders import (
+    N1,
+    NOW,
+    POLICY,
+    address,
+    claiming,
+    decided,
+    snapshot,
+    standing_by,
+)
+from tools.lab.emulator import patterns
 
 
 @pytest.mark.parametrize(

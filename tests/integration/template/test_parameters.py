@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from eip_arbiter.config import read_settings
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
-from support import timing_rule
 
-from lab.embedded.cloud import EmbeddedAws
-from lab.embedded.intrinsics import TemplateError
+from tests.support import timing_rule
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.intrinsics import TemplateError
 
 ROOT = Path(__file__).parents[3]
 PARAMETERS: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())["Parameters"]
@@ -69,7 +69,7 @@ def invalid_values() -> list[tuple[str, str]]:
 def test_invalid_value_is_rejected_before_any_function_is_created(
     template_file: Path, tmp_path: Path, name: str, value: str
 ) -> None:
-    aws = EmbeddedAws(template_file, work_dir=tmp_path, parameters={name: value})
+    aws = AwsEmulator(template_file, work_dir=tmp_path, parameters={name: value})
     with pytest.raises(TemplateError, match=f"parameter {name}: .*{value}"):
         aws.__enter__()
     assert aws.functions.by_name == {}
@@ -77,7 +77,7 @@ def test_invalid_value_is_rejected_before_any_function_is_created(
 
 def test_error_names_all_out_of_range_parameters(template_file: Path, tmp_path: Path) -> None:
     too_high = {name: str(high + 1) for name, (_, high) in BOUNDS.items()}
-    aws = EmbeddedAws(template_file, work_dir=tmp_path, parameters=too_high)
+    aws = AwsEmulator(template_file, work_dir=tmp_path, parameters=too_high)
     with pytest.raises(TemplateError) as raised:
         aws.__enter__()
     for name in too_high:

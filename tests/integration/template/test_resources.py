@@ -10,9 +10,9 @@ from eip_arbiter.api.failover import MAX_WAIT_SECONDS
 from eip_arbiter.decision.models import Policy
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
-from integration.template.translated import EVENTS, properties, rule_for, sample
 
-from lab.embedded import patterns
+from tests.integration.template.translated import EVENTS, properties, rule_for, sample
+from tools.lab.emulator import patterns
 
 FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Api", "Reconciler", "Dashboard")
 

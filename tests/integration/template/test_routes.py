@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.routes import TAG_ROUTES
-from iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
-from needs import needed
 
-from lab.embedded.intrinsics import NO_VALUE, Resolver
-from lab.embedded.translate import Translation, translate
+from tests.support.iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
+from tests.support.prerequisites import require
+from tools.lab.emulator.intrinsics import NO_VALUE, Resolver
+from tools.lab.emulator.translate import Translation, translate
 
 ROOT = Path(__file__).parents[3]
 CHANGE_ACTIONS = ("ec2:ReplaceRoute", "ec2:CreateRoute")
@@ -31,8 +31,8 @@ PSEUDO_PARAMETERS = {
 
 @pytest.fixture(autouse=True)
 def _evaluator() -> None:
-    needed("node", there=shutil.which("node") is not None)
-    needed("what npm installs in tests/iam", there=(FOLDER / "node_modules").is_dir())
+    require("node", available=shutil.which("node") is not None)
+    require("what npm installs in tests/support/iam", available=(FOLDER / "node_modules").is_dir())
 
 
 @functools.cache

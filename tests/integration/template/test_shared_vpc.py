@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 from eip_arbiter.aws.routes import TAG_ROUTES
-from iam.evaluator import FOLDER, Request, evaluate
-from needs import needed
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
-from lab.embedded.intrinsics import Resolver
+from tests.support.iam.evaluator import FOLDER, Request, evaluate
+from tests.support.prerequisites import require
+from tools.lab.emulator.intrinsics import Resolver
 
 ROOT = Path(__file__).parents[3]
 OWNER_ACCOUNT, ARBITER_ACCOUNT = "444455556666", "111122223333"
@@ -36,8 +36,8 @@ TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
 
 @pytest.fixture(scope="module")
 def role() -> Any:
-    needed("node", there=shutil.which("node") is not None)
-    needed("what npm installs in tests/iam", there=(FOLDER / "node_modules").is_dir())
+    require("node", available=shutil.which("node") is not None)
+    require("what npm installs in tests/support/iam", available=(FOLDER / "node_modules").is_dir())
     template = yaml_parse((ROOT / "examples/shared-vpc/template.yaml").read_text())
     resolver = Resolver(VALUES.__getitem__, lambda *_: "", {}, {})
     return resolver.resolve(template["Resources"]["Role"]["Properties"])

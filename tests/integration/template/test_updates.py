@@ -12,7 +12,7 @@ from cfnlint.schema.manager import (  # type: ignore[import-untyped]
     PROVIDER_SCHEMA_MANAGER,
 )
 
-from lab.embedded.translate import Translation, translate
+from tools.lab.emulator.translate import Translation, translate
 
 IRREPLACEABLE = ("Table", "Bus", "DeadLetters", "AlertTopic")
 """The table records each address's holder. Nodes and operators refer to the others by name."""

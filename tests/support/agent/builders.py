@@ -31,7 +31,7 @@ from eip_contract.reply import UNBLOCKED, Reply
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
-from support.agent.records import with_fields
+from tests.support.agent.records import with_fields
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 HEALTHY_VIEW = ClusterView(

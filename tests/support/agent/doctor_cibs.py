@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from support.agent.cibs import cib
+from tests.support.agent.cibs import cib
 
 MONITOR = "<op id='{0}-mon' name='monitor' interval='10s'/>"
 START = "<op id='{0}-start' name='start' interval='0s' timeout='60s'/>"

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 from eip_agent.tools.doctor.findings import Finding
 from eip_agent.tools.doctor.main import run_checks
-from needs import needed
 
-from support.agent.doctor_samples import SAMPLES
-from support.agent.fake_commands import FakeCommands
-from support.agent.offline_cluster import listed
+from tests.support.agent.doctor_samples import SAMPLES
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.offline_cluster import listed
+from tests.support.prerequisites import require
 
 _TOOLS = ("cibadmin", "crm_mon", "crm_simulate", "crm_resource", "crm_verify", "crm_attribute")
 _HOST_CHECKS = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service")
@@ -25,7 +25,7 @@ class DoctorRunner:
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self._directory, self._monkeypatch = directory, monkeypatch
         for tool in _TOOLS:
-            needed(tool, there=shutil.which(tool) is not None)
+            require(tool, available=shutil.which(tool) is not None)
         (directory / "shadow").mkdir()
         monkeypatch.setenv("CIB_shadow_dir", str(directory / "shadow"))
         self.commands = FakeCommands(directory, monkeypatch)

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from support.agent.fake_node import FakeNode
+from tests.support.agent.fake_node import FakeNode
 
 MAX_MEMORY_BYTES = 64 * 1024 * 1024
 """Limit for the agent process. The systemd unit allows more, for the cluster commands."""

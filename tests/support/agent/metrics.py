@@ -27,7 +27,7 @@ from eip_agent.state import (
 )
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
-from support.agent.records import update_store
+from tests.support.agent.records import update_store
 
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 ADDRESS = AddressStatus(

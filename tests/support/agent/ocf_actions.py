@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from support.agent.fake_node import FakeNode, wait_until
+from tests.support.agent.fake_node import FakeNode, wait_until
 
 
 def start_agent_and_resource(node: FakeNode) -> FakeNode:

@@ -10,10 +10,10 @@ from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.scheduler import predict_placements
 from eip_agent.state import Placement
-from needs import needed
 
-from support.agent.cibs import primitive
-from support.agent.fake_commands import FakeCommands
+from tests.support.agent.cibs import primitive
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.prerequisites import require
 
 TOOLS = ("crm_simulate", "crm_mon")
 EIP = primitive("eip")
@@ -87,7 +87,7 @@ class OfflineCluster:
             fencer_devices: The devices that the fencer lists for n1. None makes the query fail.
         """
         for tool in TOOLS:
-            needed(tool, there=shutil.which(tool) is not None)
+            require(tool, available=shutil.which(tool) is not None)
         (self.folder / "cib").write_text(text)
         (self.folder / "quorum").write_text(quorum)
         if hidden:

@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from support.agent.cibs import ran
+from tests.support.agent.cibs import ran
 
 _EIP = "type='eip' class='ocf' provider='eip-arbiter'"
 _RULE = "<rule id='{0}-r' score='{1}' boolean-op='and'>{2}</rule>"

@@ -11,7 +11,8 @@ from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_agent.daemon import Agent, Environment
 from eip_agent.system import System
-from support.agent.records import update_store
+
+from tests.support.agent.records import update_store
 
 IDENTITY = Identity("i-0123456789abcdef0", "eu-central-1", "eu-central-1a", "123456789012", "aws")
 

@@ -16,8 +16,9 @@ from eip_agent.metrics import (
     format_metrics,
 )
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, Placement
-from support.agent.metrics import ACTIVE_NODE, ADDRESS, PEER, STATUS
-from support.agent.records import with_fields
+
+from tests.support.agent.metrics import ACTIVE_NODE, ADDRESS, PEER, STATUS
+from tests.support.agent.records import with_fields
 
 
 def collect_values(state: NodeState) -> dict[str, int]:

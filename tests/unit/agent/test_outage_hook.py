@@ -9,7 +9,8 @@ import pytest
 from eip_agent.arbiter import OutageHook
 from eip_agent.config import Settings
 from eip_agent.state import RuntimeFiles, StateStore
-from support.agent.records import update_store
+
+from tests.support.agent.records import update_store
 
 
 class Node:

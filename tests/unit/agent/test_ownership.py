@@ -15,8 +15,9 @@ from eip_agent.ownership import (
 )
 from eip_agent.state import NEVER, ImdsObservation, LastAction, NodeState
 from eip_contract.reply import Reply
-from support.agent.builders import ME, PEER, build_node_state, status, with_reports, with_view
-from support.agent.records import with_fields
+
+from tests.support.agent.builders import ME, PEER, build_node_state, status, with_reports, with_view
+from tests.support.agent.records import with_fields
 
 LAG_SECONDS = 10.0
 

@@ -15,10 +15,11 @@ from eip_agent.resources import ImdsPoller
 from eip_agent.state import ImdsObservation, LastAction, StateStore
 from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus
-from support.agent.builders import PEER, status, with_reports, with_view
-from support.agent.fake_sources import FakeCommands, build_cluster_monitor
-from support.agent.log import capture_log
-from support.agent.records import update_store
+
+from tests.support.agent.builders import PEER, status, with_reports, with_view
+from tests.support.agent.fake_sources import FakeCommands, build_cluster_monitor
+from tests.support.agent.log import capture_log
+from tests.support.agent.records import update_store
 
 HERE, ELSEWHERE = ("203.0.113.7",), ()
 

@@ -15,9 +15,10 @@ from eip_agent.aws.imds import Identity
 from eip_agent.daemon import _wait_for_identity
 from eip_agent.heartbeat import Publisher
 from eip_agent.log import CallStatus
-from support.agent.builders import report
-from support.agent.fake_node import wait_until
-from support.agent.log import capture_log, format_without_details, get_fields
+
+from tests.support.agent.builders import report
+from tests.support.agent.fake_node import wait_until
+from tests.support.agent.log import capture_log, format_without_details, get_fields
 
 if TYPE_CHECKING:
     import pytest

@@ -23,7 +23,8 @@ from eip_agent.state import (
 )
 from eip_contract.reply import Reply
 from eip_contract.report import PacemakerStatus, RequestProgress, ResourceState, Suspect
-from support.agent.builders import (
+
+from tests.support.agent.builders import (
     ME,
     PEER,
     build_node_state,
@@ -32,7 +33,7 @@ from support.agent.builders import (
     with_reports,
     with_view,
 )
-from support.agent.records import with_fields
+from tests.support.agent.records import with_fields
 
 SETTINGS = Settings()
 

@@ -8,7 +8,8 @@ import pytest
 from eip_agent.report import PLACEMENT_MAX_AGE_SECONDS, with_placement
 from eip_agent.state import Placement
 from eip_contract.report import ResourceState
-from support.agent.builders import build_node_state, with_view
+
+from tests.support.agent.builders import build_node_state, with_view
 
 STOPPED = ResourceState("stopped", 5)
 PLACEMENTS = {"eip": Placement(could_run=True, next_node="n1")}

@@ -10,8 +10,9 @@ from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 from eip_contract.report import MAX_NODES, MAX_PUBLIC_IPS, NodeReport, parse_report
-from support.agent.builders import ME, PEER, status, with_view
-from support.agent.records import update_store
+
+from tests.support.agent.builders import ME, PEER, status, with_view
+from tests.support.agent.records import update_store
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 from eip_agent.state import RuntimeFiles, StateStore
-from support.agent.fake_node import ME
+
+from tests.support.agent.fake_node import ME
 
 
 @pytest.mark.parametrize("route", ["eventbridge_calls", "function_url_calls"])

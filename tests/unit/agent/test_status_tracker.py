@@ -11,7 +11,8 @@ from eip_agent.arbiter import StatusTracker
 from eip_agent.config import Settings
 from eip_agent.state import StateStore
 from eip_contract.state import NodeStatus
-from support.agent.builders import ME, PEER, status
+
+from tests.support.agent.builders import ME, PEER, status
 
 
 @pytest.mark.parametrize(

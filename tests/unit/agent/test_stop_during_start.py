@@ -10,8 +10,9 @@ import pytest
 from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
-from support.agent.builders import ME, build_failure_cleanup, build_request_handler, status
-from support.agent.records import update_store
+
+from tests.support.agent.builders import ME, build_failure_cleanup, build_request_handler, status
+from tests.support.agent.records import update_store
 
 
 class StopAfterDecision(ResourceStateMachine):

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 from eip_arbiter.arbitration.ratelimit import DROP_LOG_INTERVAL_MS, TOKENS_PER_SECOND, ReportLimiter
-from support import builders
+
+from tests.support import builders
 
 
 class LimiterHarness:

@@ -8,7 +8,8 @@ import pytest
 from eip_arbiter.arbitration.discovery import SyncPlan, plan_sync
 from eip_arbiter.decision.models import Address, ClusterState, Node
 from eip_contract.report import ReportRejected
-from support import builders
+
+from tests.support import builders
 
 N1 = replace(builders.node(1, None), private_ips=("10.0.0.11", "10.0.0.12", "10.0.0.13"))
 

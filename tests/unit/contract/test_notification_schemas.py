@@ -18,7 +18,8 @@ from eip_arbiter.arbitration.notifications import (
     SOURCE,
 )
 from eip_arbiter.decision.models import Phase
-from support.builders import N2, NOW, address, snapshot
+
+from tests.support.builders import N2, NOW, address, snapshot
 
 EVENTS = Path(__file__).parents[3] / "events"
 SAMPLES = sorted((EVENTS / "notifications").glob("*.json"))

@@ -9,9 +9,10 @@ import pytest
 from eip_arbiter.aws import codec as shape
 from eip_arbiter.decision.models import LastReport
 from eip_contract.report import ReasonCode, ReportRejected, parse_report
-from support.agent.cibs import cib, primitive, ran
-from support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
-from support.builders import N1, NOW, node_report, snapshot
+
+from tests.support.agent.cibs import cib, primitive, ran
+from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
+from tests.support.builders import N1, NOW, node_report, snapshot
 
 SCHEMA = Path(__file__).parents[3] / "events/node-report.schema.json"
 BAN = BAN_ON_N2.format("eip")

@@ -22,8 +22,9 @@ from eip_arbiter.ports import StoreError
 from eip_contract.validation import NAME_PATTERN
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.builders import N1, N2, N3, NOW, address
-from support.fake_fleet import (
+
+from tests.support.builders import N1, N2, N3, NOW, address
+from tests.support.fake_fleet import (
     ARN,
     Clusters,
     build_dashboard,
@@ -35,8 +36,7 @@ from support.fake_fleet import (
     waits,
     well,
 )
-
-from lab.widget_page import ACTION, Node, Widget, cleaned, pressable
+from tools.lab.widget_page import ACTION, Node, Widget, cleaned, pressable
 
 LAMBDA_RESPONSE_LIMIT_BYTES = 6_291_556
 """The maximum size of a Lambda response. CloudWatch documents no separate limit for a widget.

@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 from eip_arbiter.decision.models import Decision, FailoverRequest, Grant, Keep
-from support.builders import N2, NOW
+
+from tests.support.builders import N2, NOW
 
 
 def granted_to(decision: Decision, rule: str) -> str:

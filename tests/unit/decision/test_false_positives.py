@@ -15,7 +15,8 @@ from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import DAY_MS, HOUR_MS, ClusterState, Grant, Keep, Takeover
 from eip_arbiter.decision.transition import apply_change, confirm_move
 from eip_contract.report import ResourceState
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     NOW,

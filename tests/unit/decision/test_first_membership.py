@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 from eip_arbiter.decision import membership
 from eip_arbiter.decision.models import Grant, Membership
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     N3,

@@ -10,7 +10,8 @@ from eip_arbiter.decision.models import ClusterState, FailoverRequest, Grant, No
 from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.report import ReasonCode
 from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     NOW,

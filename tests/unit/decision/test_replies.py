@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 from eip_arbiter.decision.models import ClusterState, Keep, Node, Phase, Update
 from eip_contract.reply import Reply
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     NOW,

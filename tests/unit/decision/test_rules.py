@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     N3,
@@ -22,7 +23,7 @@ from support.builders import (
     snapshot,
     standing_by,
 )
-from unit.decision.expected import granted_to, kept, order
+from tests.unit.decision.expected import granted_to, kept, order
 
 
 def test_healthy_cluster_keeps_the_ip_on_its_holder() -> None:

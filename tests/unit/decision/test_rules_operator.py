@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 from eip_arbiter.decision.models import Address, ClusterState, Grant, Node, Phase, Resume, Update
 from eip_contract.report import RequestProgress
-from support.builders import (
+
+from tests.support.builders import (
     N2,
     NOW,
     address,
@@ -20,7 +21,7 @@ from support.builders import (
     snapshot,
     standing_by,
 )
-from unit.decision.expected import granted_to, kept, order
+from tests.unit.decision.expected import granted_to, kept, order
 
 
 class TestR020FailoverRequest:

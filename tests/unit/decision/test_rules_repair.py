@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from eip_arbiter.decision.models import Phase, Resume
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     NOW,
@@ -17,7 +18,7 @@ from support.builders import (
     snapshot,
     standing_by,
 )
-from unit.decision.expected import granted_to, kept
+from tests.unit.decision.expected import granted_to, kept
 
 
 class TestR030AndR031Moving:

@@ -5,8 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 
 from eip_arbiter.decision.models import ClusterState, Update
-from support.builders import N2, NOW, address, claiming, dead, decided, holding, refused, snapshot
-from unit.decision.expected import granted_to, kept
+
+from tests.support.builders import (
+    N2,
+    NOW,
+    address,
+    claiming,
+    dead,
+    decided,
+    holding,
+    refused,
+    snapshot,
+)
+from tests.unit.decision.expected import granted_to, kept
 
 
 class TestR071QuorateSide:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from eip_arbiter.decision.models import Grant, Phase, ReportVersion, Update
 from eip_arbiter.decision.transition import InvariantViolatedError, apply_change, confirm_move
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     NOW,

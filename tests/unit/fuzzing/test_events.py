@@ -10,8 +10,9 @@ from eip_arbiter.arbitration.ratelimit import BUCKET_CAPACITY
 from eip_arbiter.aws.codec import encode_state_response
 from hypothesis import given
 from hypothesis import strategies as st
-from support import builders
-from support.fake_region import (
+
+from tests.support import builders
+from tests.support.fake_region import (
     CONTEXT,
     JSON,
     OF_CLUSTER,
@@ -22,7 +23,7 @@ from support.fake_region import (
     envelope,
     request,
 )
-from support.schema_strategies import allowed_by
+from tests.support.schema_strategies import allowed_by
 
 
 def list_paths(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:

@@ -7,7 +7,8 @@ from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_region import JSON, OF_CLUSTER, THOROUGH, UNTAGGED_INSTANCE, Region
+
+from tests.support.fake_region import JSON, OF_CLUSTER, THOROUGH, UNTAGGED_INSTANCE, Region
 
 ACTIONS = st.sampled_from(
     [

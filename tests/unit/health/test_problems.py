@@ -15,7 +15,8 @@ from eip_contract.report import ReasonCode, ResourceState
 from eip_contract.vote import KEPT, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
-from support.builders import (
+
+from tests.support.builders import (
     N1,
     N2,
     N3,
@@ -31,7 +32,7 @@ from support.builders import (
     snapshot,
     standing_by,
 )
-from support.fake_fleet import Clusters
+from tests.support.fake_fleet import Clusters
 
 CHECKER = HealthChecker(POLICY, lambda: NOW)
 BANNED: dict[str, Any] = {

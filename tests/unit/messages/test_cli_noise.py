@@ -27,12 +27,13 @@ from eip_arbiter_cli import commands
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
 from eip_contract.report import ReasonCode, RequestProgress
-from simulation.memory_store import MemoryStore
-from support.builders import NOW, POLICY, node_report
-from support.fake_notifier import Silent
-from support.fake_region import CONTEXT, FakeEc2
-from support.fake_telemetry import FakeTelemetry
-from support.noise import VARIANTS, Noise, strip_text
+
+from tests.simulation.memory_store import MemoryStore
+from tests.support.builders import NOW, POLICY, node_report
+from tests.support.fake_notifier import Silent
+from tests.support.fake_region import CONTEXT, FakeEc2
+from tests.support.fake_telemetry import FakeTelemetry
+from tests.support.noise import VARIANTS, Noise, strip_text
 
 REQUEST_ID = "switchover-0"
 SWITCHOVER = "switchover web --to n2 --yes"

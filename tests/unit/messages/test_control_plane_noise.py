@@ -22,16 +22,17 @@ from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, RequestProgress
 from eip_contract.vote import LENT, RECALLED, Vote
-from simulation.faults import Fault
-from simulation.setup import make_setup
-from simulation.stage import scene
-from simulation.world import run
-from support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
-from support.noise import VARIANTS, Noise, rebuild, strip_text
-from unit.decision import test_quorum_device as votes_examples
-from unit.health import test_problems as problem_examples
-from unit.health.test_problems import CHECKER, LOST_N1, n1, n2
-from unit.rules.reading import corpus
+
+from tests.simulation.faults import Fault
+from tests.simulation.setup import make_setup
+from tests.simulation.stage import scene
+from tests.simulation.world import run
+from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
+from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
+from tests.unit.decision import test_quorum_device as votes_examples
+from tests.unit.health import test_problems as problem_examples
+from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
+from tests.unit.rules.reading import corpus
 
 CODES = (None, *ReasonCode)
 WORDINGS = {**VARIANTS, "empty": ""}
@@ -211,7 +212,6 @@ def compute_timelines() -> dict[str, Any]:
     return {f"run {number}": (each.digest, each.violations) for number, each in results}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("variant", ["random", "completed request"])
 def test_simulated_timelines_are_unchanged_by_noise(variant: str) -> None:
     records = "ResourceState", "RequestProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"

@@ -8,9 +8,10 @@ import pytest
 from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.report import ReasonCode
 from eip_contract.vote import LENT, RECALLED
-from support.builders import N1, N3, NOW, POLICY
-from unit.health.test_problems import LOST_N1, causes, n1, n2, of
-from unit.messages.test_control_plane_noise import CODES, build_partition
+
+from tests.support.builders import N1, N3, NOW, POLICY
+from tests.unit.health.test_problems import LOST_N1, causes, n1, n2, of
+from tests.unit.messages.test_control_plane_noise import CODES, build_partition
 
 FORCE = "eip-arbiter failover web --to n2 --force"
 

@@ -15,8 +15,19 @@ from eip_arbiter.decision.models import FailoverRequest, Node
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.health.problems import HealthChecker
 from eip_arbiter.reconciler.alerts import update_alerts
-from support.builders import N1, N2, NOW, POLICY, PUBLIC_IP, address, going, snapshot, standing_by
-from support.random_problems import (
+
+from tests.support.builders import (
+    N1,
+    N2,
+    NOW,
+    POLICY,
+    PUBLIC_IP,
+    address,
+    going,
+    snapshot,
+    standing_by,
+)
+from tests.support.random_problems import (
     IN_A_PAUSE,
     KINDS,
     ReportOverrides,

@@ -1,7 +1,7 @@
 """Writes the rules' current messages into the corpus, so that they can be reviewed in the diff.
 
 A scenario is updated only if its rule, kind and target are still as expected: a message may be
-reworded, but a decision must not change. Run `python -m unit.rules.accept` from `tests/`.
+reworded, but a decision must not change. Run `python -m tests.unit.rules.accept` from `tests/`.
 """
 
 from __future__ import annotations
@@ -12,9 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-sys.path[:0] = [str(ROOT / part) for part in ("tests", "layers/contract/src", "layers/core/src")]
 
-from unit.rules.reading import CORPUS, Scenario, corpus, found  # noqa: E402 - needs sys.path
+from tests.unit.rules.reading import CORPUS, Scenario, corpus, found
 
 _MESSAGE_KEY = "\n    message: "
 

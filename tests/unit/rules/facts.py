@@ -18,8 +18,9 @@ from eip_arbiter.decision.models import (
 )
 from eip_contract.reply import Reply
 from eip_contract.report import PACEMAKER_STATES, QUORUM_MODES, RESOURCE_STATES, ResourceState
-from support.builders import NOW, POLICY, instance_id, refused
-from unit.rules.fields import CorpusError, Section, duration_ms
+
+from tests.support.builders import NOW, POLICY, instance_id, refused
+from tests.unit.rules.fields import CorpusError, Section, duration_ms
 
 INSTANCE_STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
 

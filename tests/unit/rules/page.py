@@ -1,19 +1,18 @@
-"""Generates `docs/rules.md` from the rule table and the corpus.
+"""Generates `docs/internals/rules.md` from the rule table and the corpus.
 
-Run `python -m unit.rules.page` from `tests/`. A test fails if the page is out of date.
+Run `python -m tests.unit.rules.page` from `tests/`. A test fails if the page is out of date.
 """
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-sys.path[:0] = [str(ROOT / part) for part in ("tests", "layers/contract/src", "layers/core/src")]
 
-from eip_arbiter.decision.rules import RULES  # noqa: E402 - needs sys.path
-from unit.rules.reading import Scenario, corpus  # noqa: E402
+from eip_arbiter.decision.rules import RULES
+
+from tests.unit.rules.reading import Scenario, corpus
 
 PAGE = ROOT / "docs" / "rules.md"
 HEAD = """# Rules

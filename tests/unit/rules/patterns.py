@@ -15,8 +15,9 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node, Phase, Policy
 from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
-from simulation.memory_store import MemoryStore
-from support.fake_notifier import Silent
+
+from tests.simulation.memory_store import MemoryStore
+from tests.support.fake_notifier import Silent
 
 BEGIN_MS = 1_795_352_400_000
 START_WAIT_MS = 18_000
@@ -45,7 +46,7 @@ class Pattern:
 
     @property
     def claims(self) -> bool:
-        """Whether this report is a claim, as docs/design.md defines it."""
+        """Whether this report is a claim, as docs/internals/architecture.md defines it."""
         running = self.pacemaker in ("online", "standby", "maintenance", "pending")
         return self.state in ("started", "starting") and running and not self.failing
 

@@ -17,9 +17,10 @@ from typing import Any
 import yaml
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.models import ClusterState, Decision, Grant, Policy
-from support.builders import NOW
-from unit.rules.facts import address_from, choice, node_from, policy_from
-from unit.rules.fields import CorpusError, Section
+
+from tests.support.builders import NOW
+from tests.unit.rules.facts import address_from, choice, node_from, policy_from
+from tests.unit.rules.fields import CorpusError, Section
 
 CORPUS = Path(__file__).with_name("corpus")
 

@@ -10,9 +10,10 @@ import pytest
 import yaml
 from eip_arbiter.decision.models import LastReport
 from eip_arbiter.decision.rules import AUTOMATIC_RULES, RULES
-from unit.rules import page
-from unit.rules.fields import CorpusError
-from unit.rules.reading import CORPUS, Scenario, corpus, found, read
+
+from tests.unit.rules import page
+from tests.unit.rules.fields import CorpusError
+from tests.unit.rules.reading import CORPUS, Scenario, corpus, found, read
 
 RULE_IDS = [page.rule_id(rule.__name__) for rule in RULES]
 
@@ -86,7 +87,7 @@ def test_every_message_is_one_line_that_names_the_address_or_request() -> None:
 
 def test_the_page_is_up_to_date() -> None:
     written = page.PAGE.read_text(encoding="utf-8")
-    assert written == page.page(), "docs/rules.md is out of date: run `make docs`"
+    assert written == page.page(), "docs/internals/rules.md is out of date: run `make docs`"
 
 
 class TestStrictness:

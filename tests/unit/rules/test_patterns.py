@@ -6,7 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 import pytest
-from unit.rules.patterns import (
+
+from tests.unit.rules.patterns import (
     START_WAIT_MS,
     Pattern,
     PatternRunner,
@@ -14,7 +15,7 @@ from unit.rules.patterns import (
     pairs,
 )
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 """Running all patterns takes one CPU minute, which can be much longer on a busy machine."""
 
 Outcomes = dict[tuple[Pattern | None, Pattern], int | None]

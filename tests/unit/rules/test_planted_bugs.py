@@ -11,7 +11,8 @@ from eip_arbiter.decision import context as case_module
 from eip_arbiter.decision import liveness, models, rules
 from eip_arbiter.decision import rules as orders
 from eip_arbiter.decision.context import RuleContext
-from unit.rules.reading import corpus, found
+
+from tests.unit.rules.reading import corpus, found
 
 
 def list_failing_scenarios() -> list[str]:

@@ -13,7 +13,8 @@ from botocore.credentials import Credentials as BotoCredentials
 from eip_agent.aws.client import AwsClock, Credentials, sign_request
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.config import Settings
-from support.agent.fake_node import FakeNode
+
+from tests.support.agent.fake_node import FakeNode
 
 KEYS = Credentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "token+/=")
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 
 import pytest
-from support.agent.fake_node import ME, PEER, FakeNode, wait_until
+
+from tests.support.agent.fake_node import ME, PEER, FakeNode, wait_until
 
 AHEAD_SECONDS, PENDING_SECONDS = 121.0, 60.0
 

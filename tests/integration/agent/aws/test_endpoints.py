@@ -29,7 +29,8 @@ from eip_agent.aws.http import (
     build_ipv4_url,
 )
 from eip_agent.config import Settings
-from support.agent.fake_node import FakeNode
+
+from tests.support.agent.fake_node import FakeNode
 
 KEYS = Credentials("AKIDEXAMPLE", "secret")
 PARTITIONS = json.loads((Path(botocore.__file__).parent / "data/partitions.json").read_text())

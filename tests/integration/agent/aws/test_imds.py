@@ -8,7 +8,8 @@ import pytest
 from eip_agent.aws.client import Credentials
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, ImdsClient
-from support.agent.fake_node import ME, FakeNode
+
+from tests.support.agent.fake_node import ME, FakeNode
 
 
 def test_imds_returns_identity_public_ips_and_credentials(node: FakeNode) -> None:

@@ -11,7 +11,8 @@ import pytest
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.config import Settings
 from eip_agent.tools.doctor.aws import check_endpoints
-from support.agent.fake_node import FakeNode, wait_until
+
+from tests.support.agent.fake_node import FakeNode, wait_until
 
 
 class Proxy:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.agent.doctor_runner import DoctorRunner
+
+from tests.support.agent.doctor_runner import DoctorRunner
 
 
 @pytest.fixture

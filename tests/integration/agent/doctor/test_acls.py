@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.agent.doctor_cibs import BAN_FROM_N2, build_cib
-from support.agent.doctor_runner import DoctorRunner, format_problems
 
-pytestmark = pytest.mark.long
+from tests.support.agent.doctor_cibs import BAN_FROM_N2, build_cib
+from tests.support.agent.doctor_runner import DoctorRunner, format_problems
 
 
 @pytest.mark.parametrize(

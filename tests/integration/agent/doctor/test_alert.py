@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.agent.doctor_cibs import ALERT, build_cib
-from support.agent.doctor_runner import DoctorRunner
 
-pytestmark = pytest.mark.long
+from tests.support.agent.doctor_cibs import ALERT, build_cib
+from tests.support.agent.doctor_runner import DoctorRunner
 
 RECIPIENT = "<recipient id='r{2}' value='{0}'>{1}</recipient>"
 DISABLED = (

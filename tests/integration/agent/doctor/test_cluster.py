@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.tools.doctor import cluster
-from support.agent.doctor_runner import DoctorRunner, format_problems
-from support.agent.doctor_samples import CMAP, QUORUM, get_only_problem, list_problems, replace_once
-from support.agent.offline_cluster import votes
+
+from tests.support.agent.doctor_runner import DoctorRunner, format_problems
+from tests.support.agent.doctor_samples import (
+    CMAP,
+    QUORUM,
+    get_only_problem,
+    list_problems,
+    replace_once,
+)
+from tests.support.agent.offline_cluster import votes
 
 
 def test_recommended_corosync_configuration_passes() -> None:

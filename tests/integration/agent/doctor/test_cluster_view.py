@@ -8,7 +8,8 @@ import pytest
 from eip_agent.state import ClusterView, Membership, Placement
 from eip_agent.tools.doctor import node
 from eip_agent.tools.doctor.resources import check_placement
-from support.agent.doctor_samples import get_only_problem, list_problems
+
+from tests.support.agent.doctor_samples import get_only_problem, list_problems
 
 
 def check_state(state: str, **fields: Any) -> list[tuple[str, str]]:

@@ -10,15 +10,13 @@ import sys
 from dataclasses import asdict
 from pathlib import Path
 
-import pytest
 from eip_agent.tools.doctor.findings import failure, get_exit_status, note, ok, warning
 from eip_agent.tools.doctor.main import format_report
 from eip_arbiter.health.models import AlertState, CheckResult, Problem
-from needs import needed
-from support.agent.doctor_samples import SAMPLES
-from support.agent.fake_node import PEER, FakeNode
 
-pytestmark = pytest.mark.long
+from tests.support.agent.doctor_samples import SAMPLES
+from tests.support.agent.fake_node import PEER, FakeNode
+from tests.support.prerequisites import require
 
 
 def test_exit_status_follows_the_most_severe_finding() -> None:
@@ -76,7 +74,7 @@ def run_doctor(
 
     Pacemaker's tools are real and read a sample CIB. Corosync's tools and systemctl are fakes.
     """
-    needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
+    require("crm_simulate", available=shutil.which("crm_simulate") is not None)
     commands = node.folder / "doctor-bin"  # The running agent keeps its own fake commands.
     commands.mkdir(exist_ok=True)
     for name, sample in (

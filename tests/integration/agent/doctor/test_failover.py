@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.agent.cibs import ran
-from support.agent.doctor_cibs import (
+
+from tests.support.agent.cibs import ran
+from tests.support.agent.doctor_cibs import (
     BAN_FROM_N2,
     DEFAULTS,
     IN_GROUP,
@@ -13,9 +14,7 @@ from support.agent.doctor_cibs import (
     build_dummy,
     build_eip,
 )
-from support.agent.doctor_runner import DoctorRunner, format_problems
-
-pytestmark = pytest.mark.long
+from tests.support.agent.doctor_runner import DoctorRunner, format_problems
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])

@@ -6,10 +6,9 @@ import shutil
 
 import pytest
 from eip_agent.tools.doctor.findings import get_worst_level
-from support.agent.doctor_cibs import build_cib, build_eip
-from support.agent.doctor_runner import DoctorRunner, format_problems
 
-pytestmark = pytest.mark.long
+from tests.support.agent.doctor_cibs import build_cib, build_eip
+from tests.support.agent.doctor_runner import DoctorRunner, format_problems
 
 
 def add_property_sets(cib: str, *sets: str) -> str:

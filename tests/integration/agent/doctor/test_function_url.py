@@ -11,10 +11,11 @@ from eip_agent.config import Settings
 from eip_agent.tools.doctor.aws import check_function_url
 from eip_arbiter.arbitration.handler import build_error_response
 from eip_contract.report import ReportRejected
-from integration.agent.aws.test_client import KEYS
-from support.agent.builders import report
-from support.agent.fake_node import FakeNode
-from support.agent.hostile import build_response
+
+from tests.integration.agent.aws.test_client import KEYS
+from tests.support.agent.builders import report
+from tests.support.agent.fake_node import FakeNode
+from tests.support.agent.hostile import build_response
 
 
 def reject(node: FakeNode, reason: str, message: str) -> tuple[Settings, CredentialCache]:

@@ -17,11 +17,10 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.tools.doctor.resources import check_placement, try_predict_placements
-from needs import needed
-from support.agent.fake_commands import FakeCommands
-from support.agent.random_cibs import VARIATIONS, generate_cluster, render_cib
 
-pytestmark = pytest.mark.long
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.random_cibs import VARIATIONS, generate_cluster, render_cib
+from tests.support.prerequisites import require
 
 FIRST_SEED, SEED_COUNT = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "0"))
 """`make clusters` sets these variables."""
@@ -73,7 +72,7 @@ def simulate_takeover(
 def test_doctor_prediction_matches_the_scheduler(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
+    require("crm_simulate", available=shutil.which("crm_simulate") is not None)
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
     FakeCommands(tmp_path, monkeypatch).install("corosync-quorumtool", "exit 1")
     cluster, cib = generate_cluster(seed), tmp_path / "cib.xml"

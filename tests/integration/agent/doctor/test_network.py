@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 from eip_agent.tools.doctor.aws import check_addresses, check_network_services
 from eip_contract.state import NO_PRIVATE_IP
-from integration.agent.doctor.test_node import build_status
-from support.agent.doctor_samples import SETTINGS
-from support.agent.fake_commands import FakeCommands
-from support.agent.fake_node import ME
 
-OVERLAY_GUIDE = (Path(__file__).parents[4] / "docs/overlay.md").read_text()
+from tests.integration.agent.doctor.test_node import build_status
+from tests.support.agent.doctor_samples import SETTINGS
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.fake_node import ME
+
+OVERLAY_GUIDE = (Path(__file__).parents[4] / "docs/overlay-ip.md").read_text()
 
 
 def set_active_unit(commands: FakeCommands, unit: str) -> None:

@@ -19,16 +19,17 @@ from eip_agent.tools.doctor import aws
 from eip_agent.tools.doctor import node as node_checks
 from eip_agent.tools.doctor.aws import RouteFacts, check_function_url, check_route
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus, NodeStatus
-from integration.agent.aws.test_client import KEYS
-from support.agent.builders import report
-from support.agent.doctor_samples import (
+
+from tests.integration.agent.aws.test_client import KEYS
+from tests.support.agent.builders import report
+from tests.support.agent.doctor_samples import (
     SAMPLES,
     SETTINGS,
     get_only_problem,
     list_problems,
     replace_once,
 )
-from support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode
+from tests.support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode
 
 
 def test_version_check_reports_old_and_unknown_versions() -> None:

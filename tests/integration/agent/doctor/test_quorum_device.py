@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.tools.doctor.cluster import check_corosync
-from support.agent.doctor_cibs import build_cib
-from support.agent.doctor_runner import DoctorRunner, format_problems
-from support.agent.doctor_samples import CMAP, QUORUM, get_only_problem, list_problems, replace_once
+
+from tests.support.agent.doctor_cibs import build_cib
+from tests.support.agent.doctor_runner import DoctorRunner, format_problems
+from tests.support.agent.doctor_samples import (
+    CMAP,
+    QUORUM,
+    get_only_problem,
+    list_problems,
+    replace_once,
+)
 
 DEVICE = "quorum.device.model (str) = eip_arbiter\nquorum.device.sync_timeout (u32) = 3000"
 CMAP_WITH_DEVICE = replace_once(CMAP, "\nquorum.two_node (u8) = 1\n", f"\n{DEVICE}\n")

@@ -28,12 +28,13 @@ from eip_agent.tools.doctor.findings import (
     Finding,
     get_remediation,
 )
-from integration.agent.aws.test_client import KEYS
-from integration.agent.doctor.test_node import build_agent_status
-from support.agent.builders import report
-from support.agent.doctor_samples import SETTINGS, list_problems
-from support.agent.fake_node import FakeNode
-from support.agent.hostile import build_response
+
+from tests.integration.agent.aws.test_client import KEYS
+from tests.integration.agent.doctor.test_node import build_agent_status
+from tests.support.agent.builders import report
+from tests.support.agent.doctor_samples import SETTINGS, list_problems
+from tests.support.agent.fake_node import FakeNode
+from tests.support.agent.hostile import build_response
 
 COMMON_ERRORS = {
     "AccessDeniedException": "NodePolicy",

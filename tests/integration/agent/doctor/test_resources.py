@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.agent.doctor_cibs import (
+
+from tests.support.agent.doctor_cibs import (
     DEFAULTS,
     IN_GROUP,
     MONITOR,
@@ -14,9 +15,7 @@ from support.agent.doctor_cibs import (
     build_eip,
     build_meta,
 )
-from support.agent.doctor_runner import DoctorRunner, format_problems
-
-pytestmark = pytest.mark.long
+from tests.support.agent.doctor_runner import DoctorRunner, format_problems
 
 OP_DEFAULTS = (
     "<op_defaults><meta_attributes id='{0}'><rule id='{0}-r' boolean-op='and' score='INFINITY'>"

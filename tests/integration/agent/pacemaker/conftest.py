@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.agent.offline_cluster import OfflineCluster
+
+from tests.support.agent.offline_cluster import OfflineCluster
 
 
 @pytest.fixture

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.agent.cibs import cib, clone, group, primitive, ran
-from support.agent.offline_cluster import BAN_ON_N2, OfflineCluster
 
-pytestmark = pytest.mark.long
+from tests.support.agent.cibs import cib, clone, group, primitive, ran
+from tests.support.agent.offline_cluster import BAN_ON_N2, OfflineCluster
 
 COLOCATED = "<rsc_colocation id='co' {}/>"
 SET = (

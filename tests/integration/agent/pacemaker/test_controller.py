@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from eip_agent.pacemaker import monitor
 from eip_agent.pacemaker.monitor import Controller
-from support.agent.fake_node import wait_until
+
+from tests.support.agent.fake_node import wait_until
 
 LISTENER_SCRIPT = """import socket, sys
 server = socket.socket(socket.AF_UNIX)

@@ -17,9 +17,10 @@ from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError, is_corosync_stopped
 from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, StateStore
 from eip_agent.system import CommandResult
-from support.agent.builders import ME, PEER, status, with_view
-from support.agent.fake_sources import FakeCommands, build_cluster_monitor
-from support.agent.records import with_fields
+
+from tests.support.agent.builders import ME, PEER, status, with_view
+from tests.support.agent.fake_sources import FakeCommands, build_cluster_monitor
+from tests.support.agent.records import with_fields
 
 HUNG, DISCONNECTED = ClusterView(), ClusterView(state="offline")
 RUNS_HERE = with_view(

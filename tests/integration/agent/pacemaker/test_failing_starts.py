@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
-from support.agent.cibs import cib, clone, group, primitive, ran
-from support.agent.offline_cluster import EIP, EIP_WITH_DB, OfflineCluster
 
-pytestmark = pytest.mark.long
+from tests.support.agent.cibs import cib, clone, group, primitive, ran
+from tests.support.agent.offline_cluster import EIP, EIP_WITH_DB, OfflineCluster
 
 REPEATED_FAILURES = dict.fromkeys(
     ("n1", "n2"), "fail-count-db#start_0=57 last-failure-db#start_0=1700000000"

@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
-from support.agent.cibs import cib, primitive, ran
-from support.agent.offline_cluster import EIP, FENCING, OfflineCluster, votes
 
-pytestmark = pytest.mark.long
+from tests.support.agent.cibs import cib, primitive, ran
+from tests.support.agent.offline_cluster import EIP, FENCING, OfflineCluster, votes
 
 
 def device(hosts: str = "n1 n2", meta: str = "", name: str = "fence") -> str:

@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import LibraryLinks, LinkQueryError
-from support.agent.fake_node import FakeNode, wait_until
+
+from tests.support.agent.fake_node import FakeNode, wait_until
 
 CS_OK = 1
 
@@ -87,7 +88,6 @@ corosync.is_corosync_stopped = lambda: False
 """
 
 
-@pytest.mark.long
 def test_agent_starts_reports_and_stops_while_corosync_is_frozen(node: FakeNode) -> None:
     (node.folder / "sitecustomize.py").write_text(FROZEN_LIBCFG)
     node.extra_environment["PYTHONPATH"] = f"{node.folder}:{node.environment()['PYTHONPATH']}"

@@ -9,11 +9,10 @@ from collections.abc import Mapping
 
 import pytest
 from eip_agent.state import Placement
-from needs import needed
-from support.agent.cibs import cib, clone, group, primitive, ran
-from support.agent.offline_cluster import EIP, TOOLS, OfflineCluster, votes
 
-pytestmark = pytest.mark.long
+from tests.support.agent.cibs import cib, clone, group, primitive, ran
+from tests.support.agent.offline_cluster import EIP, TOOLS, OfflineCluster, votes
+from tests.support.prerequisites import require
 
 MAJORITY = votes(1, 1, 1, quorum=2)
 PREFERS = "".join(
@@ -143,7 +142,7 @@ def test_bundle_fails_over_to_cluster_node(cluster: OfflineCluster) -> None:
 def start_all_resources(cluster: OfflineCluster, text: str) -> str:
     """Return the CIB after Pacemaker has started all resources."""
     for tool in TOOLS:
-        needed(tool, there=shutil.which(tool) is not None)
+        require(tool, available=shutil.which(tool) is not None)
     path = cluster.folder / "running.xml"
     path.write_text(text)
     for _ in range(3):

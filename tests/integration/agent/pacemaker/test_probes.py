@@ -12,11 +12,12 @@ from eip_agent.ownership import SETTLING_SECONDS
 from eip_agent.pacemaker.monitor import PROBE_TIMEOUT_SECONDS, CrmMonCommand, ProbeCheck
 from eip_agent.state import ClusterView, LastAction, NodeState
 from eip_agent.system import System
-from needs import needed
-from support.agent.builders import build_node_state
-from support.agent.cibs import cib, group, primitive, ran
-from support.agent.fake_commands import FakeCommands
-from support.agent.offline_cluster import EIP, TOOLS
+
+from tests.support.agent.builders import build_node_state
+from tests.support.agent.cibs import cib, group, primitive, ran
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.offline_cluster import EIP, TOOLS
+from tests.support.prerequisites import require
 
 SHOWN_STARTED = build_node_state(
     last_actions={}, history__last_roles={"eip": "started", "web": "started"}
@@ -32,7 +33,7 @@ class Cluster:
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         for tool in (*TOOLS, "cibadmin"):
-            needed(tool, there=shutil.which(tool) is not None)
+            require(tool, available=shutil.which(tool) is not None)
         self.commands = FakeCommands(folder, monkeypatch)
         self._path = folder / "cib.xml"
         monkeypatch.setenv("CIB_file", str(self._path))

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from eip_agent.state import Placement
-from support.agent.cibs import cib, clone, primitive, ran
-from support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
 
-pytestmark = pytest.mark.long
+from tests.support.agent.cibs import cib, clone, primitive, ran
+from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
 
 DB = clone(primitive("db", kind="Stateful"), "promotable=true")
 SINGLE_INSTANCE_DB = DB.replace(

@@ -6,8 +6,9 @@ import pytest
 from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
-from support.agent.cibs import cib
-from support.agent.offline_cluster import EIP, TWO_NODES, OfflineCluster, votes
+
+from tests.support.agent.cibs import cib
+from tests.support.agent.offline_cluster import EIP, TWO_NODES, OfflineCluster, votes
 
 
 def test_no_node_takes_over_without_quorum_unless_policy_is_ignore(cluster: OfflineCluster) -> None:

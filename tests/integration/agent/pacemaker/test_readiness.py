@@ -16,11 +16,12 @@ from eip_agent.report import PLACEMENT_MAX_AGE_SECONDS, with_placement
 from eip_agent.state import Placement, StateStore
 from eip_agent.system import CommandError, CommandResult
 from eip_contract.report import ReasonCode, ResourceState
-from support.agent.builders import status, with_view
-from support.agent.fake_sources import FakeCommands
-from support.agent.log import capture_log, format_without_details
-from support.agent.offline_cluster import TWO_NODES
-from support.agent.records import update_store
+
+from tests.support.agent.builders import status, with_view
+from tests.support.agent.fake_sources import FakeCommands
+from tests.support.agent.log import capture_log, format_without_details
+from tests.support.agent.offline_cluster import TWO_NODES
+from tests.support.agent.records import update_store
 
 READY = {"eip": Placement(could_run=True, next_node="n2")}
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
-from support.agent.cibs import cib, group, primitive, ran
-from support.agent.offline_cluster import (
+
+from tests.support.agent.cibs import cib, group, primitive, ran
+from tests.support.agent.offline_cluster import (
     BAN_ON_N2,
     EIP,
     EIP_WITH_DB,
@@ -15,8 +16,6 @@ from support.agent.offline_cluster import (
     OfflineCluster,
     votes,
 )
-
-pytestmark = pytest.mark.long
 
 
 def location(resource: str, rules: str, attributes: str = "") -> str:

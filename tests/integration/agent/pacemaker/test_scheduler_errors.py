@@ -6,8 +6,9 @@ import pytest
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.scheduler import build_unknown_placements
 from eip_agent.system import CommandError
-from support.agent.cibs import cib
-from support.agent.offline_cluster import EIP, OfflineCluster
+
+from tests.support.agent.cibs import cib
+from tests.support.agent.offline_cluster import EIP, OfflineCluster
 
 
 def test_failed_command_raises_error_with_its_output(cluster: OfflineCluster) -> None:

@@ -1,4 +1,4 @@
-"""Tests for the commands that `eip-agent setup` plans. tests/cluster runs them on real clusters."""
+"""Tests for the commands that `eip-agent setup` plans. tests/e2e/cluster runs them on real clusters."""
 
 from __future__ import annotations
 

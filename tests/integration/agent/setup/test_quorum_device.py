@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.tools.setup import main
-from needs import needed
-from support.agent.cibs import cib, primitive
+
+from tests.support.agent.cibs import cib, primitive
+from tests.support.prerequisites import require
 
 CONF = """totem {
 \tconfig_version: 7
@@ -83,7 +84,7 @@ class FakeNode:
 def node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> FakeNode:
-    needed("cibadmin", there=shutil.which("cibadmin") is not None)
+    require("cibadmin", available=shutil.which("cibadmin") is not None)
     for name, script in FAKE_COMMANDS.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)

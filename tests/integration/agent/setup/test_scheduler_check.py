@@ -11,7 +11,8 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.system import CommandError
 from eip_agent.tools.setup.main import Setup
-from needs import needed
+
+from tests.support.prerequisites import require
 
 CIB = """<cib validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0"
 have-quorum="1"><configuration><crm_config><cluster_property_set id="options">
@@ -26,7 +27,7 @@ BAN = '<constraints><rsc_location id="ban" rsc="app" node="n1" score="-INFINITY"
 def test_check_detects_stop_that_maintenance_mode_defers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    needed("crm_simulate", there=shutil.which("crm_simulate") is not None)
+    require("crm_simulate", available=shutil.which("crm_simulate") is not None)
     cib_file = tmp_path / "live.xml"
     cib_file.write_text(CIB)
     start_app = [

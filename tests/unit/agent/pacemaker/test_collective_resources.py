@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
 from eip_agent.state import ClusterView
-from unit.agent.pacemaker.test_crm_mon import build_view, primitive
+
+from tests.unit.agent.pacemaker.test_crm_mon import build_view, primitive
 
 SAMPLES = Path(__file__).parents[3] / "support/agent/samples"
 FS, APP = primitive("fs", "Started", "n1"), primitive("app", "Started", "n1")

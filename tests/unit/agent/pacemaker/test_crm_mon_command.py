@@ -8,8 +8,9 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.monitor import CrmMonCommand
 from eip_agent.state import ClusterView
-from support.agent.fake_commands import FakeCommands
-from support.agent.log import capture_log
+
+from tests.support.agent.fake_commands import FakeCommands
+from tests.support.agent.log import capture_log
 
 HEALTHY = (Path(__file__).parents[3] / "support/agent/samples/healthy.n1.xml").read_text()
 NOT_CONNECTED = "<r><status code='102' message='Not connected'/></r>"

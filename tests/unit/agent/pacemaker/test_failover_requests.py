@@ -13,9 +13,17 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker.actions import FailoverRequests
 from eip_agent.state import NodeState, Placement
-from needs import needed
-from support.agent.builders import ME, PEER, FakeCrmResource, build_node_state, status, with_view
-from support.agent.records import with_fields
+
+from tests.support.agent.builders import (
+    ME,
+    PEER,
+    FakeCrmResource,
+    build_node_state,
+    status,
+    with_view,
+)
+from tests.support.agent.records import with_fields
+from tests.support.prerequisites import require
 
 CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"
  num_updates="0" have-quorum="1"><configuration><crm_config/><nodes>
@@ -243,7 +251,7 @@ def test_concurrent_requests_both_run_and_the_failure_is_reported() -> None:
 
 def test_operator_ban_remains_after_request_ends(tmp_path: Path) -> None:
     """Run the real `crm_resource` against a CIB file."""
-    needed("Pacemaker's crm_resource", there=shutil.which("crm_resource") is not None)
+    require("Pacemaker's crm_resource", available=shutil.which("crm_resource") is not None)
     cib = tmp_path / "cib.xml"
     cib.write_text(CIB)
 

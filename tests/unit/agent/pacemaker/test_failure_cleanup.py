@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from eip_agent.state import LastAction, NodeState
-from support.agent.builders import PEER, status, with_view
-from support.agent.records import with_fields
+
+from tests.support.agent.builders import PEER, status, with_view
+from tests.support.agent.records import with_fields
 
 if TYPE_CHECKING:
     from pathlib import Path
-from support.agent.builders import FakeCrmResource, build_failure_cleanup, failed_start_state
+from tests.support.agent.builders import FakeCrmResource, build_failure_cleanup, failed_start_state
 
 
 def test_refused_start_is_cleaned_up_shortly_after_partition_ends(

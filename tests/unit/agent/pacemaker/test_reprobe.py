@@ -8,8 +8,16 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker.actions import Reprobe
 from eip_agent.state import ClusterView, LastAction, NodeState
-from support.agent.builders import ME, PEER, FakeCrmResource, failed_start_state, status, with_view
-from support.agent.records import with_fields
+
+from tests.support.agent.builders import (
+    ME,
+    PEER,
+    FakeCrmResource,
+    failed_start_state,
+    status,
+    with_view,
+)
+from tests.support.agent.records import with_fields
 
 
 def lost_grant_state(term: int = 3, holder: str = PEER, **changes: Any) -> NodeState:

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from eip_agent.pacemaker.monitor import is_uninstalled
 from eip_agent.state import ClusterView, NodeState
-from support.agent.fake_commands import FakeCommands
+
+from tests.support.agent.fake_commands import FakeCommands
 
 XML = '<nodes><node name="n1"/></nodes><resources><resource resource_agent="{}"/></resources>'
 AWSEIP = XML.format("ocf:heartbeat:awseip")

@@ -1,4 +1,4 @@
-"""Tests quorum device registration. tests/cluster/test_vote.py uses the real library."""
+"""Tests quorum device registration. tests/e2e/cluster/test_vote.py uses the real library."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ and runs only when a report arrives, so a node whose start is waiting reports fo
 The rules are evaluated in order, and the first rule that applies decides. A rule takes a
 `RuleContext` and returns a decision, or None if the rule does not apply. The context computes the
 facts; the rule tests them and writes the message for the operator. Rule IDs are stable and are
-never reused. The first line of each rule's docstring is published in docs/rules.md.
+never reused. The first line of each rule's docstring is published in docs/internals/rules.md.
 """
 
 from __future__ import annotations

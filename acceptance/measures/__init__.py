@@ -1,1 +1,0 @@
-"""What is measured, one module for each part of AWS; `acceptance.order` has the order."""

@@ -1,0 +1,16 @@
+"""The operator's command as a script types it, with `--json`, against the embedded AWS."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.mailbox import pasted
+
+
+def typed(aws: AwsEmulator, *arguments: str) -> tuple[int, Any]:
+    """Runs `eip-arbiter --json`, and gives its exit status and its answer."""
+    done = pasted(aws, "--json", *arguments)
+    assert done.stdout, done.stderr
+    return done.returncode, json.loads(done.stdout)

@@ -1,0 +1,45 @@
+"""Every limit and allowance of the invariant checks is stated on a page that users read."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.e2e.docs.pages import ROOT
+from tools.lab.limits import Allowance, Limit, RateLimit
+
+USER_PAGES = {
+    "docs/how-it-works.md",
+    "docs/nodes.md",
+    "docs/overlay-ip.md",
+    "docs/quorum-device.md",
+}
+ABOUT_THE_TEST_MACHINE = {Allowance.SLOW_DELIVERY, Allowance.INJECTED_DELAY, Allowance.LAB_STALL}
+
+
+def assert_page_states(page: str, phrase: str, number: float | None) -> None:
+    """Assert that a page has the phrase with its number, whatever the line breaks and the case."""
+    assert ("{}" in phrase) == (number is not None), "the phrase must state the number"
+    text = " ".join((ROOT / page).read_text().lower().split())
+    expected = phrase.format(f"{number or 0:g}").lower()
+    # The leading space keeps "5 s" from matching "15 s".
+    is_stated = f" {expected}" in text
+    assert is_stated, f"{page} does not contain {expected!r}"
+
+
+@pytest.mark.parametrize("limit", Limit, ids=lambda limit: limit.name)
+def test_limit_is_stated_on_a_user_page(limit: Limit) -> None:
+    assert limit.page in USER_PAGES
+    assert_page_states(limit.page, limit.phrase, limit.seconds)
+
+
+@pytest.mark.parametrize("limit", RateLimit, ids=lambda limit: limit.name)
+def test_rate_limit_is_stated_on_a_user_page(limit: RateLimit) -> None:
+    assert limit.page in USER_PAGES
+    assert_page_states(limit.page, limit.phrase, limit.per_minute)
+
+
+@pytest.mark.parametrize("allowance", Allowance, ids=lambda allowance: allowance.name)
+def test_allowance_is_stated_on_a_user_page(allowance: Allowance) -> None:
+    terms = allowance.value
+    assert terms.page in USER_PAGES or allowance in ABOUT_THE_TEST_MACHINE
+    assert_page_states(terms.page, terms.phrase, terms.seconds)

@@ -1,0 +1,1 @@
+"""Development tools. None of this code is deployed. See tools/README.md."""

@@ -1,0 +1,1 @@
+"""What is measured, one module for each part of AWS; `tools.acceptance.order` has the order."""

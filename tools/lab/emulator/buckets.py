@@ -1,0 +1,106 @@
+"""A fake of S3, as far as `eip-arbiter join` and its link use it. Buckets are named in the path."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from datetime import datetime
+from urllib.parse import parse_qsl, urlsplit
+from xml.etree import ElementTree as ET
+from xml.sax.saxutils import escape
+
+from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.wire import Reply, Request, WireError
+
+_LONGEST_LINK_SECONDS = 7 * 86_400
+
+
+@dataclasses.dataclass
+class Bucket:
+    """One of another `owner` lets everybody write, as a squatter's would."""
+
+    owner: str
+    lifecycle: bytes = b""
+    objects: dict[str, bytes] = dataclasses.field(default_factory=dict)
+    tags: dict[str, str] = dataclasses.field(default_factory=dict)
+
+
+class FakeS3:
+    """`ahead_seconds` sets its clock ahead, so that a link ends."""
+
+    def __init__(self, account_id: str) -> None:
+        self._account_id = account_id
+        self.buckets: dict[str, Bucket] = {}
+        self.ahead_seconds = 0.0
+
+    @corrects("buckets-and-links")
+    def api(self, request: Request) -> Reply:
+        """One call.
+
+        Raises:
+            WireError: as S3's, or for an operation that it lacks.
+        """
+        url = urlsplit(request.path)
+        name, _, key = url.path.removeprefix("/").partition("/")
+        bucket = self.buckets.get(name)
+        if request.operation == "CreateBucket":
+            return self._create(name, request)
+        if bucket is None:
+            raise WireError("NoSuchBucket", "The specified bucket does not exist", 404)
+        if request.headers.get("x-amz-expected-bucket-owner", bucket.owner) != bucket.owner:
+            raise WireError("AccessDenied", "Access Denied", 403)
+        if not key:
+            return Reply(200, {}, _answer_configuration_call(bucket, request))
+        if request.operation == "PutObject":
+            bucket.objects[key] = request.body
+        elif request.operation != "GetObject":
+            raise WireError("NotImplemented", f"s3:{request.operation} is not supported", 501)
+        elif self._has_ended(dict(parse_qsl(url.query))):
+            raise WireError("AccessDenied", "Request has expired", 403)
+        elif key not in bucket.objects:
+            raise WireError("NoSuchKey", "The specified key does not exist.", 404)
+        return Reply(200, {}, bucket.objects[key] if request.operation == "GetObject" else b"")
+
+    def _create(self, name: str, request: Request) -> Reply:
+        configuration = ET.fromstring(request.body or b"<none/>")  # noqa: S314 - from our own tests
+        is_default_region = request.region == "us-east-1"
+        expected_location = None if is_default_region else request.region
+        if configuration.findtext("{*}LocationConstraint") != expected_location:
+            raise WireError("IllegalLocationConstraintException", "It is not this region.")
+        if there := self.buckets.get(name):
+            is_own = there.owner == self._account_id
+            if is_own and is_default_region:
+                return Reply(200, {}, b"")  # S3 reports success there, and resets the bucket's ACL.
+            raise WireError("BucketAlreadyOwnedByYou" if is_own else "BucketAlreadyExists", "", 409)
+        tags = {
+            tag.findtext("{*}Key", ""): tag.findtext("{*}Value", "")
+            for tag in configuration.iterfind("{*}Tags/{*}Tag")
+        }
+        self.buckets[name] = Bucket(self._account_id, tags=tags)
+        return Reply(200, {}, b"")
+
+    def _has_ended(self, link: dict[str, str]) -> bool:
+        if "X-Amz-Date" not in link:
+            return False
+        age = time.time() - datetime.fromisoformat(link["X-Amz-Date"]).timestamp()
+        return age + self.ahead_seconds > min(int(link["X-Amz-Expires"]), _LONGEST_LINK_SECONDS)
+
+
+def _answer_configuration_call(bucket: Bucket, request: Request) -> bytes:
+    """Read or write a bucket's configuration, and return the response body."""
+    if request.operation == "PutBucketLifecycleConfiguration":
+        bucket.lifecycle = request.body  # As on S3, this replaces all existing rules.
+        return b""
+    if request.operation == "GetBucketLifecycleConfiguration":
+        if not bucket.lifecycle:
+            raise WireError("NoSuchLifecycleConfiguration", "The bucket has no lifecycle", 404)
+        return bucket.lifecycle
+    if request.operation == "GetBucketTagging":
+        if not bucket.tags:
+            raise WireError("NoSuchTagSet", "The TagSet does not exist", 404)
+        tags = "".join(
+            f"<Tag><Key>{escape(key)}</Key><Value>{escape(value)}</Value></Tag>"
+            for key, value in bucket.tags.items()
+        )
+        return f"<Tagging><TagSet>{tags}</TagSet></Tagging>".encode()
+    raise WireError("NotImplemented", f"s3:{request.operation} is not supported", 501)

@@ -1,0 +1,571 @@
+"""The limits and allowances of all invariant checks, in the simulation and on real clusters.
+
+Every number here is a literal that a documentation page states. No check takes a limit from the
+product, because a slower product would then loosen its own test.
+
+A limit is what a check requires. An allowance is extra time, or an exception, that a check grants
+under a stated condition. Checks request allowances from an `AllowanceLedger`, which counts how
+often each allowance was needed. Do not add or widen an allowance in order to make a run pass unless
+users can read about it: tests/e2e/docs/test_limits.py looks for each `phrase` on its `page`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum, Flag, auto, unique
+from typing import Any
+
+TIMING = "docs/how-it-works.md"
+QUORUM_DEVICE = "docs/quorum-device.md"
+OVERLAY = "docs/overlay-ip.md"
+NODES = "docs/nodes.md"
+LAB_PAGE = "docs/internals/testing.md"
+"""Only for allowances that describe the test machine and say nothing about the product."""
+
+ROUNDING_SECONDS = 0.05
+"""The precision of the timestamps that checks compare, such as those in Pacemaker's log."""
+
+
+class Suite(Flag):
+    """The kinds of run that evaluate invariants."""
+
+    SIMULATION = auto()
+    FAULTS = auto()
+    PREDICTIONS = auto()
+    VOTE_MODEL = auto()
+
+
+_SIM, _LAB, _BOTH = Suite.SIMULATION, Suite.FAULTS, Suite.SIMULATION | Suite.FAULTS
+
+
+@unique
+class Limit(Enum):
+    """A duration that a check requires or assumes.
+
+    Attributes:
+        seconds: The duration.
+        page: The user page that states it.
+        phrase: The words on that page, with `{}` in place of the number.
+    """
+
+    def __init__(self, seconds: float, page: str, phrase: str) -> None:
+        self.seconds, self.page, self.phrase = seconds, page, phrase
+
+    # The product's default settings.
+    HEARTBEAT = 10, TIMING, "In steady state, a node reports every {} s"
+    FAST_REPORT = 1, TIMING, "A challenged active node reports every {} s"
+    CLAIM_REPORT = 0.25, TIMING, "A node whose start waits for the IP reports every {} s"
+    RESPONSE = 3, TIMING, "Why the active node has {} seconds to answer"
+    LONGEST_RESPONSE = 5, TIMING, "The times fit together with a response time of up to {} s"
+    MOVE_DEADLINE = 10, TIMING, "a move's deadline ({} s)"
+    EC2_CALL = 7, TIMING, "one EC2 call ({} s)"
+    CLAIM_MARGIN = 2, TIMING, "twice the report interval plus {} s"
+    LATE_REPORT = 30, TIMING, "A report that EventBridge delays by more than {} s"
+    UNCONFIRMED_START = 5, TIMING, "A start counts as a claim for {} s even if"
+    UNANSWERED_CLAIM = 9, TIMING, "whose reports have not been recorded for more than {} s"
+    START_RESERVE = 3, TIMING, "has waited until {} s before its timeout"
+    PATH_RECONNECT = 3, TIMING, "reaches AWS again within {} s after that path returns"
+    REPORT_DURING_MOVE = 3, TIMING, "A report from the first {} s after a grant"
+    FIRST_METADATA_READ = 1.5, TIMING, "A start needs up to {} s for its first read"
+    CLAIM_GAP = 5, TIMING, "After a gap of {} s between two reports"
+    PATH_CUT = 20, TIMING, "does not count as silent for {} s"
+
+    # Availability.
+    START = 5, TIMING, "one heartbeat plus {} s for a stop, a start and the move"
+    SERVICE_DURING_FAULTS = 30, TIMING, "a node serves within {} s of the most recent fault"
+    TAKEOVER = 14, TIMING, "the IP moves within {} s of the failure"
+    FAILOVER_REQUEST = 15, TIMING, "A failover request is served within {} s"
+    PAUSED_START = 15, TIMING, "a start on a standby node fails within {} s"
+    LOST_IP_STOP = 60, TIMING, "A node that lost the IP stops the service within {} s"
+    MOVE_AFTER_GRANT = 22, TIMING, "EC2 moves the IP within {} s of the arbiter's decision"
+    ROUTES_AGREE = 10, TIMING, "point to the same node within {} s"
+    HEALTHY_IN_LAB = 120, TIMING, "is fully healthy within {} s after one or two faults"
+    HEALTHY = 300, TIMING, "and within {} s after any sequence of faults"
+    PREDICTED_FAILOVER = 45, TIMING, "another node serves within {} s of a failure"
+    VOTE_LEASE = 20, QUORUM_DEVICE, "a lease of {} s"
+    DUPLICATE_SERVICE = 6, QUORUM_DEVICE, "The losing node stops its services within {} s"
+
+    # Bounds on what nodes and the arbiter keep doing.
+    UNTAGGED_NODE = 120, TIMING, "whose cluster tag was removed more than {} s ago"
+    STARTING = 90, TIMING, "reports a resource as starting for at most {} s"
+    URGENT_CLAIM = 60, TIMING, "four times a second for at most {} s"
+    CLAIM_BESIDE_ACTIVE_NODE = 40, TIMING, "a healthy active node that it can see for at most {} s"
+
+
+@unique
+class RateLimit(Enum):
+    """The most calls or alerts that the arbiter may cause in one minute.
+
+    Attributes:
+        per_minute: The count.
+        page: The user page that states it.
+        phrase: The words on that page, with `{}` in place of the number.
+    """
+
+    def __init__(self, per_minute: int, page: str, phrase: str) -> None:
+        self.per_minute, self.page, self.phrase = per_minute, page, phrase
+
+    EC2_CHANGES = 30, TIMING, "at most {} calls of each kind to change an IP"
+    EC2_LOOKUPS = 60, TIMING, "{} calls to locate it"
+    EC2_DESCRIPTIONS = 30, TIMING, "{} calls to describe a cluster or an instance"
+    ALERTS = 10, TIMING, "at most {} notifications of one kind"
+
+
+@dataclass(frozen=True)
+class Terms:
+    """One row of the table of allowances.
+
+    Attributes:
+        suites: The runs whose checks grant the allowance.
+        seconds: Its limit. None if it lasts as long as its condition.
+        reason: Why a correct product needs it.
+        phrase: The words on `page` that state it, with `{}` in place of the limit.
+        page: The page that documents it.
+    """
+
+    suites: Suite
+    seconds: float | None
+    reason: str
+    phrase: str
+    page: str = TIMING
+
+
+@unique
+class Allowance(Enum):
+    """Extra time, or an exception, that a check grants under a condition."""
+
+    # fmt: off
+    # Extra time until the service is back. These add up.
+    FIRST_REPORT = Terms(
+        _SIM, 12,
+        "a new table found the IP on a dead node and waits for that node's first report",
+        "the arbiter waits {} s for that node's first report",
+    )
+    PENDING_REQUEST = Terms(
+        _SIM, 30,
+        "a failover request is pending while the service is healthy on the old node",
+        "A failover request can stay pending for {} s",
+    )
+    REQUEST_BAN = Terms(
+        _SIM, 10,
+        "the ban that a failover request placed on the old node has not expired",
+        "the ban on the old node expires after {} s",
+    )
+    REUSED_REPORT_NUMBER = Terms(
+        _SIM, 10,
+        "the agent must first read that another process used its report numbers",
+        "the agent needs {} s to notice",
+    )
+    NEW_ACTIVE_NODE = Terms(
+        _SIM, 12,
+        "a start waits this long for a new active node that has not reported since its move",
+        "dies before its first report: {} s at most",
+    )
+    REFUSED_START = Terms(
+        _SIM, 10,
+        "a refused start bans its node until the active node has been silent this long",
+        "stays banned until the active node has been silent for {} s",
+    )
+    DRIFT_REPAIR = Terms(
+        _SIM, 15,
+        "the metadata service lags, so a misplaced Elastic IP is noticed late",
+        "The arbiter needs {} s more to move an Elastic IP back",
+    )
+    ROUTE_REPAIR = Terms(
+        _SIM, 60,
+        "only the reconciler sees a wrong route; granted once, and again per overlay IP",
+        "{} s, plus another 60 s for each overlay IP of the cluster",
+        OVERLAY,
+    )
+    ROUTE_VISIBILITY = Terms(
+        _SIM, 4,
+        "the move of an overlay IP ends only when EC2 describes the new routes",
+        "The move of an overlay IP takes {} s more",
+    )
+    TAG_REFRESH = Terms(
+        _SIM, 65,
+        "the reconciler reads corrected tags once a minute",
+        "A corrected tag takes effect within {} s",
+    )
+    MANUAL_REPAIR = Terms(
+        _SIM, 65,
+        "an operator freed the IP or terminated dead nodes, and the reconciler must see that",
+        "The arbiter notices either repair within {} s",
+    )
+    MOVE_CUTS_PATH = Terms(
+        _SIM, 20,
+        "the failover's own move cut the new active node's only path to AWS",
+        "the failover can take {} s longer",
+    )
+    NEW_PUBLIC_ADDRESS = Terms(
+        _LAB, None,
+        "a node whose only path to AWS was the Elastic IP waits for a new public address",
+        "is not healthy until EC2 assigns it a new public address",
+    )
+    GROUP_ORDER = Terms(
+        _LAB, 5,
+        "Pacemaker starts the IPs of a group in sequence; granted for each earlier IP",
+        "Each further IP in a Pacemaker group follows within {} s",
+    )
+    LATE_QUORUM = Terms(
+        _LAB, 8,
+        "Pacemaker waits 5 s after it gains quorum",
+        "A node that gets the vote late needs {} s more to take over",
+        QUORUM_DEVICE,
+    )
+    REQUEST_DURING_FAULTS = Terms(
+        _SIM, 30,
+        "another fault delays a failover request",
+        "if there was another fault in the {} s before the request",
+    )
+    REQUEST_AFTER_MOVE = Terms(
+        _SIM, None,
+        "the requested move is done, but it may have cut the target's only path to AWS",
+        "if the IP has already moved and the service is still starting",
+    )
+
+    # Checks that are suspended while a fault is in effect.
+    AWS_FAULT = Terms(
+        _BOTH, None,
+        "an AWS service failed, or EC2 refused or throttled the move",
+        "while an AWS service fails, or while EC2 refuses or throttles the move",
+    )
+    NODE_UNREACHABLE = Terms(
+        _BOTH, None,
+        "the node's reports cannot reach the arbiter, or its agent or Pacemaker is not working",
+        "to a node that cannot reach AWS, or whose agent or Pacemaker is not working",
+    )
+    PAUSED = Terms(
+        _SIM, None,
+        "an operator paused the cluster or has a failover request pending",
+        "while the cluster is paused or a failover request is pending",
+    )
+    AGENT_STARTING = Terms(
+        _SIM, None,
+        "the agent has not yet read Pacemaker's state or the table",
+        "until a restarted agent has read Pacemaker's state and the table",
+    )
+    RECENT_FAULT = Terms(
+        _SIM, 15,
+        "a recent fault or start may still delay the reports of a node",
+        "Reports can be missing for {} s after a fault",
+    )
+    RECONNECT = Terms(
+        _LAB, 5,
+        "calls that began during a fault must time out before the node reports again",
+        "An agent needs up to {} s to reconnect",
+    )
+    RECENT_OUTAGE = Terms(
+        _SIM, 10,
+        "a node that could not reach AWS may not have read the table or reported a stop yet",
+        "and {} s to catch up with the table",
+    )
+    AFTER_PARTITION = Terms(
+        _LAB, 20,
+        "a start that began during a partition continues after the partition ends",
+        "A start that began during a partition can still move the IP for {} s",
+    )
+
+    # Moves away from a node that still runs the service.
+    INSTANCE_STOPPING = Terms(
+        _SIM, None,
+        "EC2 reported the active node as stopping",
+        "A node that EC2 reports as stopping can lose the IP immediately",
+    )
+    CLOCK_ERROR = Terms(
+        _SIM, None,
+        "the clocks of Lambda's environments differ or were set",
+        "by the difference between the clocks of two Lambda environments",
+    )
+    EVENT_TIMESTAMP = Terms(
+        _SIM, 1,
+        "EventBridge timestamps have whole seconds",
+        "EventBridge timestamps add an error of up to {} s",
+    )
+    RECENT_LINK_CHANGE = Terms(
+        _SIM, 30,
+        "a report can describe a link that has since come back",
+        "A link that came back less than {} s ago",
+    )
+    STALE_VIEW = Terms(
+        _SIM, 6,
+        "the agent sees another resource agent's start, or restored health, at its next poll",
+        "can be {} s old if a Pacemaker command hangs",
+    )
+
+    # More than one move for a fault.
+    UNREPORTED_START = Terms(
+        _SIM, 2,
+        "the service started, without a claim, just after its node reported it as stopped",
+        "for {} s after the node reported the service as stopped",
+    )
+    PACEMAKER_MOVE = Terms(
+        _SIM, 60,
+        "the IP followed a healthy service that Pacemaker itself stopped",
+        "Pacemaker stopped a healthy service in the last {} s",
+    )
+    MOVE_AFTER_PATH_CUT = Terms(
+        _SIM, None,
+        "an earlier move cut a node's only path to AWS",
+        "an earlier move cut a node's only path to AWS",
+    )
+    DELAYED_CLAIM = Terms(
+        _SIM, None,
+        "a delayed report gave the IP to a node that had died since",
+        "a delayed report gave the IP to a node that has died since",
+    )
+    COMPOUND_FAULT = Terms(
+        _SIM, None,
+        "the injected fault consists of several faults",
+        "the fault consists of several faults",
+    )
+    LATE_GRANT = Terms(
+        _SIM, 3,
+        "a start that gets the IP just before its timeout fails, and the IP moves on",
+        "a start got the IP in the last {} s before its timeout",
+    )
+    MOVE_IN_PROGRESS = Terms(
+        _SIM, 2,
+        "a start gave up while the move to its node was still in progress",
+        "A move itself takes up to {} s",
+    )
+    START_DURING_REJOIN = Terms(
+        _LAB, 1,
+        "Pacemaker mistakes a refused start for a second instance and restarts the group",
+        "less than {} s before a partition ends",
+    )
+
+    # A start or a monitor that disagrees with the table.
+    GRANT_JUST_LOST = Terms(
+        _BOTH, 3,
+        "the IP moved on while the start was returning its result",
+        "The node had the IP less than {} s ago",
+    )
+    FROZEN_START = Terms(
+        _BOTH, 5,
+        "the node had the IP and froze during the start, which then ends with outdated data",
+        "the start ends within {} s after the node resumes",
+    )
+    METADATA_LAG = Terms(
+        _BOTH, 10,
+        "the metadata service still shows where the IP was before",
+        "The metadata service can lag behind EC2 by {} s",
+    )
+    IP_MOVED_EXTERNALLY = Terms(
+        _SIM, 60,
+        "an operator or a late call put the IP on the node, and the metadata service shows it",
+        "put the IP on the node in the last {} s",
+    )
+    REPLACED_TABLE_RESPONSE = Terms(
+        _SIM, 9,
+        "a running invocation still responds from a table that was replaced",
+        "The table was replaced less than {} s ago",
+    )
+    MONITOR_RESULT = Terms(
+        _LAB, 1,
+        "the agent reports a failed operation before Pacemaker logs it",
+        "up to {} s before Pacemaker logs the failure",
+    )
+
+    # EC2 calls that are late or redundant.
+    LATE_ASSOCIATION = Terms(
+        _SIM, 6,
+        "EC2 took longer than this to apply an association, which undid a newer move",
+        "An association that EC2 applies more than {} s after the call",
+    )
+    LATE_DISASSOCIATION = Terms(
+        _SIM, 8,
+        "EC2 took longer than this to apply a disassociation, which undid a newer move",
+        "a disassociation that EC2 applies more than {} s after the call",
+    )
+    REPLACED_TABLE_CALL = Terms(
+        _SIM, None,
+        "the EC2 call was in progress when the table was replaced",
+        "a call that was in progress when the table was replaced",
+    )
+    STALE_DESCRIPTION = Terms(
+        _SIM, 10,
+        "EC2 still describes the previous location; granted twice for a route repair",
+        "EC2 can describe the previous location of an IP for {} s",
+    )
+    REDUNDANT_REPAIR = Terms(
+        _SIM, 75,
+        "after an AWS fault, the arbiter may repair an IP that is in place",
+        "for {} s after an AWS fault",
+    )
+    REPAIR_AFTER_FREEZE = Terms(
+        _SIM, None,
+        "a node that was frozen since its move reports an outdated metadata reading",
+        "after the active node was frozen",
+    )
+    CALL_START = Terms(
+        _SIM, 0.5,
+        "the function needs a moment between its deadline check and the EC2 call",
+        "A call can begin {} s after the arbiter checked the deadline",
+    )
+    CONCURRENT_PAUSE = Terms(
+        _SIM, 5,
+        "two pauses of the same length were requested almost simultaneously",
+        "by at most {} s if two operators pause",
+    )
+
+    # The quorum device: a service runs on both nodes, or both nodes have quorum.
+    CANNOT_STOP = Terms(
+        _LAB, None,
+        "a machine is frozen, or its Corosync or Pacemaker was killed",
+        "if Pacemaker or Corosync crashes, or a machine freezes, its service runs twice",
+        QUORUM_DEVICE,
+    )
+    NO_VOTE_RESPONSE = Terms(
+        _LAB, None,
+        "with no-quorum-policy=freeze, a node without a response keeps its services running",
+        "`freeze` leaves two copies running until the node hears the arbiter or its peer again",
+        QUORUM_DEVICE,
+    )
+    START_WAITS_FOR_AWS = Terms(
+        _LAB, None,
+        "after a crash, Pacemaker stops nothing while a start of the IP waits for AWS",
+        "Pacemaker does not stop the second instance while a start of the IP waits for AWS",
+        QUORUM_DEVICE,
+    )
+    REJOIN = Terms(
+        _LAB, 6,
+        "Pacemaker finds the second instance only after the nodes have rejoined",
+        "Pacemaker needs up to {} s to find the second instance",
+        QUORUM_DEVICE,
+    )
+    VOTE_AFTER_STOP_EVENT = Terms(
+        Suite.VOTE_MODEL, 2,
+        "EC2 reported the node with the vote as stopping, and that node has not read it yet",
+        "both nodes can have quorum for up to {} s",
+        QUORUM_DEVICE,
+    )
+
+    # Predictions.
+    STALE_READINESS = Terms(
+        Suite.PREDICTIONS, 13,
+        "an agent polls Pacemaker every 10 s, and then reports",
+        "can be out of date for {} s after you change",
+        NODES,
+    )
+    SLOW_SCHEDULER = Terms(
+        Suite.PREDICTIONS, 25,
+        "Pacemaker's scheduler responds slowly on a busy node",
+        "the scheduler can add up to {} s",
+        NODES,
+    )
+    STOPPED_AGENT = Terms(
+        Suite.PREDICTIONS, 25,
+        "the arbiter detects a stopped agent only by its missing reports",
+        "can still count as ready for {} s",
+        NODES,
+    )
+
+    # The test machine. These say nothing about the product.
+    SLOW_DELIVERY = Terms(
+        _LAB, 3,
+        "the AWS emulator delivers events slowly on a busy machine",
+        "The AWS emulator may take {} s to deliver a report",
+        LAB_PAGE,
+    )
+    INJECTED_DELAY = Terms(
+        _LAB, 5,
+        "the run delays events on purpose",
+        "and {} s more in a run that delays events",
+        LAB_PAGE,
+    )
+    LAB_STALL = Terms(
+        _LAB, None,
+        "the lab's own process stalled, so the AWS emulator did not respond",
+        "Time during which the lab's own process stalled does not count",
+        LAB_PAGE,
+    )
+    # fmt: on
+
+    @property
+    def key(self) -> str:
+        """Return the name that summaries and JSON documents use."""
+        return self.name.lower()
+
+    @property
+    def seconds(self) -> float:
+        """Return the limit, or 0 for an allowance that has none."""
+        return self.value.seconds or 0.0
+
+
+class AllowanceLedger:
+    """Grants allowances to checks, and counts those that a check needed in order to pass.
+
+    Attributes:
+        used: For each `Allowance.key`, how many evaluations would have failed without it.
+    """
+
+    def __init__(self) -> None:
+        self.used = Counter[str]()
+        self._requested: dict[Allowance, None] = {}
+        self._withheld: set[Allowance] = set()
+
+    def allows(self, allowance: Allowance, condition: object = True) -> bool:
+        """Return True if the condition holds and the allowance is granted."""
+        if not condition or allowance in self._withheld:
+            return False
+        self._requested[allowance] = None
+        return True
+
+    def extra_seconds(self, allowance: Allowance, condition: object = True) -> float:
+        """Return the allowance's seconds if it is granted, and 0 otherwise."""
+        return allowance.seconds if self.allows(allowance, condition) else 0.0
+
+    def covers(self, allowance: Allowance, elapsed_seconds: float) -> bool:
+        """Return True if the allowance is granted and its time has not run out."""
+        return self.allows(allowance, elapsed_seconds < allowance.seconds)
+
+    def evaluate(self, check: Callable[[], Iterable[str | None]]) -> list[str]:
+        """Return the violations that a check finds, and count the allowances that it needed.
+
+        The check must have no side effects, because it runs again without each allowance that it
+        requested. An allowance counts as used if the check then finds more violations. If either
+        of two allowances would be enough, only the one requested later counts.
+        """
+        self._requested.clear()
+        violations = list(filter(None, check()))
+        tried: set[Allowance] = set()
+        try:
+            while allowance := next((a for a in self._requested if a not in tried), None):
+                tried.add(allowance)
+                self._withheld.add(allowance)
+                if len(list(filter(None, check()))) > len(violations):
+                    self._withheld.remove(allowance)
+                    self.used[allowance.key] += 1
+        finally:
+            self._withheld.clear()
+        return violations
+
+
+def describe_usage(suite: Suite, used: Mapping[str, int]) -> dict[str, dict[str, Any]]:
+    """Return a suite's allowances with their counts, for a JSON summary."""
+    return {
+        allowance.key: {
+            "used": used.get(allowance.key, 0),
+            "limit_seconds": allowance.value.seconds,
+            "reason": allowance.value.reason,
+            "page": allowance.value.page,
+        }
+        for allowance in Allowance
+        if suite in allowance.value.suites or allowance.key in used
+    }
+
+
+def format_usage(
+    suite: Suite,
+    used: Mapping[str, int],
+    meaning: str = "how often a check would have failed without the allowance",
+) -> Iterator[str]:
+    """Yield the lines of a table of a suite's allowances, the most used first."""
+    yield f"allowances (used: {meaning}):"
+    yield f"  {'name':<24}{'used':>6}{'limit':>8}  {'page':<20}reason"
+    for key, row in sorted(describe_usage(suite, used).items(), key=lambda item: -item[1]["used"]):
+        limit = "-" if row["limit_seconds"] is None else f"{row['limit_seconds']:g} s"
+        yield f"  {key:<24}{row['used']:>6}{limit:>8}  {row['page']:<20}{row['reason']}"
