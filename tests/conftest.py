@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.lab.cluster.enclosure import put_session_first
+from tools.lab.cluster.sandbox import set_session_priority
 
 TESTS = Path(__file__).parent
 CPU_BOUND_FOLDERS = ("e2e/packages", "simulation", "tools/spec", "unit")
@@ -36,7 +36,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if hasattr(item.config, "workerinput"):
         # Some of the agent's unit tests run real threads with real timeouts.
         uses_threads = _is_in(item.path, ("unit/agent",))
-        put_session_first(first=uses_threads or not _is_in(item.path, CPU_BOUND_FOLDERS))
+        set_session_priority(high=uses_threads or not _is_in(item.path, CPU_BOUND_FOLDERS))
 
 
 def pytest_keyboard_interrupt() -> None:

@@ -32,7 +32,7 @@ from tools.bench.overload import overload  # noqa: E402
 from tools.bench.rows import CONTENDERS, OVERLAY_CONTENDERS, Row, overlay_rows, rows  # noqa: E402
 from tools.bench.scale import reading, watch  # noqa: E402
 from tools.bench.ways import ways  # noqa: E402
-from tools.lab.cluster import enclosure  # noqa: E402
+from tools.lab.cluster import sandbox  # noqa: E402
 
 ROUNDS, STARTS = 2_000, 7
 RESULTS = ROOT / "tools" / "bench" / "results.json"
@@ -197,7 +197,7 @@ def render(lines: list[Row], contenders: tuple[str, ...] = CONTENDERS) -> str:
 def on_clusters(arguments: argparse.Namespace) -> dict[str, Any]:
     """The contest's parts that were asked for: their samples and rows, printed and drawn."""
     parts = [part for part in CLUSTER_PARTS if part in arguments.only]
-    missing = enclosure.requirements_missing() if parts else []
+    missing = sandbox.find_missing_requirements() if parts else []
     if missing:
         print("\nthe contest on real clusters is left out; missing: " + "; ".join(missing))
     if missing or not parts:

@@ -1,6 +1,6 @@
 """The contest on a real cluster: Dummy, awseip and the project, one machine, one run.
 
-`python -m tools.bench.cluster PART --json FILE` runs a part in an enclosure of its own, on clusters
+`python -m tools.bench.cluster PART --json FILE` runs a part in a sandbox of its own, on clusters
 of its own, and writes the samples.
 """
 
@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.contest.contenders import (
     RESOURCE,
     Awseip,
@@ -154,10 +154,10 @@ def main() -> int:
     parser.add_argument("--flaps", type=int, default=50, help="flaps of the link")
     parser.add_argument("--json", type=Path, required=True)
     arguments = parser.parse_args()
-    if missing := enclosure.requirements_missing():
+    if missing := sandbox.find_missing_requirements():
         print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
         return 2
-    enclosure.ensure_inside()
+    sandbox.ensure_inside()
     contest = Contest(arguments)
     getattr(contest, arguments.part)()
     arguments.json.write_text(json.dumps(contest.samples, indent=1) + "\n", encoding="utf-8")

@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 from tools.lab import peers
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.contest.outage import OUTAGES, replay
 from tools.lab.contest.outage import render as render_outage
 from tools.lab.emulator.server import PortError
@@ -131,19 +131,19 @@ def _serve(site: Site, port: int) -> int:
     return 0
 
 
-def _enter_enclosure() -> bool:
+def _enter_sandbox() -> bool:
     """Where a real cluster may run; false, with what is missing, where this machine has none."""
-    missing = enclosure.requirements_missing()
+    missing = sandbox.find_missing_requirements()
     if missing:
         print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
         return False
-    enclosure.ensure_inside()
+    sandbox.ensure_inside()
     return True
 
 
 def real(arguments: argparse.Namespace) -> int:
-    """The same on a real Pacemaker cluster, in an enclosure that leaves nothing behind."""
-    if not _enter_enclosure():
+    """The same on a real Pacemaker cluster, in a sandbox that leaves nothing behind."""
+    if not _enter_sandbox():
         return 2
     began = time.monotonic()
     print(f"EIP Arbiter lab: real Pacemaker and Corosync, token {arguments.token} ms,")
@@ -168,7 +168,7 @@ def real(arguments: argparse.Namespace) -> int:
 
 def outage(arguments: argparse.Namespace) -> int:
     """An outage that AWS has had, for another resource agent and the arbiter on a real cluster."""
-    if not _enter_enclosure():
+    if not _enter_sandbox():
         return 2
     overlay = arguments.overlay
     found = replay(arguments.which, lambda line: print(line, flush=True), overlay=overlay)

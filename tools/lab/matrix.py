@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tools.lab.booted import Booted, BootError, with_agent
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.site import ROOT
 
 RELEASES = ("bookworm", "trixie", "sid")
@@ -77,7 +77,7 @@ class Release:
             self.root.parent.mkdir(parents=True, exist_ok=True)
             command = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}"]
             _run([*command, self.name, str(self.root), *([mirror] if mirror else [])], seconds=1800)
-            needed = [name for name in enclosure.debian_packages() if name != "awscli"]
+            needed = [name for name in sandbox.list_debian_packages() if name != "awscli"]
             # Their services are not to start, nor could they.
             (self.root / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
             (self.root / "usr/sbin/policy-rc.d").chmod(0o755)

@@ -44,7 +44,7 @@ class Playground:
             off, on = partial(cluster.power_off, node), partial(cluster.power_on, node)
             found.append(Switch(f"power {node}", f"Power off {node}", f"Power on {node}", off, on))
             off, on = (
-                partial(cluster.cut_aws, node, "blackhole"),
+                partial(cluster.block_aws, node, "blackhole"),
                 partial(cluster.restore_aws, node),
             )
             found.append(Switch(f"aws {node}", f"Cut {node} off AWS", f"Reconnect {node}", off, on))

@@ -1,4 +1,4 @@
-"""The site of the proof: a real Pacemaker cluster in the enclosure, set up the classic way.
+"""The site of the proof: a real Pacemaker cluster in the sandbox, set up the classic way.
 
 `stonith-enabled=false`, `no-quorum-policy=ignore`, `resource-stickiness=INFINITY`,
 `migration-threshold=1`; the nodes have the agent's Debian package, and the agent runs unprivileged,
@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tools.lab.cluster import enclosure, page
+from tools.lab.cluster import sandbox, page
 from tools.lab.cluster.network import AWS_ADDRESS, AWS_INTERFACE, aws_mac
 from tools.lab.cluster.real import RealCluster
 from tools.lab.emulator.cloud import AwsEmulator
@@ -33,7 +33,7 @@ _OCF = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "eip"}
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
 LINK_REST_SECONDS = 15.0
 """A knet link that came up less than this ago notices a cut a second later than an older one."""
-CLASSIC_DEFAULTS = {"migration-threshold": "1"}
+RESOURCE_DEFAULTS = {"migration-threshold": "1"}
 MARK = "/run/resource-agents/eip-arbiter-eip.state"
 _PACKAGE = "/var/tmp/eip-agent.deb"  # noqa: S108 - on a node's own disk
 _FOLDERS = (
@@ -82,9 +82,9 @@ def real_cluster(
             start(cluster, name)
 
     cluster = RealCluster(
-        size, token_ms=token_ms, quorum=quorum, defaults=CLASSIC_DEFAULTS, at_boot=boot
+        size, token_ms=token_ms, quorum=quorum, defaults=RESOURCE_DEFAULTS, at_boot=boot
     )
-    work = enclosure.STATE / "aws"
+    work = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}
     template = ROOT / "template.yaml"
     with AwsEmulator(template, work_dir=work, bind=AWS_ADDRESS, parameters=parameters) as aws:
@@ -102,7 +102,7 @@ def real_cluster(
                 layout=layout,
             )
         )
-        worlds[0].follow_ways(lambda node, works: cluster.change_way(node, works=works))
+        worlds[0].follow_ways(lambda node, works: cluster.set_internet_access(node, enabled=works))
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.down)
             cluster.up()
@@ -206,7 +206,7 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
 def built_package() -> Path:
     """The Debian package of this checkout."""
     build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "deb"]
-    folder = str(enclosure.STATE / "packages")
+    folder = str(sandbox.STATE / "packages")
     done = subprocess.run([*build, folder], check=True, capture_output=True, text=True)
     return Path(done.stdout.strip())
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import threading
 import time
 
-from tools.lab.cluster.protocol import AwsCut
+from tools.lab.cluster.protocol import AwsBlockMode
 from tools.lab.site import START_TIMEOUT_SECONDS, fail_over
 from tools.lab.stage import Outcome, Stage
 
@@ -110,7 +110,7 @@ class Scenes(Stage):
         self.wait_for(outcome, lambda: self.can_run(standby), f"{standby} may take over again", 20)
         return outcome
 
-    def aws_outage(self, how: AwsCut = "refuse") -> Outcome:
+    def aws_outage(self, how: AwsBlockMode = "refuse") -> Outcome:
         """AWS does not answer either node for a while."""
         active, _ = self.active()
         since = self.site.running_since(active)
@@ -119,7 +119,7 @@ class Scenes(Stage):
         )
         fault = self.timeline.fault(f"AWS is cut from both nodes ({how})")
         for node in self.cluster.nodes:
-            self.cluster.cut_aws(node, how)
+            self.cluster.block_aws(node, how)
         time.sleep(self.outage_seconds)
         self.expect(outcome, self.site.running_on() == [active], f"{active} serves throughout")
         for node in self.cluster.nodes:
@@ -205,13 +205,13 @@ class Scenes(Stage):
         self.expect(outcome, outcome.moves == 1, f"one move, not {outcome.moves}")
         return outcome
 
-    def holder_without_aws(self, how: AwsCut = "blackhole") -> Outcome:
+    def holder_without_aws(self, how: AwsBlockMode = "blackhole") -> Outcome:
         """AWS swallows all that the holder sends; later the holder dies as well."""
         active, standby = self.active()
         since = self.site.running_since(active)
         outcome, begun = self.begin(f"AWS cut, holder: {active} alone loses AWS, then its power")
         self.timeline.fault(f"AWS is cut from {active} ({how})")
-        self.cluster.cut_aws(active, how)
+        self.cluster.block_aws(active, how)
         time.sleep(HOLDER_CUT_SECONDS)
         moves = self.site.aws.journal.moves(since=begun)
         self.expect(outcome, not moves, f"nothing moves while only AWS is away, not {moves}")

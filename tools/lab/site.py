@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from tools.lab.cluster import page
-from tools.lab.cluster.protocol import AwsCut, Cluster, ClusterError
+from tools.lab.cluster.protocol import AwsBlockMode, Cluster, ClusterError
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault, Mode
 from tools.lab.emulator.ways import LAYOUTS, Layout
@@ -117,11 +117,11 @@ def agent_settings(aws: AwsEmulator, node: str, **more: str) -> str:
     return "[agent]\n" + "".join(f"{key} = {value}\n" for key, value in settings.items())
 
 
-def cut_by_faults(aws: AwsEmulator) -> Callable[[str, AwsCut | None], None]:
+def cut_by_faults(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], None]:
     """How a simulated node loses AWS: the embedded AWS itself does not answer it."""
     faults: dict[str, Fault] = {}
 
-    def cut(node: str, how: AwsCut | None) -> None:
+    def cut(node: str, how: AwsBlockMode | None) -> None:
         if node in faults:
             faults.pop(node).clear()
         if how is not None:

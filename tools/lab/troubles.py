@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.real import RealCluster
 from tools.lab.mailbox import Mail, Mailbox, pasted
@@ -196,7 +196,7 @@ def order_not_followed(it: OnCall) -> None:
     ended = next(line["facts"] for line in lines if "ended_request_id" in line["facts"])
     it.arrives("`switchover`", ended["reason"])
     it.do("repair Pacemaker", lambda: it.on(it.standby, f"kill -CONT {_PACEMAKER}"))
-    it.cluster.node(it.standby).wake_entrances()
+    it.cluster.node(it.standby).resume_wrappers()
 
 
 SCENES = {
@@ -238,7 +238,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", choices=SCENES, action="append")
     names = parser.parse_args().only or list(SCENES)
-    enclosure.ensure_inside()
+    sandbox.ensure_inside()
     with real_cluster() as place:
         played = play(place, names)
     rows = [

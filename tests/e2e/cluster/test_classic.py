@@ -21,7 +21,7 @@ from functools import partial
 
 import pytest
 
-from tools.lab.cluster import config, enclosure, network
+from tools.lab.cluster import config, sandbox, network
 from tools.lab.cluster.real import RealCluster
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered
@@ -90,7 +90,7 @@ def bare() -> Iterator[RealCluster]:
         disk = cluster.node(name).disk
         (disk / "etc/corosync/corosync.conf").unlink()
         cib = disk / "var/lib/pacemaker/cib/cib.xml"
-        cib.write_text(config.first_cib({"dc-deadtime": "2s"}, {}))
+        cib.write_text(config.build_initial_cib({"dc-deadtime": "2s"}, {}))
         shutil.chown(cib, "hacluster", "haclient")
     yield cluster
     cluster.down()
@@ -98,7 +98,7 @@ def bare() -> Iterator[RealCluster]:
 
 @pytest.fixture(scope="module")
 def classic(bare: RealCluster, package: tuple[str, str]) -> Iterator[Classic]:
-    work, cluster = enclosure.STATE / "aws", bare
+    work, cluster = sandbox.STATE / "aws", bare
     url, checksum = package
     parameters = {
         "AgentPackageUrl": url,

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster.command import typed
+from tests.e2e.cluster.cli import typed
 from tools.lab.cluster.real import RealCluster
 from tools.lab.real_site import real_site
 from tools.lab.site import CLUSTER_ID, Site

@@ -98,7 +98,7 @@ def test_several_nodes_are_replaced_at_once(place: Place, count: int) -> None:
 def test_a_start_that_nobody_hears_makes_way_for_the_third_node(place: Place) -> None:
     (active, second, third), cluster = have_met(place), place.cluster
     cluster.pcs(active, "constraint", "location", "eip", "prefers", f"{second}=10")
-    cluster.cut_aws(second)
+    cluster.block_aws(second)
     cluster.power_off(active)
     cluster.wait_started("eip", third, seconds=START_TIMEOUT_SECONDS - 5)
     assert "did not respond in time" in cluster.run(third, ["crm_mon", "-1"]).stdout

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 
-from tests.e2e.cluster.migrating import LUNCH_SECONDS, Migration
+from tests.e2e.cluster.migration import LUNCH_SECONDS, Migration
 from tools.lab.contest.contenders import Awseip
 from tools.lab.real_site import install_agents, real_cluster
 from tools.lab.site import ARBITERS, CLUSTER_ID

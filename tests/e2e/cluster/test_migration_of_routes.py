@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster.migrating import LUNCH_SECONDS, Migration
+from tests.e2e.cluster.migration import LUNCH_SECONDS, Migration
 from tools.lab.real_site import Place, install_agents, real_cluster
 from tools.lab.site import ARBITERS
 

@@ -59,7 +59,7 @@ def test_the_doctor_sees_a_setting_that_a_heal_would_suffer_from(cluster: RealCl
 
 
 def test_the_doctor_sees_that_aws_is_out_of_reach(cluster: RealCluster) -> None:
-    cluster.cut_aws("n2", "blackhole")
+    cluster.block_aws("n2", "blackhole")
     status, bad = doctor(cluster, "n2")
     assert status == 1
     assert {"EventBridge endpoint", "DynamoDB endpoint"} <= set(bad)

@@ -28,7 +28,7 @@ def queue(place: Place, _standby: str) -> None:
 
 
 def metadata(place: Place, standby: str) -> None:
-    network.drop(place.cluster.node(standby).pid, network.TO_METADATA, "DROP")
+    network.block_input(place.cluster.node(standby).pid, network.METADATA_TRAFFIC, "DROP")
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +67,7 @@ def test_the_service_runs_on_the_survivor(
     place.aws.faults.clear()
     place.aws.functions.queue_stands = False
     if kill is metadata:
-        network.accept(cluster.node(standby).pid, network.TO_METADATA, "DROP")
+        network.unblock_input(cluster.node(standby).pid, network.METADATA_TRAFFIC, "DROP")
     cluster.wait_until(lambda: place.world.holder() == standby, "the address follows", 60)
     cluster.power_on(active)
     cluster.wait_online()

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster.command import typed
+from tests.e2e.cluster.cli import typed
 from tools.lab.cluster import page
 from tools.lab.cluster.clients import Clients
 from tools.lab.cluster.real import RealCluster

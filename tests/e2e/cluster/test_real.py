@@ -183,13 +183,13 @@ def test_each_way_to_lose_aws_looks_as_its_name_says(cluster: RealCluster) -> No
 
     address = cluster.address("n1")
     assert attempt() == "open"
-    cluster.cut_aws("n1", "refuse")
+    cluster.block_aws("n1", "refuse")
     assert attempt() == "ConnectionRefusedError"
     assert page.fetch(address) == "n1", "the public still sees the node"
-    cluster.cut_aws("n1", "blackhole")
+    cluster.block_aws("n1", "blackhole")
     assert attempt() == "TimeoutError"
     assert page.fetch(address) == "n1", "the public still sees the node"
-    cluster.cut_aws("n1", "unreachable")
+    cluster.block_aws("n1", "unreachable")
     assert attempt() != "open"
     assert page.fetch(address) is None
     cluster.restore_aws("n1")

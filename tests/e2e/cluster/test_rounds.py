@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from tests.support.prerequisites import require
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.spec.spinning import TOOLS
 
 ROUNDS, SEED = 4, 1
-ROOT = Path(enclosure.__file__).parents[3]
+ROOT = Path(sandbox.__file__).parents[3]
 
 
 @pytest.mark.real_cluster(outside=True)

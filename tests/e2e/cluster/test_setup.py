@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster.migrating import LUNCH_SECONDS, Migration
+from tests.e2e.cluster.migration import LUNCH_SECONDS, Migration
 from tools.lab.contest.contenders import Awseip
 from tools.lab.real_site import install_agents, real_cluster, start_agent
 from tools.lab.site import ARBITERS

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
 
-from tests.e2e.cluster.migrating import Migration
+from tests.e2e.cluster.migration import Migration
 from tools.lab.real_site import install, real_cluster
 from tools.lab.vote.site import CLONE, DB, OUTVOTED, add_services, record_of
 
@@ -101,7 +101,7 @@ def test_nobody_leaves_a_cluster_that_counts_on_the_vote(web: Voting) -> None:
 
 
 def test_the_doctor_warns_while_aws_is_away(web: Voting) -> None:
-    web.cluster.cut_aws("n2")
+    web.cluster.block_aws("n2")
     warning = "the quorum device is unavailable on n2 (local). Do not stop either node.\n"
     web.cluster.wait_until(
         lambda: warning in web.type_on("n2", "eip-agent", "doctor")[1], "the warning", 120

@@ -14,8 +14,8 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from tests.e2e.cluster.command import typed
-from tests.e2e.cluster.migrating import STATE, Migration
+from tests.e2e.cluster.cli import typed
+from tests.e2e.cluster.migration import STATE, Migration
 from tools.lab.contest.contenders import RESOURCE, Awseip, AwsVpcMoveIp
 from tools.lab.emulator.journal import Move, Reroute
 from tools.lab.real_site import Place, real_cluster, start_agent

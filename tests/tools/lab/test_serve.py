@@ -190,7 +190,7 @@ def test_what_a_visitor_breaks_can_be_repaired_and_says_so() -> None:
     assert sorted(nodes.done) == sorted(
         [
             "partition n2", "heal", "power_off n1", "power_on n1", "power_off n2",
-            "cut_aws n1 blackhole", "cut_aws n2 blackhole",
+            "block_aws n1 blackhole", "block_aws n2 blackhole",
         ]
     )  # fmt: skip
     assert playground.broken == {"aws n1", "aws n2", "power n2"}

@@ -10,14 +10,14 @@ from tools.lab.cluster.network import ring_address
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-CLASSIC_PROPERTIES: Mapping[str, str] = {
+CLUSTER_PROPERTIES: Mapping[str, str] = {
     "stonith-enabled": "false",
     "no-quorum-policy": "ignore",
     "dc-deadtime": "2s",  # Pacemaker's 20 s would be nearly all of a cold start
 }
 """The cluster properties of the classic two-node set-up that this project is for."""
 
-CLASSIC_DEFAULTS: Mapping[str, str] = {"resource-stickiness": "INFINITY"}
+RESOURCE_DEFAULTS: Mapping[str, str] = {"resource-stickiness": "INFINITY"}
 
 TWO_NODES = 2
 
@@ -63,7 +63,7 @@ nodelist {{
 """
 
 
-def first_cib(properties: Mapping[str, str], defaults: Mapping[str, str]) -> str:
+def build_initial_cib(properties: Mapping[str, str], defaults: Mapping[str, str]) -> str:
     """Write the CIB that every node boots with; Pacemaker upgrades and completes it itself."""
     return (
         '<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"'

@@ -30,7 +30,7 @@ def remove(cluster: RealCluster, gone: str) -> None:
     unknown_since = began = time.monotonic()
     while time.monotonic() < min(unknown_since + _STAYS_SECONDS, began + _FORGET_SECONDS):
         known = cluster.run(left[0], ["crm_node", "--list"], check=False).stdout
-        if f" {gone} " in known or is_known(cluster, gone):
+        if f" {gone} " in known or describe_stale_membership(cluster, gone):
             cluster.run(left[0], ["crm_node", "--force", "--remove", gone])
             unknown_since = time.monotonic()
         time.sleep(_AGAIN_SECONDS)
@@ -45,7 +45,7 @@ def add(cluster: RealCluster, joins: str) -> None:
     cluster.power_on(joins)
 
 
-def is_known(cluster: RealCluster, gone: str) -> str:
+def describe_stale_membership(cluster: RealCluster, gone: str) -> str:
     """How another node still counts it; empty if it does not.
 
     Pacemaker may list it as lost again at any time, which makes it no member.

@@ -1,6 +1,6 @@
 """The two networks of the lab: the cluster's ring, and the way to AWS and to the public page.
 
-Bridges and the outer ends of all links are in the enclosure; the inner ends are in the nodes.
+Bridges and the outer ends of all links are in the sandbox; the inner ends are in the nodes.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ import subprocess
 from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
-    from tools.lab.cluster.protocol import AwsCut
+    from tools.lab.cluster.protocol import AwsBlockMode
 
 AWS_ADDRESS = "10.78.0.254"
-"""The enclosure's own address: the embedded AWS binds here."""
+"""The sandbox's own address: the embedded AWS binds here."""
 
 AWS_INTERFACE = "aws0"
 """A node's interface towards AWS and the public."""
@@ -106,7 +106,7 @@ def move_to_ring(nodes: list[str], ring: str) -> None:
     _ip([f"link set {node}-ring master {ring}" for node in nodes])
 
 
-def cut_aws(node: str, number: int, how: AwsCut) -> None:
+def block_aws(node: str, number: int, how: AwsBlockMode) -> None:
     """Cut a node's way to AWS; except for `unreachable`, its public page still answers."""
     if how == "unreachable":
         _ip([f"link set {node}-aws down"])
@@ -114,8 +114,8 @@ def cut_aws(node: str, number: int, how: AwsCut) -> None:
         _firewall("-A", number, how)
 
 
-def restore_aws(node: str, number: int, how: AwsCut) -> None:
-    """Take back what `cut_aws` did in this way."""
+def restore_aws(node: str, number: int, how: AwsBlockMode) -> None:
+    """Take back what `block_aws` did in this way."""
     if how == "unreachable":
         _ip([f"link set {node}-aws up"])
     else:
@@ -136,24 +136,24 @@ def _all_from(number: int) -> list[str]:
     return f"INPUT -i aws -s {aws_address(number)} -j DROP".split()
 
 
-def drop(inside: int, arriving: str, how: Literal["DROP", "REJECT"] = "DROP") -> None:
+def block_input(inside: int, arriving: str, how: Literal["DROP", "REJECT"] = "DROP") -> None:
     """Drop (or refuse) in a node what arrives there and matches, in iptables' own words."""
     _inside(inside, "-I", arriving, "-j", how)
 
 
-def accept(inside: int, arriving: str, how: Literal["DROP", "REJECT"] = "DROP") -> int:
+def unblock_input(inside: int, arriving: str, how: Literal["DROP", "REJECT"] = "DROP") -> int:
     """Take back what `drop` did; tells how many packets it had stopped."""
     counted = _inside(inside, "-v", "-x", "-n", "-L", "INPUT", "1").split()
     _inside(inside, "-D", arriving, "-j", how)
     return int(counted[0])
 
 
-def from_ring(sender: int | None = None) -> str:
+def match_ring_traffic(sender: int | None = None) -> str:
     """Describe to `drop` what comes over the ring, from one node or from all."""
     return "-i ring0" if sender is None else f"-i ring0 -s {ring_address(sender)}"
 
 
-TO_METADATA = f"-i lo -d {METADATA_ADDRESS} -p tcp --dport 80"
+METADATA_TRAFFIC = f"-i lo -d {METADATA_ADDRESS} -p tcp --dport 80"
 """Describes to `drop` what the node asks its metadata service."""
 
 
@@ -163,7 +163,7 @@ def _inside(pid: int, action: str, *words: str) -> str:
     return _run(["nsenter", "-t", str(pid), "-n", "--", "iptables", "-w", *arguments])
 
 
-def _firewall(action: str, number: int, how: AwsCut) -> None:
+def _firewall(action: str, number: int, how: AwsBlockMode) -> None:
     # Answers of the node's own page also come from this address: they have the page's port.
     rule = f"INPUT -i aws -s {aws_address(number)} -p tcp ! --sport {PAGE_PORT} -j"
     verdict = "DROP" if how == "blackhole" else "REJECT --reject-with tcp-reset"

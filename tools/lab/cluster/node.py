@@ -1,4 +1,4 @@
-"""One node: namespaces of its own below the enclosure, its disk, its processes, its cluster stack.
+"""One node: namespaces of its own below the sandbox, its disk, its processes, its cluster stack.
 
 Links are made by `network`; what several nodes do together is in `real`.
 """
@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tools.lab.cluster import network
-from tools.lab.cluster.enclosure import STATE
+from tools.lab.cluster.sandbox import STATE
 from tools.lab.cluster.processes import NodeProcess, in_namespace, pid_namespace, wait_gone
 from tools.lab.cluster.protocol import ClusterError
 
@@ -50,7 +50,7 @@ class Node:
         self.number = number
         self.home = STATE / "nodes" / name
         self.disk = self.home / "disk"
-        self.lost_power: list[float] = []
+        self.power_off_times: list[float] = []
         """When it did, by `time.monotonic()`: the node itself cannot write that down."""
         self._pid: int | None = None
         self._namespace = ""
@@ -142,7 +142,7 @@ class Node:
         """Pull the links, then kill process 1: the kernel ends all others of the node at once."""
         network.pull_out(self.name)
         os.kill(self._live_pid(), signal.SIGKILL)
-        self.lost_power.append(time.monotonic())
+        self.power_off_times.append(time.monotonic())
         if self._power is not None:
             self._power.wait()
         self._pid = None
@@ -234,7 +234,7 @@ class Node:
 
     @property
     def pid(self) -> int:
-        """Process 1 of the node, by its number in the enclosure.
+        """Process 1 of the node, by its number in the sandbox.
 
         Raises:
             ClusterError: the node has no power.
@@ -247,11 +247,11 @@ class Node:
         return self._pid
 
     def path(self, path: str) -> Path:
-        """Give a file of the running node as the enclosure can open it."""
+        """Give a file of the running node as the sandbox can open it."""
         return Path(f"/proc/{self._live_pid()}/root") / path.lstrip("/")
 
     def pids(self, name_prefix: str = "") -> list[int]:
-        """List the node's processes whose name begins so, by their number in the enclosure."""
+        """List the node's processes whose name begins so, by their number in the sandbox."""
         return in_namespace(self._namespace, name_prefix) if self.powered else []
 
     def kill(self, name_prefix: str) -> None:
@@ -298,9 +298,9 @@ class Node:
     def thaw(self) -> None:
         """Let all processes of the node go on."""
         self.run(["sh", "-c", "kill -CONT -1"])
-        self.wake_entrances()
+        self.resume_wrappers()
 
-    def wake_entrances(self) -> None:
+    def resume_wrappers(self) -> None:
         """Wake what stopped outside along with a process that was stopped in the node."""
         for process in self._spawned:
             process.thaw_entrance()

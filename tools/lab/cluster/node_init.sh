@@ -6,7 +6,7 @@ set -e
 state=$1 name=$2
 shift 2
 home=$state/nodes/$name
-read -r pid _ < /proc/self/stat # still the enclosure's /proc: its number for this process
+read -r pid _ < /proc/self/stat # still the sandbox's /proc: its number for this process
 mount -n -t proc proc /proc
 hostname "$name"
 for path in "$@"; do

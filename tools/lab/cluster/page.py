@@ -1,6 +1,6 @@
 """The service of the lab: a web page on each node that says which node answers.
 
-Run as `page.py NODE ADDRESS [PORT]` inside a node; `serve` and `fetch` are for the enclosure.
+Run as `page.py NODE ADDRESS [PORT]` inside a node; `serve` and `fetch` are for the sandbox.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Processes of nodes as the enclosure sees them: found in /proc, signalled by their number."""
+"""Processes of nodes as the sandbox sees them: found in /proc, signalled by their number."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class NodeProcess:
 
     @property
     def pid(self) -> int:
-        """The process's number in the enclosure.
+        """The process's number in the sandbox.
 
         Raises:
             ProcessLookupError: it has ended.

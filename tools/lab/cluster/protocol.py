@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tools.lab.cluster.status import ClusterView
 
 Kind = Literal["real", "simulated"]
-AwsCut = Literal["unreachable", "refuse", "blackhole"]
+AwsBlockMode = Literal["unreachable", "refuse", "blackhole"]
 """How a node loses AWS: no route (link down), a reset for each packet, or silence."""
 
 
@@ -50,7 +50,7 @@ class Cluster(Protocol):
     def heal(self) -> None:
         """Make the ring whole again."""
 
-    def cut_aws(self, node: str, how: AwsCut = "unreachable") -> None:
+    def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
         """Cut a node from AWS; its metadata service stays, as on EC2."""
 
     def restore_aws(self, node: str) -> None:

@@ -1,9 +1,9 @@
-"""pytest: tests marked `real_cluster` run in an enclosure for each file, each reported as itself.
+"""pytest: tests marked `real_cluster` run in a sandbox for each file, each reported as itself.
 
-A conftest imports the hooks from here. The outer pytest starts a second one in an enclosure with
+A conftest imports the hooks from here. The outer pytest starts a second one in a sandbox with
 the tests of a file and passes its reports on as they come. So files can run side by side, with
 `-n 3 --dist loadfile`. `real_cluster(outside=True)` is for tests that need the same machine but
-make enclosures of their own.
+make sandboxs of their own.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import IO, TYPE_CHECKING, Any
 
 import pytest
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,7 +37,7 @@ def _enclosed(item: pytest.Item) -> bool:
 
 
 class _Inner:
-    """The pytest in the enclosure, as the outer one follows it: for the tests of one file."""
+    """The pytest in the sandbox, as the outer one follows it: for the tests of one file."""
 
     def __init__(self, session: pytest.Session, file: Path) -> None:
         self.config = session.config
@@ -47,7 +47,7 @@ class _Inner:
         names = [item.nodeid for item in session.items if item.path == file and _enclosed(item)]
         os.environ[_REPORTS] = str(write_end)
         options = ["-q", "-p", "no:cacheprovider", f"--rootdir={self.config.rootpath}"]
-        self.process: Popen[bytes] = enclosure.start(
+        self.process: Popen[bytes] = sandbox.start(
             [sys.executable, "-m", "pytest", *options, *names],
             output=self._output,
             pass_fds=(write_end,),
@@ -74,7 +74,7 @@ class _Inner:
             location=item.location,
             keywords={},
             outcome="failed",
-            longrepr=f"the enclosure ended with {self.process.wait()}:\n{text}",
+            longrepr=f"the sandbox ended with {self.process.wait()}:\n{text}",
             when="call",
         )
 
@@ -84,8 +84,8 @@ _INNER = pytest.StashKey[_Inner]()
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
-    """Take a test's outcome from the enclosure instead of running it here."""
-    if enclosure.inside() or not _enclosed(item) or enclosure.requirements_missing():
+    """Take a test's outcome from the sandbox instead of running it here."""
+    if sandbox.is_inside() or not _enclosed(item) or sandbox.find_missing_requirements():
         return None
     stash = item.config.stash
     if _INNER not in stash or stash[_INNER].file != item.path:
@@ -101,9 +101,9 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Skip by name what this machine cannot hold; in CI that is a failure."""
-    if item.get_closest_marker(MARKER) is None or enclosure.inside():
+    if item.get_closest_marker(MARKER) is None or sandbox.is_inside():
         return
-    missing = enclosure.requirements_missing()
+    missing = sandbox.find_missing_requirements()
     if missing:
         say = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
         say(f"no real cluster here: missing {', '.join(missing)}")
@@ -111,7 +111,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Inside, pass every report on to the pytest outside; a failure with Pacemaker's logs."""
-    if not enclosure.inside() or _REPORTS not in os.environ:
+    if not sandbox.is_inside() or _REPORTS not in os.environ:
         return
     if report.failed:
         report.sections += _ends_of_logs()
@@ -122,8 +122,8 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def _ends_of_logs() -> Iterator[tuple[str, str]]:
-    """The last lines of each node's log, which is otherwise lost with the enclosure."""
-    for node in sorted(enclosure.STATE.glob("nodes/*")):
+    """The last lines of each node's log, which is otherwise lost with the sandbox."""
+    for node in sorted(sandbox.STATE.glob("nodes/*")):
         for log in node.glob("disk/var/log/pacemaker/pacemaker.log"):
             lines = filter(_WORTH_READING.search, log.read_text(errors="replace").splitlines())
             yield f"Pacemaker's log on {node.name}", "\n".join([*lines][-_LOG_LINES:])

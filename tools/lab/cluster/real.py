@@ -1,4 +1,4 @@
-"""A real Corosync and Pacemaker cluster inside the enclosure, with faults to put on it.
+"""A real Corosync and Pacemaker cluster inside the sandbox, with faults to put on it.
 
 Every fault here is what it says: processes are killed, links are pulled, packets are dropped.
 """
@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Literal
 from xml.etree import ElementTree as ET
 
-from tools.lab.cluster import config, enclosure, network
+from tools.lab.cluster import config, sandbox, network
 from tools.lab.cluster.node import Node
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.status import parse_crm_mon
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from tools.lab.cluster.processes import NodeProcess
-    from tools.lab.cluster.protocol import AwsCut
+    from tools.lab.cluster.protocol import AwsBlockMode
     from tools.lab.cluster.status import ClusterView
 
 _POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.05, 0.7
@@ -33,7 +33,7 @@ look grows with what it took, and clusters side by side leave each other the pro
 
 
 class RealCluster:
-    """Nodes `n1`, `n2` (and `n3`), one per enclosure: there is nothing to clean up afterwards.
+    """Nodes `n1`, `n2` (and `n3`), one per sandbox: there is nothing to clean up afterwards.
 
     Args:
         size: 2 or 3 nodes.
@@ -61,26 +61,26 @@ class RealCluster:
         pacemaker_environment: Mapping[str, str] | None = None,
         at_boot: Callable[[RealCluster, str], None] | None = None,
     ) -> None:
-        if not enclosure.inside():
-            raise ClusterError("a real cluster runs only in the enclosure")
+        if not sandbox.is_inside():
+            raise ClusterError("a real cluster runs only in the sandbox")
         self._nodes = {f"n{number}": Node(f"n{number}", number) for number in range(1, size + 1)}
         self.pacemaker_environment = dict(pacemaker_environment or {})
         self.at_boot = at_boot
-        self._cuts: dict[str, AwsCut] = {}
+        self._cuts: dict[str, AwsBlockMode] = {}
         self._apart: set[str] = set()
         self._without_way: set[str] = set()
         # Faults may overlap: no node may come or go between two looks at who has power.
         self._plugs = threading.RLock()
-        shutil.rmtree(enclosure.STATE / "nodes", ignore_errors=True)
+        shutil.rmtree(sandbox.STATE / "nodes", ignore_errors=True)
         self.token_ms = token_ms
-        self.longest_poll_seconds = _LONGEST_POLL_SECONDS
+        self.max_poll_seconds = _LONGEST_POLL_SECONDS
         """Whoever measures times by waiting sets it to 0."""
 
         numbers = {name: node.number for name, node in self._nodes.items()}
         conf = config.corosync_conf(numbers, token_ms, quorum)
-        cib = config.first_cib(
-            {**config.CLASSIC_PROPERTIES, **(properties or {})},
-            {**config.CLASSIC_DEFAULTS, **(defaults or {})},
+        cib = config.build_initial_cib(
+            {**config.CLUSTER_PROPERTIES, **(properties or {})},
+            {**config.RESOURCE_DEFAULTS, **(defaults or {})},
         )
         for node in self._nodes.values():
             node.make_disk(conf, cib)
@@ -111,7 +111,7 @@ class RealCluster:
         """Take the power from all nodes and remove the networks, for another cluster to come."""
         for name, node in self._nodes.items():
             self.restore_aws(name)
-            self.change_way(name, works=True)
+            self.set_internet_access(name, enabled=True)
             if node.powered:
                 node.power_off()
         network.remove_bridges()
@@ -135,7 +135,7 @@ class RealCluster:
             self._nodes[node].boot()
             self._place_on_rings()
             if node in self._cuts and self._cuts[node] == "unreachable":
-                network.cut_aws(node, self._nodes[node].number, "unreachable")
+                network.block_aws(node, self._nodes[node].number, "unreachable")
         if self.at_boot is not None:
             self.at_boot(self, node)
         self.start(node)
@@ -160,12 +160,12 @@ class RealCluster:
         network.move_to_ring(sorted(powered - self._apart), "ring")
         network.move_to_ring(sorted(powered & self._apart), "ring-cut")
 
-    def cut_aws(self, node: str, how: AwsCut = "unreachable") -> None:
+    def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
         """Cut a node from AWS; its metadata service stays, as on EC2."""
         with self._plugs:
             self.restore_aws(node)
             if how != "unreachable" or self._nodes[node].powered:
-                network.cut_aws(node, self._nodes[node].number, how)
+                network.block_aws(node, self._nodes[node].number, how)
             self._cuts[node] = how
 
     def restore_aws(self, node: str) -> None:
@@ -175,15 +175,15 @@ class RealCluster:
             if how is not None and (how != "unreachable" or self._nodes[node].powered):
                 network.restore_aws(node, self._nodes[node].number, how)
 
-    def change_way(self, node: str, *, works: bool) -> None:
+    def set_internet_access(self, node: str, *, enabled: bool) -> None:
         """Take or give back what EC2 does: the public address by which all of a node's packets go.
 
         It is no fault, and so `repair` leaves it as it is.
         """
         with self._plugs:
-            if works == (node not in self._without_way):
+            if enabled == (node not in self._without_way):
                 return
-            if works:
+            if enabled:
                 self._without_way.discard(node)
                 network.find_way(self._nodes[node].number)
             else:
@@ -330,12 +330,12 @@ class RealCluster:
                 views = "\n".join(f"  {name}: {self.view(name)}" for name in self._nodes)
                 raise ClusterError(f"not within {seconds} s: {what}\n{views}")
             pause = _PAUSES_PER_LOOK * (time.monotonic() - looked_at)
-            time.sleep(max(_POLL_SECONDS, min(pause, self.longest_poll_seconds)))
+            time.sleep(max(_POLL_SECONDS, min(pause, self.max_poll_seconds)))
             looked_at = time.monotonic()
         return time.monotonic() - began
 
     def save_logs(self, folder: Path) -> None:
-        """Copy what all nodes have logged out of the enclosure, to look at after a failure."""
+        """Copy what all nodes have logged out of the sandbox, to look at after a failure."""
         for name, node in self._nodes.items():
             shutil.copytree(node.home / "log", folder / name, dirs_exist_ok=True)
             for program in ("corosync", "pacemaker"):

@@ -94,7 +94,7 @@ class Trials:
     def __init__(self, place: Place, contender: Contender) -> None:
         self._place, self._contender = place, contender
         self._cluster, self._world = place.cluster, place.world
-        self._cluster.longest_poll_seconds = 0.0
+        self._cluster.max_poll_seconds = 0.0
         self._whole_since = time.monotonic()
 
     def monitor_cpu_seconds(self) -> float:
@@ -162,7 +162,7 @@ class Trials:
         began = time.monotonic()
         before = self._all_operations()
         for name in self._cluster.nodes:
-            self._cluster.cut_aws(name, "refuse")
+            self._cluster.block_aws(name, "refuse")
         time.sleep(seconds)
         for name in self._cluster.nodes:
             self._cluster.restore_aws(name)
@@ -178,7 +178,7 @@ class Trials:
         """AWS answers the holder nothing for a while; then the holder is gone."""
         holder, _ = self.settle()
         before = self._all_operations()
-        self._cluster.cut_aws(holder, "blackhole")
+        self._cluster.block_aws(holder, "blackhole")
         time.sleep(seconds)
         operations, serves_on = self._all_operations() - before, self._serves_on()
         successor = self._successor(holder, while_cut=True)

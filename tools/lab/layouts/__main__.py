@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.contest.contenders import Awseip, Contender, EipArbiter
 from tools.lab.emulator.ways import LAYOUTS, Layout
 from tools.lab.layouts.steps import Step, Year
@@ -61,11 +61,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--token", type=int, default=1000, help="Corosync's token, milliseconds")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the steps there")
     chosen = parser.parse_args(arguments)
-    missing = enclosure.requirements_missing()
+    missing = sandbox.find_missing_requirements()
     if missing:
         print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
         return 2
-    enclosure.ensure_inside()
+    sandbox.ensure_inside()
     began, steps = time.monotonic(), []
     print(
         "seconds from the fault; `packet` adds the layout's mapping, the rest is control plane only"

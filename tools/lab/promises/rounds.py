@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from tools.lab.cluster.crews import BrokenError, told_by
+from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.limits import Suite, describe_usage, format_usage
 from tools.lab.promises.draw import cluster_of, draw
 
@@ -37,10 +37,10 @@ def run(arguments: argparse.Namespace) -> int:
     commands = [partial(_worker, arguments, mine) for mine in shared(seed, numbers, arguments.jobs)]
     outcomes: list[dict[str, Any]] = []
     try:
-        for outcome in told_by(commands):
+        for outcome in run_workers(commands):
             outcomes.append(outcome)
             print(f"{len(outcomes):4}/{len(numbers)}  {_line(outcome)}", flush=True)
-    except BrokenError as error:
+    except WorkerError as error:
         print(f"the lab broke:\n{error}", file=sys.stderr)
         return 3
     granted = Counter(key for outcome in outcomes for key in outcome.get("allowances_granted", ()))

@@ -1,7 +1,7 @@
 """`python -m tools.lab.rounds --rounds 100 --seed 1`: random real faults on real clusters, judged.
 
 Odd rounds are for a cluster of two nodes, even ones for three. Both run at the same time, or one
-after the other on a slow machine, each in an enclosure of its own that leaves nothing behind.
+after the other on a slow machine, each in a sandbox of its own that leaves nothing behind.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.cluster.config import TWO_NODES
-from tools.lab.cluster.crews import BrokenError, told_by
+from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.emulator.ways import LAYOUTS
 from tools.lab.limits import Suite, describe_usage, format_usage
 from tools.lab.promises.rounds import run as run_promises
@@ -41,7 +41,7 @@ def play(
         jobs: Clusters at a time.
 
     Raises:
-        BrokenError: a cluster could not be made, or its process ended.
+        WorkerError: a cluster could not be made, or its process ended.
     """
     by_size: dict[tuple[int, int], list[int]] = {}
     for index, number in enumerate(numbers):
@@ -53,7 +53,7 @@ def play(
         for (size, _), mine in by_size.items()
     ]
     together = [commands[i : i + jobs] for i in range(0, len(commands), jobs)]
-    return (from_json(told) for these in together for told in told_by(these))
+    return (from_json(told) for these in together for told in run_workers(these))
 
 
 def _worker(what: Sequence[str], more: Sequence[str], descriptor: int) -> list[str]:
@@ -62,7 +62,7 @@ def _worker(what: Sequence[str], more: Sequence[str], descriptor: int) -> list[s
 
 def run(arguments: argparse.Namespace) -> int:
     """Plays, prints, and says by its exit code whether an invariant was violated."""
-    missing = enclosure.requirements_missing()
+    missing = sandbox.find_missing_requirements()
     if missing:
         print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
         return 2
@@ -93,7 +93,7 @@ def run(arguments: argparse.Namespace) -> int:
             print(show.line(outcome, len(outcomes), len(numbers)), flush=True)
             if not outcome.ok or arguments.timeline:
                 print(show.violation(outcome), flush=True)
-    except BrokenError as error:
+    except WorkerError as error:
         print(f"the lab broke:\n{error}", file=sys.stderr)
         return 3
     seconds = time.monotonic() - began

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Literal
 
 from tools.lab.cluster import network
-from tools.lab.cluster.protocol import AwsCut
+from tools.lab.cluster.protocol import AwsBlockMode
 from tools.lab.rounds.place import Injection, Lab, Proof, awake, probe
 
 _CLOSED_PORT = 9
@@ -33,13 +33,13 @@ def loss(way: Literal["in", "out"]) -> Injection:
         there = [n for n in lab.cluster.nodes if (n == node) == (way == "in")]
         pids = [lab.cluster.node(n).pid for n in there]
         for pid in pids:
-            network.drop(pid, network.from_ring(sender))
+            network.block_input(pid, network.match_ring_traffic(sender))
         dropped: list[int] = []
 
         def proof() -> str:
             corosync = lab.cluster.node(node).pids("corosync")
             speaks = corosync and awake(corosync)
-            dropped.extend(network.accept(pid, network.from_ring(sender)) for pid in pids)
+            dropped.extend(network.unblock_input(pid, network.match_ring_traffic(sender)) for pid in pids)
             if way == "out" and not speaks:
                 return ""  # another fault has it send nothing
             return "" if all(dropped) else f"{dropped} packets were dropped"
@@ -49,14 +49,14 @@ def loss(way: Literal["in", "out"]) -> Injection:
     return put_on
 
 
-def aws_cut(how: AwsCut, *, everywhere: bool = False) -> Injection:
+def aws_cut(how: AwsBlockMode, *, everywhere: bool = False) -> Injection:
     """One node, or every node, loses AWS; the metadata service stays."""
 
     @contextlib.contextmanager
     def put_on(lab: Lab, node: str) -> Iterator[Proof]:
         nodes = lab.cluster.nodes if everywhere else [node]
         for name in nodes:
-            lab.cluster.cut_aws(name, how)
+            lab.cluster.block_aws(name, how)
         met = [_aws_probe(lab, name) for name in nodes]
         expected = {"refused" if how == "refuse" else "silence", "no power"}
         yield lambda: "" if set(met) <= expected else f"AWS gave {met}"
@@ -72,11 +72,11 @@ def metadata(how: Literal["DROP", "REJECT"]) -> Injection:
     @contextlib.contextmanager
     def put_on(lab: Lab, node: str) -> Iterator[Proof]:
         pid = lab.cluster.node(node).pid
-        network.drop(pid, network.TO_METADATA, how)
+        network.block_input(pid, network.METADATA_TRAFFIC, how)
         met = probe(lab, node, network.METADATA_ADDRESS, 80)
         expected = "silence" if how == "DROP" else "refused"
         yield lambda: "" if met == expected else f"the metadata service gave {met}"
-        network.accept(pid, network.TO_METADATA, how)
+        network.unblock_input(pid, network.METADATA_TRAFFIC, how)
 
     return put_on
 

@@ -54,7 +54,7 @@ def leaves_and_joins(lab: Lab, node: str) -> Iterator[Proof]:
     """The node is taken out of the cluster; then a new one of its name joins the running rest."""
     _shut_down(lab, node)
     membership.remove(lab.cluster, node)
-    yield lambda: membership.is_known(lab.cluster, node)
+    yield lambda: membership.describe_stale_membership(lab.cluster, node)
     membership.add(lab.cluster, node)
 
 
@@ -112,4 +112,4 @@ def freeze_agent(lab: Lab, node: str) -> Iterator[Proof]:
     for pid in pids:
         os.kill(pid, signal.SIGCONT)
     # The `nsenter` that brought it there stops along with it.
-    lab.cluster.node(node).wake_entrances()
+    lab.cluster.node(node).resume_wrappers()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.rounds.judge import judge
 from tools.lab.rounds.plan import HOLDER, Fault, Plan
 from tools.lab.rounds.play import play
@@ -25,11 +25,11 @@ def main() -> int:
     trouble = ("aws_errors", "aws_throttles", "ec2_errors")
     parser.add_argument("--trouble", choices=trouble, default="aws_errors", help="of what kind")
     arguments = parser.parse_args()
-    missing = enclosure.requirements_missing()
+    missing = sandbox.find_missing_requirements()
     if missing:
         print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
         return 2
-    enclosure.ensure_inside()
+    sandbox.ensure_inside()
     seconds = 60.0 * arguments.minutes
     # The survivor's power is lost last: all is judged without the holder.
     dies = Fault("dead_for_good", HOLDER, _DIES_AFTER_SECONDS, seconds - _DIES_AFTER_SECONDS)

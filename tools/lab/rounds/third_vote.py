@@ -40,7 +40,7 @@ def voting(lab: Lab, since: float, puts: Sequence[Put]) -> Voting:
     alone: list[Span] = []
     for name in lab.cluster.nodes:
         node = lab.cluster.node(name)
-        off = [(at, False) for at in node.lost_power]
+        off = [(at, False) for at in node.power_off_times]
         starts = [(at, True) for at, where in db.starts if where == name]
         stops = [(at, False) for at, where in db.stops if where == name]
         copies += spans(name, [*starts, *stops, *off], since)

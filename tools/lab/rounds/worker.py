@@ -1,4 +1,4 @@
-"""Plays rounds on one real cluster, in an enclosure of its own, and tells of each as it ends.
+"""Plays rounds on one real cluster, in a sandbox of its own, and tells of each as it ends.
 
 `python -m tools.lab.rounds.worker SIZE SEED NUMBERS DESCRIPTOR LAYOUT SECONDS OVERLAY VOTE [LOGS]`:
 outcomes go to the descriptor, a line of JSON each.

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Literal
 from xml.etree import ElementTree as ET
 
-from tools.lab.cluster.protocol import AwsCut, ClusterError
+from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.cluster.status import ClusterView, parse_crm_mon
 from tools.lab.simulated.foreseen import as_planned, write_foreseen
 from tools.lab.simulated.node import SimulatedNode
@@ -61,7 +61,7 @@ class SimulatedCluster:
         *,
         resource_agent: Sequence[str],
         at_boot: Callable[[SimulatedCluster, str], None],
-        cut: Callable[[str, AwsCut | None], None],
+        cut: Callable[[str, AwsBlockMode | None], None],
         size: int = 2,
         resources: Sequence[str] = ("eip",),
         token_ms: int = 1000,
@@ -145,7 +145,7 @@ class SimulatedCluster:
         with self._lock:
             self._ring = dict.fromkeys(self._ring, 0)
 
-    def cut_aws(self, node: str, how: AwsCut = "unreachable") -> None:
+    def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
         """Cuts a node from AWS at the embedded AWS's own door."""
         self._cut(node, how)
 

@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tools.lab.cluster import crews, enclosure
+from tools.lab.cluster import workers, sandbox
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.vote.scenes import CHAINS, POWER_LOSS, SERVED, play
 from tools.lab.vote.site import EVENTS
@@ -34,7 +34,7 @@ _FAILED_SET_UPS = 5
 
 
 def work(column: str, left: list[tuple[int, str]], logs: str, descriptor: int) -> None:
-    """Plays chains in an enclosure. After a miss it saves the logs and takes a fresh cluster."""
+    """Plays chains in a sandbox. After a miss it saves the logs and takes a fresh cluster."""
     failed = 0
     while left:
         try:
@@ -105,7 +105,7 @@ def _run(asked: argparse.Namespace) -> None:
     asked.results.touch()
     done = {(line["column"], line["round"], line["chain"]) for line in _read(asked.results)}
     logs, total = asked.results.resolve().with_suffix(".logs"), 0
-    commands: list[crews.Command] = []
+    commands: list[workers.Command] = []
     for column in asked.columns:
         rounds = min(asked.rounds, asked.stop_rounds) if column == "stop" else asked.rounds
         # Chain by chain, so that every cluster gets as many of the long ones.
@@ -115,7 +115,7 @@ def _run(asked: argparse.Namespace) -> None:
         shares = [sorted(left[i::clusters], key=lambda it: it[0]) for i in range(clusters)]
         commands += [partial(_command, column, share, logs) for share in shares if share]
     print(f"{total} chains on {len(commands)} clusters; logs of misses go to {logs}", flush=True)
-    for count, line in enumerate(crews.told_by(commands), 1):
+    for count, line in enumerate(workers.run_workers(commands), 1):
         with asked.results.open("a") as file:
             file.write(json.dumps(line) + "\n")
         verdict = "; ".join(line["missed"] + line["late"]) or "as expected"
@@ -140,12 +140,12 @@ def main() -> int:
         work(*asked.worker)
         return 0
     if not asked.table:
-        if missing := enclosure.requirements_missing():
+        if missing := sandbox.find_missing_requirements():
             print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
             return 2
         try:
             _run(asked)
-        except crews.BrokenError as error:
+        except workers.WorkerError as error:
             print(f"{error}\nThe lab broke. Type the same command to go on.", file=sys.stderr)
             return 2
     text, misses = table(_read(asked.table or asked.results))

@@ -76,7 +76,7 @@ def power(s: Stage, _number: int) -> None:
 def isolated(s: Stage, _number: int) -> None:
     """Nobody can say no to the active node: with `freeze` its copy runs on until the heal."""
     s.begin("the active node loses ring and AWS")
-    s.cluster.cut_aws(s.active, "blackhole")
+    s.cluster.block_aws(s.active, "blackhole")
     s.cluster.partition(s.active)
     s.note(SERVED, s.wait(lambda: s.serves(s.standby), "the other node serves"))
     time.sleep(_WATCH_SECONDS)
@@ -162,7 +162,7 @@ def agent_fails(s: Stage, number: int, *, hangs: bool) -> None:
     time.sleep(out)
     for pid in set(agents) & set(node.pids("eip-agent")):
         os.kill(pid, signal.SIGKILL)
-    node.wake_entrances()
+    node.resume_wrappers()
     start_agent(s.cluster, s.active)
     back = s.wait(lambda: s.logged(s.active, "The agent is ready"), "the agent is back")
     _watch(s, s.active, s.standby)

@@ -14,14 +14,14 @@ import dataclasses
 import time
 from pathlib import Path
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 from tools.lab.cluster.real import RealCluster
 
 OUTVOTED = "eip-arbiter-outvoted"
 QUORUM = "device {,   model: eip_arbiter,   votes: 1,   sync_timeout: 3000, }"
 """For `real_cluster(quorum=...)`, which makes a line of each part."""
 DB, CLONE, LOOSE = "db", "web", "loose-db"
-EVENTS = enclosure.STATE / "nodes" / "services.log"
+EVENTS = sandbox.STATE / "nodes" / "services.log"
 _OUTVOTED = f"""<constraints><rsc_location id="{OUTVOTED}" rsc-pattern=".*">
 <rule id="{OUTVOTED}-rule" score="-INFINITY">
 <expression id="{OUTVOTED}-is" attribute="eip-arbiter-instance" operation="eq" value="outvoted"/>
@@ -93,7 +93,7 @@ def record_of(
     """Reads what the nodes wrote down, to a hundredth of a second; no node is asked."""
     until = time.monotonic() if until is None else until
     asleep = time.clock_gettime(time.CLOCK_BOOTTIME) - time.monotonic()
-    events = [(at, node, "off") for node in cluster.nodes for at in cluster.node(node).lost_power]
+    events = [(at, node, "off") for node in cluster.nodes for at in cluster.node(node).power_off_times]
     for line in (EVENTS.read_text() if EVENTS.exists() else "").split("\n")[:-1]:
         uptime, node, name, what = line.split()
         if name == service:

@@ -115,7 +115,7 @@ class Stage:
         """Drops every packet between the nodes and AWS, or ends that."""
         for node in self.cluster.nodes:
             if away:
-                self.cluster.cut_aws(node, "blackhole")
+                self.cluster.block_aws(node, "blackhole")
             else:
                 self.cluster.restore_aws(node)
 

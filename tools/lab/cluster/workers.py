@@ -1,4 +1,4 @@
-"""Processes that have a cluster each, in an enclosure that leaves nothing, and tell as they go."""
+"""Processes that have a cluster each, in a sandbox that leaves nothing, and tell as they go."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import IO, Any
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 
 _TAIL = 3000
 Command = Callable[[int], Sequence[str]]
 """A Python module and its arguments, by the descriptor that it has to tell lines of JSON to."""
 
 
-class BrokenError(Exception):
+class WorkerError(Exception):
     """The lab itself broke: nothing can be said of the product."""
 
 
@@ -38,11 +38,11 @@ class _Worker:
         return self.output.read().decode(errors="replace")[-_TAIL:]
 
 
-def told_by(commands: Sequence[Command]) -> Iterator[dict[str, Any]]:
+def run_workers(commands: Sequence[Command]) -> Iterator[dict[str, Any]]:
     """Runs them side by side and gives what each tells, as it comes.
 
     Raises:
-        BrokenError: one told that it is `broken`, or ended badly.
+        WorkerError: one told that it is `broken`, or ended badly.
     """
     told: queue.SimpleQueue[tuple[_Worker, str]] = queue.SimpleQueue()
     # Started here and not in the threads: a worker dies with the thread that started it.
@@ -56,12 +56,12 @@ def told_by(commands: Sequence[Command]) -> Iterator[dict[str, Any]]:
             if text:
                 data = json.loads(text)
                 if "broken" in data:
-                    raise BrokenError(str(data["broken"]))
+                    raise WorkerError(str(data["broken"]))
                 yield data
                 continue
             left -= 1
             if worker.process.wait() != 0:
-                raise BrokenError(worker.tail())
+                raise WorkerError(worker.tail())
     finally:
         for worker in workers:
             worker.process.kill()
@@ -78,7 +78,7 @@ def _listen(worker: _Worker, told: queue.SimpleQueue[tuple[_Worker, str]]) -> No
 def _start(command: Command) -> _Worker:
     read_end, write_end = os.pipe()
     output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - for the worker's whole life
-    process = enclosure.start(
+    process = sandbox.start(
         [sys.executable, "-m", *command(write_end)], output=output, pass_fds=(write_end,)
     )
     os.close(write_end)

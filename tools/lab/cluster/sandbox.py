@@ -1,4 +1,4 @@
-"""The enclosure: one set of namespaces around a whole lab run, so that nothing can stay behind.
+"""The sandbox: one set of namespaces around a whole lab run, so that nothing can stay behind.
 
 The command runs as process 1 of its own pid namespace, with its own network and mounts. When it
 ends, or is killed in whatever way, the kernel ends every process in there and drops every bridge,
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
 STATE = Path("/run/eip-arbiter-lab")
-"""The lab's folder: on a tmpfs that exists only inside the enclosure and its nodes."""
+"""The lab's folder: on a tmpfs that exists only inside the sandbox and its nodes."""
 
 PACKAGE_OF_PROGRAM: Mapping[str, str] = {
     "pacemakerd": "pacemaker",
@@ -41,7 +41,7 @@ PACKAGE_OF_PROGRAM: Mapping[str, str] = {
 BASELINE_PACKAGES = ("awscli", "curl")
 """What `ocf:heartbeat:awseip`, the peer that is measured beside, needs on top."""
 
-_MARK = "EIP_ARBITER_LAB_ENCLOSURE"
+_MARK = "EIP_ARBITER_LAB_SANDBOX"
 _NAMESPACES = ("--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 _SET_UP = (
     # Without -n, mount notes itself in /run/mount, before /run is our own.
@@ -58,12 +58,12 @@ _PR_SET_PDEATHSIG = 1
 _INTERRUPTED_GRACE_SECONDS = 10
 
 
-def debian_packages() -> list[str]:
+def list_debian_packages() -> list[str]:
     """Name all that `apt-get install` must bring for the cluster and for the baseline."""
     return sorted({*PACKAGE_OF_PROGRAM.values(), *BASELINE_PACKAGES})
 
 
-def requirements_missing() -> list[str]:
+def find_missing_requirements() -> list[str]:
     """Say what this machine lacks to hold a real cluster; empty when it can."""
     if sys.platform != "linux":
         return ["Linux (Pacemaker, Corosync and namespaces)"]
@@ -93,24 +93,24 @@ def requirements_missing() -> list[str]:
     return missing
 
 
-def inside() -> bool:
-    """Tell whether this process already runs in an enclosure."""
+def is_inside() -> bool:
+    """Tell whether this process already runs in a sandbox."""
     return os.environ.get(_MARK) == "1" and STATE.is_dir()
 
 
 def ensure_inside() -> None:
-    """Run this very command again in an enclosure, and end with its exit code; once inside, go on.
+    """Run this very command again in a sandbox, and end with its exit code; once inside, go on.
 
     Works for commands that were started as `python -m module ...`, a script or an entry point.
     """
-    if not inside():
+    if not is_inside():
         sys.exit(run([sys.executable, *sys.orig_argv[1:]]))
 
 
 def start(
     argv: Sequence[str], *, output: IO[bytes] | None = None, pass_fds: Sequence[int] = ()
 ) -> subprocess.Popen[bytes]:
-    """Start `argv` in a new enclosure that cannot outlive this process, however it ends.
+    """Start `argv` in a new sandbox that cannot outlive this process, however it ends.
 
     Args:
         argv: program and arguments; it becomes process 1 in there.
@@ -125,7 +125,7 @@ def start(
             os.nice(_NICENESS)
             if output is not None or pass_fds:  # it needs no terminal
                 os.setsid()
-                put_session_first()
+                set_session_priority()
         libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() != parent:  # it died before prctl took effect
             os._exit(1)
@@ -141,9 +141,9 @@ def start(
 
 
 def run(argv: Sequence[str]) -> int:
-    """Run `argv` in a new enclosure and return its exit code (128 + n when signal n ended it).
+    """Run `argv` in a new sandbox and return its exit code (128 + n when signal n ended it).
 
-    SIGTERM ends the enclosure at once; SIGINT leaves the command some seconds to say goodbye.
+    SIGTERM ends the sandbox at once; SIGINT leaves the command some seconds to say goodbye.
     """
     return _wait(start(argv))
 
@@ -172,14 +172,14 @@ def _wait(process: subprocess.Popen[bytes]) -> int:
 
 
 def main() -> int:
-    """Run the command line's own arguments in an enclosure, or say what is missing."""
+    """Run the command line's own arguments in a sandbox, or say what is missing."""
     arguments = sys.argv[1:]
     if arguments == ["--packages"]:
-        print(*debian_packages())
+        print(*list_debian_packages())
         return 0
-    missing = requirements_missing()
+    missing = find_missing_requirements()
     if missing or not arguments:
-        print("usage: python -m tools.lab.cluster.enclosure COMMAND [ARGUMENT...]", file=sys.stderr)
+        print("usage: python -m tools.lab.cluster.sandbox COMMAND [ARGUMENT...]", file=sys.stderr)
         print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
         return 2
     return run(arguments)
@@ -189,7 +189,7 @@ if __name__ == "__main__":
     sys.exit(main())
 
 
-def put_session_first(*, first: bool = True) -> None:
+def set_session_priority(*, high: bool = True) -> None:
     """Give this session a larger share of the processors, or the usual one, if that is allowed."""
     with contextlib.suppress(OSError):
-        Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS if first else 0))
+        Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS if high else 0))

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tools.lab.cluster import enclosure
+from tools.lab.cluster import sandbox
 
-HERE = [sys.executable, "-m", "tools.lab.cluster.enclosure"]
-ROOT = Path(enclosure.__file__).parents[3]
+HERE = [sys.executable, "-m", "tools.lab.cluster.sandbox"]
+ROOT = Path(sandbox.__file__).parents[3]
 BUSY = """
 import time
 from tools.lab.cluster.real import RealCluster
@@ -31,13 +31,13 @@ def test_missing_programs_are_named_by_their_debian_package(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("shutil.which", lambda *_, **__: None)
-    missing = enclosure.requirements_missing()
+    missing = sandbox.find_missing_requirements()
     assert "Debian package corosync" in missing
     assert "Debian package util-linux" in missing
 
 
 def test_every_program_of_the_cluster_is_in_the_list_for_apt() -> None:
-    assert {"pacemaker", "corosync", "pcs", "awscli"} <= set(enclosure.debian_packages())
+    assert {"pacemaker", "corosync", "pcs", "awscli"} <= set(sandbox.list_debian_packages())
 
 
 @pytest.mark.real_cluster(outside=True)
@@ -67,7 +67,7 @@ def test_a_lab_that_is_ended_by_a_signal_leaves_nothing(number: signal.Signals) 
         time.sleep(0.02)
     assert not [pid for pid in family if _alive(pid)]
     assert _machine() == before
-    assert not enclosure.STATE.exists()
+    assert not sandbox.STATE.exists()
 
 
 @pytest.mark.real_cluster(outside=True)
@@ -78,9 +78,9 @@ def test_the_exit_code_of_the_command_is_the_exit_code(code: int) -> None:
 
 
 @pytest.mark.real_cluster(outside=True)
-def test_a_command_can_put_itself_in_an_enclosure() -> None:
+def test_a_command_can_put_itself_in_an_sandbox() -> None:
     script = (
-        "from tools.lab.cluster.enclosure import *; ensure_inside(); import os; print(os.getpid())"
+        "from tools.lab.cluster.sandbox import *; ensure_inside(); import os; print(os.getpid())"
     )
     done = subprocess.run(
         [sys.executable, "-c", script], cwd=ROOT, check=True, capture_output=True, text=True
