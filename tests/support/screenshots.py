@@ -1,4 +1,4 @@
-"""Writes the dashboard screenshots for the README and the docs to `docs/pictures/`.
+"""Writes the dashboard screenshots for the README and the docs to `docs/images/`.
 
 Run it with `make screenshots`. The data is fixed, but Chromium uses the local machine's fonts.
 """
@@ -21,7 +21,7 @@ from tools.lab.demo_page import Visit, dashboard
 from tools.lab.playground import Playground
 from tools.lab.widget_page import cleaned
 
-PICTURES = ROOT / "docs" / "pictures"
+PICTURES = ROOT / "docs" / "images"
 WIDTH = 1200
 
 

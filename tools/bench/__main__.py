@@ -38,7 +38,7 @@ ROUNDS, STARTS = 2_000, 7
 RESULTS = ROOT / "tools" / "bench" / "results.json"
 TIMED = ("takeovers", "slow_token", "overlay")
 """Parts of the contest that are told in tenths of a second; the others give way to them."""
-PICTURE = ROOT / "docs" / "failover.svg"
+PICTURE = ROOT / "docs" / "images" / "failover-times.svg"
 ALONE = "overlay"
 """The part of the contest that has the machine for itself, since all others run at once."""
 _SETTINGS = """

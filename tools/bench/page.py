@@ -30,7 +30,7 @@ Dummy and `awseip` are cleaned up by hand. EIP Arbiter is not.
 
 """
 _CONTEST = """
-![Seconds after the fault until the other node serves](failover.svg)
+![Seconds after the fault until the other node serves](../images/failover-times.svg)
 
 - **Planned stop:** SIGTERM to Pacemaker, then to Corosync.
 - **Power loss:** all links and processes end at once. The links were 15 s old.

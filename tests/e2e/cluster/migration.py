@@ -11,7 +11,7 @@ import shlex
 import time
 from dataclasses import dataclass
 
-from tests.e2e.docs.pages import blocks
+from tests.e2e.docs.pages import read_blocks
 from tools.lab.emulator.journal import Move, Reroute
 from tools.lab.real_site import Place
 
@@ -71,7 +71,7 @@ class Migration:
 
         `killed`: it is killed in each step, and typed again.
         """
-        (block,) = [each for each in blocks(page) if each.mark == mark]
+        (block,) = [each for each in read_blocks(page) if each.mark == mark]
         command = [*shlex.split(block.text, comments=True), "--yes", *more]
         active, cluster = self.nodes[0], self.place.cluster
         before = self.moved(), self.service(active)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 from eip_contract.state import read_status
 
-from tests.e2e.docs.pages import ON_A_NODE, blocks, plain_commands
+from tests.e2e.docs.pages import ON_A_NODE, read_blocks, split_commands
 from tests.support.prerequisites import require
 from tools.lab.cluster.real import RealCluster
 from tools.lab.emulator.cloud import AwsEmulator
@@ -62,8 +62,8 @@ def test_the_runbooks_page_is_enough(place: Place) -> None:
     cluster.power_off(active)
     cluster.wait_until(lambda: scenes.stopped_on(standby), "its start has failed", 60)
     began = time.monotonic()
-    (block,) = (each for each in blocks("runbook.md") if each.mark == ON_A_NODE)
-    (command,) = plain_commands(block.text)
+    (block,) = (each for each in read_blocks("runbook.md") if each.mark == ON_A_NODE)
+    (command,) = split_commands(block.text)
     told = cluster.run(standby, shlex.split(command)).stdout
     steps = [(step["where"], step["command"]) for step in _STEP.finditer(told)]
     assert len(steps) == 2, told

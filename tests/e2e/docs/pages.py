@@ -1,26 +1,37 @@
-"""The marked blocks of a page: an HTML comment says what becomes of the fenced block after it."""
+"""Reads the command blocks of a documentation page, so that tests can run or validate them.
+
+An HTML comment on the line before a fenced block is the block's mark, such as `<!-- run -->`.
+Tests select blocks by their mark.
+"""
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from pathlib import Path
 
-ROOT = Path(__file__).parents[3]
-_BLOCK = re.compile(
-    r"^<!-- (?P<mark>[^>]*?) -->\n```(?P<language>\w*)\n(?P<text>.*?)^```$",
+from tests import ROOT
+
+DOCS = ROOT / "docs"
+
+RUN = "run"
+"""Marks commands that a test runs as written."""
+RUN_UNTIL = "run in the background until it prints: "
+"""Marks a command that keeps running. The rest of the mark is what it prints when it is ready."""
+REAL_ACCOUNT = "real account"
+"""Marks commands that need an AWS account. Tests validate their syntax and options."""
+ON_A_NODE = "on a node"
+"""Marks commands that need a cluster node. Tests validate their syntax and options."""
+
+_MARKED_BLOCK = re.compile(
+    r"^(?P<indent> *)<!-- (?P<mark>[^>]*?) -->\n *```\w*\n(?P<text>.*?)^ *```$",
     re.MULTILINE | re.DOTALL,
 )
-_FENCE = re.compile(r"^```", re.MULTILINE)
-RUN = "run"
-RUNS_ON = "runs on, until it says: "
-REAL_ACCOUNT = "real account"
-ON_A_NODE = "on a node"
+_FENCE = re.compile(r"^ *```", re.MULTILINE)
 
 
 @dataclass(frozen=True)
 class Block:
-    """One fenced block of commands, and the mark before it."""
+    """A fenced block of commands, and its mark."""
 
     page: str
     line: int
@@ -31,21 +42,27 @@ class Block:
         return f"{self.page}:{self.line}"
 
 
-def blocks(page: str) -> list[Block]:
-    """The marked blocks of a page below `docs/`, in order."""
-    text = (ROOT / "docs" / page).read_text()
+def read_blocks(page: str) -> list[Block]:
+    """Return the marked blocks of a page, in order. The page's path is relative to `docs/`."""
+    text = (DOCS / page).read_text()
     return [
-        Block(page, text.count("\n", 0, found.start()) + 2, found["mark"], found["text"])
-        for found in _BLOCK.finditer(text)
+        Block(
+            page,
+            line=text.count("\n", 0, match.start()) + 2,
+            mark=match["mark"],
+            # A block inside a numbered step is indented.
+            text=re.sub(f"(?m)^{match['indent']}", "", match["text"]),
+        )
+        for match in _MARKED_BLOCK.finditer(text)
     ]
 
 
-def fences(page: str) -> int:
-    """How many fenced blocks a page has, marked or not."""
-    return len(_FENCE.findall((ROOT / "docs" / page).read_text())) // 2
+def count_blocks(page: str) -> int:
+    """Return the number of fenced blocks on a page, including those without a mark."""
+    return len(_FENCE.findall((DOCS / page).read_text())) // 2
 
 
-def plain_commands(text: str) -> list[str]:
-    """The commands of a block, each on one line, without comments."""
-    joined = text.replace("\\\n", " ")
-    return [line.strip() for line in joined.splitlines() if line.strip() and line[0] != "#"]
+def split_commands(text: str) -> list[str]:
+    """Return the commands of a block, each joined into one line, without comment lines."""
+    lines = text.replace("\\\n", " ").splitlines()
+    return [line.strip() for line in lines if line.strip() and not line.startswith("#")]

@@ -15,7 +15,7 @@ from eip_agent.config import Settings
 from eip_arbiter.aws import routes, tags
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
-from tests.e2e.docs.pages import ROOT
+from tests import ROOT
 
 PAGE = ROOT / "docs/reference/configuration.md"
 TEMPLATE: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())

@@ -13,11 +13,11 @@ import botocore.session
 import pytest
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
-from tests.e2e.docs.pages import ON_A_NODE, REAL_ACCOUNT, ROOT, Block, blocks, plain_commands
+from tests.e2e.docs.pages import ON_A_NODE, REAL_ACCOUNT, ROOT, Block, read_blocks, split_commands
 from tests.support.prerequisites import require
 
 PAGES = sorted(path.name for path in (ROOT / "docs").glob("*.md"))
-NOT_RUN = [b for page in PAGES for b in blocks(page) if b.mark in {REAL_ACCOUNT, ON_A_NODE}]
+NOT_RUN = [b for page in PAGES for b in read_blocks(page) if b.mark in {REAL_ACCOUNT, ON_A_NODE}]
 CUSTOM = {("cloudformation", "deploy"), ("s3", "cp"), ("s3", "presign")}
 """Commands of the AWS CLI that are no operation of an API."""
 GLOBAL_OPTIONS = {"output", "query", "region", "cli-binary-format"}
@@ -37,7 +37,7 @@ SAM = ".venv-sam/bin/sam"
 def words(block: Block, command: str) -> list[list[str]]:
     """The arguments of each use of a command in a block, those within `$(...)` as well."""
     found = []
-    for line in plain_commands(block.text):
+    for line in split_commands(block.text):
         opened = re.sub(r'"?\$\(', " ; ", line).replace(')"', " ; ")
         lexer = shlex.shlex(opened, posix=True, punctuation_chars=";|&")
         lexer.whitespace_split = True

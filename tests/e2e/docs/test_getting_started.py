@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.docs.pages import ROOT, RUN, RUNS_ON, Block, blocks, fences
+from tests.e2e.docs.pages import ROOT, RUN, RUN_UNTIL, Block, count_blocks, read_blocks
 from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.timeout(900)
@@ -100,7 +100,7 @@ class Terminal:
                 start_new_session=True,
             )  # fmt: skip
         deadline = time.monotonic() + _BACKGROUND_SECONDS
-        while block.mark.removeprefix(RUNS_ON) not in self.log.read_text():
+        while block.mark.removeprefix(RUN_UNTIL) not in self.log.read_text():
             assert self.background.poll() is None, self.log.read_text()
             assert time.monotonic() < deadline, self.log.read_text()
             time.sleep(0.2)
@@ -157,7 +157,9 @@ def changes(clone: Path) -> str:
 def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
     terminal: Terminal,
 ) -> None:
-    install, demo, typed = (b for b in blocks(PAGE) if b.mark == RUN or b.mark.startswith(RUNS_ON))
+    install, demo, typed = (
+        b for b in read_blocks(PAGE) if b.mark == RUN or b.mark.startswith(RUN_UNTIL)
+    )
     before = changes(terminal.clone)
     terminal.start(demo)
     done = terminal.run(install.text + typed.text)
@@ -175,4 +177,4 @@ def test_a_newcomer_who_types_the_page_reaches_a_control_plane_that_works(
 
 
 def test_every_block_of_the_page_is_marked() -> None:
-    assert fences(PAGE) == len(blocks(PAGE))
+    assert count_blocks(PAGE) == len(read_blocks(PAGE))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.e2e.docs.pages import ROOT
+from tests import ROOT
 from tools.lab.limits import Allowance, Limit, RateLimit
 
 USER_PAGES = {

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from eip_arbiter.aws.routes import parse_route_tags
 
-from tests.e2e.docs.pages import ROOT, blocks, fences
+from tests.e2e.docs.pages import ROOT, count_blocks, read_blocks
 from tests.support.prerequisites import require
 
 PAGE = "overlay.md"
@@ -19,7 +19,7 @@ TEXT = (ROOT / "docs" / PAGE).read_text()
 
 
 def test_every_block_is_marked() -> None:
-    assert fences(PAGE) == len(blocks(PAGE))
+    assert count_blocks(PAGE) == len(read_blocks(PAGE))
 
 
 def test_the_arbiter_takes_a_tables_tag_as_the_reference_shows_it() -> None:

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.e2e.docs.pages import ROOT
+from tests import ROOT
 from tests.support.alert_receivers import SAMPLES
 
 RUNBOOK = (ROOT / "docs/runbook.md").read_text()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.docs.pages import ROOT
+from tests import ROOT
 from tests.support.prerequisites import require
 
 SPHINX = ROOT / ".venv/bin/sphinx-build"

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import shlex
 
-from tests.e2e.docs.pages import blocks
+from tests.e2e.docs.pages import read_blocks
 from tests.integration.cli.conftest import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import messages
@@ -33,7 +33,7 @@ def test_pause_keeps_the_address_on_the_active_node_while_its_reports_are_reject
         result = run(*shlex.split(command.replace(" web", f" {cluster.id}"))[1:])
         return " ".join(result.out.split())
 
-    steps = [block.text for block in blocks("deploying.md") if block.mark == "update"]
+    steps = [block.text for block in read_blocks("deploying.md") if block.mark == "update"]
     pause, deploy, install, check, resume = steps
     local.wait(-120)  # Make the last report of n1 overdue by the time of the check.
     local.settle_on_n1(cluster)
