@@ -9,7 +9,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import pasted
 
 
-def typed(aws: AwsEmulator, *arguments: str) -> tuple[int, Any]:
+def run_cli_json(aws: AwsEmulator, *arguments: str) -> tuple[int, Any]:
     """Runs `eip-arbiter --json`, and gives its exit status and its answer."""
     done = pasted(aws, "--json", *arguments)
     assert done.stdout, done.stderr

@@ -1,6 +1,6 @@
 """A running cluster that `eip-agent setup` changes, and what is counted meanwhile.
 
-`LUNCH_SECONDS=70` pauses after each step: longer than the metadata lag and the per-minute check.
+`STEP_PAUSE_SECONDS=70` pauses after each step: longer than the metadata lag and the per-minute check.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tools.lab.emulator.journal import Move, Reroute
 from tools.lab.real_site import Place
 
 STATE = "/run/resource-agents/Dummy-app.state"
-LUNCH_SECONDS = float(os.environ.get("LUNCH_SECONDS", "0"))
+STEP_PAUSE_SECONDS = float(os.environ.get("STEP_PAUSE_SECONDS", "0"))
 _KILLS = """#!/bin/sh
 # Kills `eip-agent setup` in each step that it has not been killed in before.
 tool=${0##*/}
@@ -60,13 +60,13 @@ class Migration:
         (active,) = cluster.started_on("app")
         return active, "n2" if active == "n1" else "n1"
 
-    def type_on(self, node: str, *command: str, **variables: str) -> tuple[int, str]:
+    def run_command(self, node: str, *command: str, **variables: str) -> tuple[int, str]:
         """The exit status of a command of root's, and all that it printed."""
         it = self.place.cluster.node(node)
         done = it.run(command, env=variables, check=False, seconds=300)
         return done.returncode, done.stdout + done.stderr
 
-    def set_up(self, page: str, mark: str, *more: str, killed: bool = False) -> str:
+    def run_documented_setup(self, page: str, mark: str, *more: str, killed: bool = False) -> str:
         """Types the page's command on the active node; nothing may move or restart.
 
         `killed`: it is killed in each step, and typed again.
@@ -74,33 +74,33 @@ class Migration:
         (block,) = [each for each in read_blocks(page) if each.mark == mark]
         command = [*shlex.split(block.text, comments=True), "--yes", *more]
         active, cluster = self.nodes[0], self.place.cluster
-        before = self.moved(), self.service(active)
+        before = self.list_moves(), self.service(active)
         variables = {}
         if killed:
             cluster.node(active).install("/var/lib/killed-in", "")
             path = "/usr/local/killing:/usr/local/bin:/usr/sbin:/usr/bin"
             variables = {"KILLED_IN": "/var/lib/killed-in", "PATH": path}
         said, kills = "", 0
-        while (done := self.type_on(active, *command, **variables))[0] and kills < 30:
-            assert done[0] in (-9, 137), done[1] + self.type_on(active, "crm_mon", "-1ro")[1]
+        while (done := self.run_command(active, *command, **variables))[0] and kills < 30:
+            assert done[0] in (-9, 137), done[1] + self.run_command(active, "crm_mon", "-1ro")[1]
             said, kills = said + done[1], kills + 1
-            time.sleep(LUNCH_SECONDS)
+            time.sleep(STEP_PAUSE_SECONDS)
         assert done[0] == 0, done[1]
         assert (kills >= 6) == killed
         cluster.run(active, ["crm_resource", "--wait"])
         view = cluster.view(active)
         assert view is not None
         assert (view.failures, all(each.managed for each in view.resources)) == ((), True)
-        assert (self.moved(), self.service(active)) == before, "0 moves and 0 restarts"
+        assert (self.list_moves(), self.service(active)) == before, "0 moves and 0 restarts"
         print(f"{shlex.join(command)}: killed {kills} times, 0 moves, 0 restarts")  # noqa: T201
         return said + done[1]
 
     def leave(self, mark: str, *more: str, killed: bool = False) -> None:
         """All of docs/migrate.md that is typed on nodes. The agents stay off after a boot."""
         standby = self.nodes[1]
-        assert self.type_on(standby, "eip-agent", "setup", "--leave", "--yes")[0] == 75
-        self.set_up("leave.md", mark, *more, killed=killed)
-        status, said = self.type_on(standby, "eip-agent", "setup", "--leave", "--yes")
+        assert self.run_command(standby, "eip-agent", "setup", "--leave", "--yes")[0] == 75
+        self.run_documented_setup("leave.md", mark, *more, killed=killed)
+        status, said = self.run_command(standby, "eip-agent", "setup", "--leave", "--yes")
         assert status == 0, said
         cluster = self.place.cluster
         cluster.wait_until(
@@ -110,7 +110,7 @@ class Migration:
         assert not re.search('eip-agent|"eip-arbiter"', left), left
         del self.place.at_boot[1:]
 
-    def moved(self) -> list[Move | Reroute]:
+    def list_moves(self) -> list[Move | Reroute]:
         """What has left its interface so far. A call that was repeated moves nothing."""
         journal = self.place.aws.journal
         entries: list[Move | Reroute] = [*journal.moves(), *journal.reroutes()]
@@ -121,18 +121,18 @@ class Migration:
         status = self.place.cluster.node(node).path(STATE).stat()
         return status.st_ino, status.st_mtime_ns
 
-    def await_well(self) -> None:
+    def wait_until_healthy(self) -> None:
         """Waits until both doctors say that a failover would work."""
         aws, cluster = self.place.aws, self.place.cluster
 
         def is_well() -> bool:
             answer = aws.invoke("Api", {"action": "doctor", "cluster": "web"}).result
-            statuses = (self.type_on(node, "eip-agent", "doctor")[0] for node in cluster.nodes)
+            statuses = (self.run_command(node, "eip-agent", "doctor")[0] for node in cluster.nodes)
             return isinstance(answer, dict) and answer["outcome"] == "ok" and not any(statuses)
 
         cluster.wait_until(is_well, "both doctors are content", 90)
 
-    def fails_over(self, how: str, *resources: str) -> set[str]:
+    def fail_over(self, how: str, *resources: str) -> set[str]:
         """Stops or powers off the active node, and brings it back; gives who called EC2."""
         (active, standby), cluster, world = self.nodes, self.place.cluster, self.place.world
         since = time.monotonic()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster.cli import typed
+from tests.e2e.cluster.cli import run_cli_json
 from tools.lab.cluster.real import RealCluster
 from tools.lab.real_site import real_site
 from tools.lab.site import CLUSTER_ID, Site
@@ -24,24 +24,24 @@ def site() -> Iterator[Site]:
 
 def settled(site: Site) -> tuple[str, str]:
     """The active node and the other one, once `list` finds nothing wrong."""
-    site.cluster.wait_until(lambda: typed(site.aws, "list")[0] == 0, "list ends with 0", 90)
-    (cluster,) = typed(site.aws, "list")[1]["clusters"]
+    site.cluster.wait_until(lambda: run_cli_json(site.aws, "list")[0] == 0, "list ends with 0", 90)
+    (cluster,) = run_cli_json(site.aws, "list")[1]["clusters"]
     holder = cluster["addresses"][0]["active_node"]
     return holder, next(node for node in site.cluster.nodes if node != holder)
 
 
 def test_a_switchover_is_planned_ordered_and_followed_to_its_end(site: Site) -> None:
     active, standby = settled(site)
-    status, plan = typed(site.aws, "plan")
+    status, plan = run_cli_json(site.aws, "plan")
     assert (status, plan["addresses"][0]["to"]) == (0, standby)
-    status, ended = typed(
+    status, ended = run_cli_json(
         site.aws, "switchover", "--to", standby, "--yes", "--wait", "-m", "a test"
     )
     assert (status, ended["outcome"]) == (0, "moved"), ended
-    assert typed(site.aws, "status")[0] == 0, "--wait ends when `status` is ok again"
+    assert run_cli_json(site.aws, "status")[0] == 0, "--wait ends when `status` is ok again"
     assert site.running_on() == [standby]
     assert site.world.holder() == standby
-    told = [line["message"] for line in typed(site.aws, "history")[1]["entries"]]
+    told = [line["message"] for line in run_cli_json(site.aws, "history")[1]["entries"]]
     assert any(f"from {active} to {standby}" in line and "a test" in line for line in told)
 
 
@@ -56,7 +56,7 @@ def forced(site: Site, target: str) -> dict[str, Any]:
 
 def test_a_forced_failover_to_a_node_that_ec2_refuses_harms_nothing(site: Site) -> None:
     active, standby = settled(site)
-    before = typed(site.aws, "history")[1]["entries"]
+    before = run_cli_json(site.aws, "history")[1]["entries"]
     no = site.aws.faults.set(
         "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
     )
@@ -64,7 +64,7 @@ def test_a_forced_failover_to_a_node_that_ec2_refuses_harms_nothing(site: Site) 
     no.clear()
     assert answer["outcome"] == "refused"
     assert f"to {standby}: UnauthorizedOperation" in answer["message"]
-    assert typed(site.aws, "history")[1]["entries"] == before
+    assert run_cli_json(site.aws, "history")[1]["entries"] == before
     assert (site.running_on(), site.world.holder()) == ([active], active)
 
 
@@ -85,11 +85,11 @@ def test_a_split_brain_shows_and_an_order_decides_it(site: Site) -> None:
         site.cluster.wait_until(
             lambda: any(
                 problem["kind"] == "split-brain"
-                for problem in typed(site.aws, "list")[1]["clusters"][0]["problems"]
+                for problem in run_cli_json(site.aws, "list")[1]["clusters"][0]["problems"]
             ),
             "list tells of the split-brain",
         )
-        assert typed(site.aws, "status")[0] == 1
+        assert run_cli_json(site.aws, "status")[0] == 1
         assert forced(site, standby)["outcome"] == "moved"
         site.cluster.wait_until(lambda: site.running_on() == [standby], "the old copy stops")
     finally:

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 import pytest
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 
-from tests.e2e.cluster.migration import LUNCH_SECONDS, Migration
+from tests.e2e.cluster.migration import STEP_PAUSE_SECONDS, Migration
 from tools.lab.contest.contenders import Awseip
 from tools.lab.real_site import install_agents, real_cluster
 from tools.lab.site import ARBITERS, CLUSTER_ID
 
-pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * LUNCH_SECONDS)]
+pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
 
 
 @pytest.fixture(scope="module")
@@ -47,9 +47,9 @@ def await_followed(migration: Migration, *resources: str) -> None:
 
 def test_it_changes_nothing_unasked_or_on_the_standby(migration: Migration) -> None:
     (active, standby), before = migration.nodes, configured(migration)
-    status, said = migration.type_on(active, "eip-agent", "setup")
+    status, said = migration.run_command(active, "eip-agent", "setup")
     assert (status, "    pcs property set maintenance-mode=true\n" in said) == (2, True), said
-    status, said = migration.type_on(standby, "eip-agent", "setup", "--yes")
+    status, said = migration.run_command(standby, "eip-agent", "setup", "--yes")
     assert (status, f"{active} is the active node." in said) == (75, True), said
     assert configured(migration) == before
 
@@ -58,21 +58,21 @@ def test_the_page_migrates_a_cluster_without_a_move_and_without_a_restart(
     migration: Migration,
 ) -> None:
     await_followed(migration, "eip")
-    said = migration.set_up("migration.md", "on the active node", killed=True)
+    said = migration.run_documented_setup("migration.md", "on the active node", killed=True)
     await_followed(migration)
     assert "This node is set up for a failover" in said
     assert all(kept in configured(migration) for kept in ('value="7"', 'rsc="eip"'))
-    migration.await_well()
-    assert "Nothing to change." in migration.type_on(migration.nodes[1], "eip-agent", "setup")[1]
+    migration.wait_until_healthy()
+    assert "Nothing to change." in migration.run_command(migration.nodes[1], "eip-agent", "setup")[1]
 
 
 def test_a_planned_stop_afterwards_moves_the_address_by_the_arbiter(migration: Migration) -> None:
-    assert migration.fails_over("stop", "eip") <= set(ARBITERS)
+    assert migration.fail_over("stop", "eip") <= set(ARBITERS)
 
 
 def test_nobody_leaves_to_an_agent_that_cannot_ask_ec2(migration: Migration) -> None:
     before, leave = configured(migration), ("setup", "--leave", "--yes")
-    status, said = migration.type_on(
+    status, said = migration.run_command(
         migration.nodes[0], "eip-agent", *leave, "--option=awscli=false"
     )
     assert (status, "awseip did not find the floating IP" in said) == (1, True), said
@@ -86,4 +86,4 @@ def test_the_page_leaves_without_a_move_and_without_a_restart(migration: Migrati
 
 @pytest.mark.parametrize("how", ["stop", "power loss"])
 def test_awseip_moves_the_address_again(migration: Migration, how: str) -> None:
-    assert migration.fails_over(how, "eip") <= {"n1", "n2"}
+    assert migration.fail_over(how, "eip") <= {"n1", "n2"}

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster.migration import LUNCH_SECONDS, Migration
+from tests.e2e.cluster.migration import STEP_PAUSE_SECONDS, Migration
 from tools.lab.real_site import Place, install_agents, real_cluster
 from tools.lab.site import ARBITERS
 
-pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * LUNCH_SECONDS)]
+pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
 
 VIP, FOLDER = "10.99.0.10", "/etc/aws-vpc-move-ip"
 
@@ -72,13 +72,13 @@ def has_local_address(migration: Migration) -> list[bool]:
 def test_the_page_migrates_a_cluster_without_a_changed_route_and_without_a_restart(
     migration: Migration,
 ) -> None:
-    migration.set_up("migration.md", "on the active node", "--shell", "crm", killed=True)
+    migration.run_documented_setup("migration.md", "on the active node", "--shell", "crm", killed=True)
     assert has_local_address(migration) == [True, False]
-    migration.await_well()
+    migration.wait_until_healthy()
 
 
 def test_a_planned_stop_afterwards_moves_all_routes_by_the_arbiter(migration: Migration) -> None:
-    assert migration.fails_over("stop", "vip") <= set(ARBITERS)
+    assert migration.fail_over("stop", "vip") <= set(ARBITERS)
     assert has_local_address(migration) == [True, False]
 
 
@@ -91,5 +91,5 @@ def test_the_page_leaves_without_a_changed_route_and_without_a_restart(
 
 @pytest.mark.parametrize("how", ["stop", "power loss"])
 def test_the_old_agent_moves_the_routes_again(migration: Migration, how: str) -> None:
-    assert migration.fails_over(how, "vip") <= {"n1", "n2"}
+    assert migration.fail_over(how, "vip") <= {"n1", "n2"}
     assert has_local_address(migration) == [True, False]

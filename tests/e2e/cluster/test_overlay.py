@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster.cli import typed
+from tests.e2e.cluster.cli import run_cli_json
 from tools.lab.cluster import page
 from tools.lab.cluster.clients import Clients
 from tools.lab.cluster.real import RealCluster
@@ -256,7 +256,7 @@ def _age_the_last_move(aws: AwsEmulator) -> None:
 def test_a_switchover_takes_every_table_along(overlaid: Overlaid, active: str) -> None:
     standby = other_than(overlaid, active)
     order = ("--to", standby, "--yes", "--wait")
-    status, ended = typed(overlaid.aws, "switchover", CLUSTER_ID, *order)
+    status, ended = run_cli_json(overlaid.aws, "switchover", CLUSTER_ID, *order)
     assert (status, ended["outcome"]) == (0, "moved"), ended
     overlaid.serves(standby)
 
@@ -266,7 +266,7 @@ def test_a_forced_failover_takes_every_table_along_and_pacemaker_follows(
 ) -> None:
     standby = other_than(overlaid, active)
     order = ("--to", standby, "--force", "--yes", "--wait")
-    status, ended = typed(overlaid.aws, "failover", CLUSTER_ID, *order)
+    status, ended = run_cli_json(overlaid.aws, "failover", CLUSTER_ID, *order)
     assert (status, ended["outcome"]) == (0, "moved"), ended
     overlaid.serves(standby)
     overlaid.cluster.wait_started("vip-local", standby)

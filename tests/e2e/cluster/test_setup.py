@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster.migration import LUNCH_SECONDS, Migration
+from tests.e2e.cluster.migration import STEP_PAUSE_SECONDS, Migration
 from tools.lab.contest.contenders import Awseip
 from tools.lab.real_site import install_agents, real_cluster, start_agent
 from tools.lab.site import ARBITERS
 
-pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * LUNCH_SECONDS)]
+pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
 
 IN = "migration.md", "on the active node"
 
@@ -36,7 +36,7 @@ def agents_again(migration: Migration, resources: str) -> None:
 
 
 def test_it_does_not_guess_which_service_needs_the_address(migration: Migration) -> None:
-    status, said = migration.type_on(migration.nodes[0], "eip-agent", "setup", "--yes")
+    status, said = migration.run_command(migration.nodes[0], "eip-agent", "setup", "--yes")
     assert (status, said.splitlines()[-2]) == (
         1,
         "Several resources could need the floating IP: web, other.",
@@ -44,9 +44,9 @@ def test_it_does_not_guess_which_service_needs_the_address(migration: Migration)
 
 
 def test_a_group_gets_its_address_without_a_restart(migration: Migration) -> None:
-    migration.set_up(*IN, "--with", "web")
+    migration.run_documented_setup(*IN, "--with", "web")
     assert migration.place.world.holder() == migration.nodes[0]
-    assert migration.fails_over("stop", "eip") <= set(ARBITERS)
+    assert migration.fail_over("stop", "eip") <= set(ARBITERS)
 
 
 def test_one_can_leave_to_nothing_even_if_the_stack_is_gone(migration: Migration) -> None:
@@ -58,7 +58,7 @@ def test_one_can_leave_to_nothing_even_if_the_stack_is_gone(migration: Migration
 
 def test_one_can_come_back_and_leave_to_an_agent_that_was_never_there(migration: Migration) -> None:
     agents_again(migration, "eip")
-    migration.set_up(*IN, "--with", "web", "--shell", "crm")
+    migration.run_documented_setup(*IN, "--with", "web", "--shell", "crm")
     options = Awseip().prepare(migration.place)
     migration.leave("to another agent", f"--option=awscli={options['awscli']}")
-    assert migration.fails_over("stop", "eip") <= {"n1", "n2"}
+    assert migration.fail_over("stop", "eip") <= {"n1", "n2"}

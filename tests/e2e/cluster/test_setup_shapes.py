@@ -25,9 +25,9 @@ def test_an_address_follows_a_primitive_and_a_promoted_copy() -> None:
             ("crm", "app"),
         ):
             options = "--shell", shell, "--with", service, "--option", "nic=aws0"
-            it.set_up("migration.md", "on the active node", *options)
+            it.run_documented_setup("migration.md", "on the active node", *options)
             active = it.nodes[0]
             assert set(place.world.leads_to("vip").values()) == {active}
             assert cluster.started_on("vip-local") == (active,)
-            it.set_up("leave.md", "to nothing", "--shell", shell)
+            it.run_documented_setup("leave.md", "to nothing", "--shell", shell)
             start_agent(cluster, active)

@@ -23,31 +23,31 @@ class Voting(Migration):
     def __post_init__(self) -> None:
         self.cluster = self.place.cluster
         self.first = self.state()
-        self.since, self.moves = time.monotonic(), self.moved()
+        self.since, self.moves = time.monotonic(), self.list_moves()
 
     def setup(self, node: str, *more: str, status: int = 0) -> str:
-        found, said = self.type_on(node, "eip-agent", "setup", *more)
+        found, said = self.run_command(node, "eip-agent", "setup", *more)
         print(f"[{node}]# eip-agent setup {' '.join(more)}\n{said}[exit {found}]")  # noqa: T201
         assert found == status
         return said
 
     def flags(self, node: str) -> set[str]:
-        said = self.type_on(node, "corosync-quorumtool", "-s")[1]
+        said = self.run_command(node, "corosync-quorumtool", "-s")[1]
         return set(said.partition("Flags:")[2].splitlines()[0].split())
 
     def policy(self) -> str:
-        return self.type_on("n1", "crm_attribute", "-Gq", "-n", "no-quorum-policy")[1].strip()
+        return self.run_command("n1", "crm_attribute", "-Gq", "-n", "no-quorum-policy")[1].strip()
 
     def state(self) -> list[str]:
-        files = [self.type_on(node, "cat", CONF)[1] for node in self.cluster.nodes]
-        return [*files, self.policy(), self.type_on("n1", "cibadmin", "-Qo", "constraints")[1]]
+        files = [self.run_command(node, "cat", CONF)[1] for node in self.cluster.nodes]
+        return [*files, self.policy(), self.run_command("n1", "cibadmin", "-Qo", "constraints")[1]]
 
     def assert_undisturbed(self) -> None:
         self.cluster.run("n1", ["crm_resource", "--wait"])
         for service, copies in ((DB, 1), (CLONE, 2)):
             record = record_of(self.cluster, service, self.since)
             assert (record.stops, record.starts, len(record.running)) == ([], [], copies)
-        assert self.moved() == self.moves
+        assert self.list_moves() == self.moves
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +71,7 @@ def test_corosync_runs_as_before_until_both_nodes_cast_the_vote(web: Voting) -> 
     assert said.endswith("Run this command on n2.\n")
     assert all("2Node" in web.flags(node) for node in web.cluster.nodes)
     assert web.state()[1:] == web.first[1:]
-    assert web.type_on("n1", "cat", f"{CONF}.old")[1] == web.first[0]
+    assert web.run_command("n1", "cat", f"{CONF}.old")[1] == web.first[0]
     web.assert_undisturbed()
 
 
@@ -79,7 +79,7 @@ def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> Non
     said = web.setup("n2", "--quorum-device", "--yes")
     assert (
         "the quorum device votes on every running node"
-        in web.type_on("n2", "eip-agent", "doctor", "--verbose")[1]
+        in web.run_command("n2", "eip-agent", "doctor", "--verbose")[1]
     )
     assert "\nfailure" not in said
     assert [web.flags(node) for node in web.cluster.nodes] == [{"Quorate", "Qdevice"}] * 2
@@ -91,7 +91,7 @@ def test_the_second_node_switches_it_on_and_no_service_stops(web: Voting) -> Non
 
 def test_the_doctor_misses_the_unit_that_pcs_needs(web: Voting) -> None:
     web.cluster.run("n1", ["rm", QDEVICE_UNIT_PATH])
-    assert QDEVICE_UNIT_PATH in web.type_on("n1", "eip-agent", "doctor")[1]
+    assert QDEVICE_UNIT_PATH in web.run_command("n1", "eip-agent", "doctor")[1]
     assert "\nfailure" not in web.setup("n1", "--quorum-device", "--yes")
 
 
@@ -104,7 +104,7 @@ def test_the_doctor_warns_while_aws_is_away(web: Voting) -> None:
     web.cluster.block_aws("n2")
     warning = "the quorum device is unavailable on n2 (local). Do not stop either node.\n"
     web.cluster.wait_until(
-        lambda: warning in web.type_on("n2", "eip-agent", "doctor")[1], "the warning", 120
+        lambda: warning in web.run_command("n2", "eip-agent", "doctor")[1], "the warning", 120
     )
 
 

@@ -14,7 +14,7 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from tests.e2e.cluster.cli import typed
+from tests.e2e.cluster.cli import run_cli_json
 from tests.e2e.cluster.migration import STATE, Migration
 from tools.lab.contest.contenders import RESOURCE, Awseip, AwsVpcMoveIp
 from tools.lab.emulator.journal import Move, Reroute
@@ -75,7 +75,7 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
     else:
         words.append(f"--address={world.addresses[RESOURCE].public_ip}")
 
-    status, answer = typed(aws, "join", "web", *words, "--yes")
+    status, answer = run_cli_json(aws, "join", "web", *words, "--yes")
     assert (status, bool(answer.get("line"))) == (0, not aws.ssm.shells), answer
     for name in cluster.nodes:
         if answer["line"]:
@@ -83,9 +83,9 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
             assert done.returncode == 0, done.stdout + done.stderr
         start_agent(cluster, name)
     migration = Migration(place)
-    status, said = migration.type_on(active, "eip-agent", "setup", "--yes")
+    status, said = migration.run_command(active, "eip-agent", "setup", "--yes")
     assert status == 0, said
-    cluster.wait_until(lambda: typed(aws, "doctor", "web")[0] == 0, "a failover would work", 90)
+    cluster.wait_until(lambda: run_cli_json(aws, "doctor", "web")[0] == 0, "a failover would work", 90)
     seconds = time.monotonic() - began
     assert "ocf:eip-arbiter:eip" in cluster.run(active, ["crm_mon", "-1"]).stdout
     assert counted(place, active) == before
@@ -93,16 +93,16 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
     assert seconds < MOST_SECONDS
 
     for name in migration.nodes:
-        status, answer = typed(aws, "leave", "web", "--yes")
+        status, answer = run_cli_json(aws, "leave", "web", "--yes")
         assert status == 3
         assert f"{name}: sudo eip-agent setup --leave" in answer["message"] or name == active
         to = [runs] * (runs == "nothing")
-        status, said = migration.type_on(name, "eip-agent", "setup", "--leave", *to, "--yes")
+        status, said = migration.run_command(name, "eip-agent", "setup", "--leave", *to, "--yes")
         assert status == 0, said
-    cluster.wait_until(lambda: typed(aws, "leave", "web", "--yes")[0] == 0, "it has left", 20)
+    cluster.wait_until(lambda: run_cli_json(aws, "leave", "web", "--yes")[0] == 0, "it has left", 20)
     tags = aws.client("ec2").describe_tags()["Tags"]
     assert [tag for tag in tags if tag["Key"].startswith("eip-arbiter:")] == []
-    assert typed(aws, "list")[1]["clusters"] == []
+    assert run_cli_json(aws, "list")[1]["clusters"] == []
     cluster.run(active, ["crm_resource", "--wait"])
     assert counted(place, active) == before
     print(f"out, to {runs}: {time.monotonic() - began - seconds:.0f} s, 0 moves, 0 restarts")  # noqa: T201
