@@ -473,7 +473,7 @@ class Allowance(Enum):
     INJECTED_DELAY = Terms(
         _LAB, 5,
         "the run delays events on purpose",
-        "and {} s more in a run that delays events",
+        "{} s more in a run that delays events",
         LAB_PAGE,
     )
     LAB_STALL = Terms(

@@ -8,7 +8,7 @@ import re
 from eip_agent.config import Settings
 from eip_arbiter.aws import tags
 
-from tests.e2e.docs import reference
+from tools.docs import configuration as reference
 
 
 def test_the_page_is_up_to_date() -> None:

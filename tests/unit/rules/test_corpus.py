@@ -11,9 +11,9 @@ import yaml
 from eip_arbiter.decision.models import LastReport
 from eip_arbiter.decision.rules import AUTOMATIC_RULES, RULES
 
-from tests.unit.rules import page
 from tests.unit.rules.fields import CorpusError
 from tests.unit.rules.reading import CORPUS, Scenario, corpus, found, read
+from tools.docs import rules as page
 
 RULE_IDS = [page.rule_id(rule.__name__) for rule in RULES]
 

@@ -1,6 +1,6 @@
 """Generates `docs/internals/rules.md` from the rule table and the corpus.
 
-Run `python -m tests.unit.rules.page` from `tests/`. A test fails if the page is out of date.
+Run `python -m tools.docs`. A test fails if the page is out of date.
 """
 
 from __future__ import annotations
@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[2]
 
 from eip_arbiter.decision.rules import RULES
 
 from tests.unit.rules.reading import Scenario, corpus
 
-PAGE = ROOT / "docs" / "rules.md"
+PAGE = ROOT / "docs/internals/rules.md"
 HEAD = """# Rules
 
 *For people who want to know what the arbiter decides in a certain situation, or who read a rule's

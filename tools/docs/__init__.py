@@ -1,0 +1,1 @@
+"""Generators for the documentation pages that are derived from the code."""
