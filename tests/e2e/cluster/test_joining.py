@@ -9,25 +9,25 @@ from collections.abc import Iterator
 
 import pytest
 
-from tools.lab.rounds.judge import judge
-from tools.lab.rounds.place import Lab
-from tools.lab.rounds.plan import HOLDER, Fault, Plan
-from tools.lab.rounds.play import play
-from tools.lab.rounds.recorder import Recorder
-from tools.lab.rounds.worker import lab_of
+from tools.lab.faults.base import Lab
+from tools.lab.random_faults.execution import execute_plan
+from tools.lab.random_faults.invariants import find_violations
+from tools.lab.random_faults.plan import HOLDER, Fault, Plan
+from tools.lab.random_faults.recorder import Recorder
+from tools.lab.random_faults.worker import start_lab
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
 def place() -> Iterator[tuple[Lab, Recorder]]:
-    with lab_of(3) as place:
+    with start_lab(3) as place:
         yield place
 
 
 def test_the_address_leaves_a_holder_that_is_taken_out_and_stays_when_one_joins(
     place: tuple[Lab, Recorder],
 ) -> None:
-    facts = play(*place, Plan(0, 4, 3, (Fault("leaves_and_joins", HOLDER, 0.0, 4.0),)))
-    assert judge(facts) == (), facts.lines
+    facts = execute_plan(*place, Plan(0, 4, 3, (Fault("leaves_and_joins", HOLDER, 0.0, 4.0),)))
+    assert find_violations(facts) == (), facts.history
     assert len(facts.moves) == 1

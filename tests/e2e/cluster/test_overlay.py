@@ -19,8 +19,8 @@ from tools.lab.cluster.real import RealCluster
 from tools.lab.contest.contenders import EipArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
+from tools.lab.random_faults.pacemaker_log import PacemakerLogs
 from tools.lab.real_site import LINK_REST_SECONDS, Place, install, real_cluster
-from tools.lab.rounds.pacemaker_log import PacemakerLogs
 from tools.lab.site import CLUSTER_ID, VIP, status_of
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(300)]
@@ -167,7 +167,7 @@ def test_a_partition_and_its_heal_move_and_restart_nothing(
     time.sleep(LINK_REST_SECONDS)
     log = cluster.node(active).disk / "var/log/pacemaker/pacemaker.log"
     operations, began = PacemakerLogs({active: log}), overlaid.aws.journal.now()
-    operations.news("vip-local")
+    operations.read_new_operations("vip-local")
     cluster.partition(active)
     try:
         # `split_brain` can be true before the standby node has received the refusal.
@@ -186,7 +186,7 @@ def test_a_partition_and_its_heal_move_and_restart_nothing(
     overlaid.serves(active)
     assert overlaid.aws.journal.reroutes(since=began) == []
     # What comes after the address in its group is what clients talk to.
-    assert operations.news("vip-local") == []
+    assert operations.read_new_operations("vip-local") == []
 
 
 def test_a_table_that_is_refused_is_the_only_one_that_is_tried_again(

@@ -12,8 +12,8 @@ import pytest
 
 from tools.lab.cluster.real import RealCluster
 from tools.lab.contest.contenders import EipArbiter
+from tools.lab.random_faults.pacemaker_log import PacemakerLogs
 from tools.lab.real_site import ALERT_AGENT, MARK, Place, install_agents, real_cluster
-from tools.lab.rounds.pacemaker_log import PacemakerLogs
 from tools.lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, status_of
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
@@ -174,7 +174,7 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     order = {"action": "failover", "cluster": CLUSTER_ID, "target": peer, "resource": "db"}
     log = place.cluster.node(holder).disk / "var/log/pacemaker/pacemaker.log"
     operations = PacemakerLogs({holder: log})
-    operations.news("db")
+    operations.read_new_operations("db")
     # Refused until the target has told that Pacemaker would promote it without that constraint.
     place.cluster.wait_until(
         lambda: place.aws.invoke("Api", order).result["outcome"] in ("accepted", "moved"),
@@ -191,7 +191,9 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     view = place.cluster.view(peer)
     copies = [r.running_on for r in view.resources if r.id == "db"] if view else []
     assert sorted(copies) == [("n1",), ("n2",)], "the unpromoted copy runs on"
-    assert {each.action for each in operations.news("db")} - {"monitor"} == {"demote"}
+    assert {each.action for each in operations.read_new_operations("db")} - {"monitor"} == {
+        "demote"
+    }
     place.cluster.pcs("n1", "constraint", "colocation", "add", *PAIR)
 
 

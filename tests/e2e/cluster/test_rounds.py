@@ -26,7 +26,7 @@ def test_rounds_of_random_real_faults_violate_no_invariant(tmp_path: Path) -> No
     told = tmp_path / "rounds.json"
     # One cluster at a time: a slow machine cannot carry two with all their functions.
     rounds = ("--rounds", str(ROUNDS), "--seed", str(SEED), "--jobs", "1")
-    command = [sys.executable, "-m", "tools.lab.rounds", *rounds]
+    command = [sys.executable, "-m", "tools.lab.random_faults", *rounds]
     done = subprocess.run(
         [*command, "--json", str(told)], cwd=ROOT, check=False, capture_output=True, text=True
     )

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tools.lab.rounds.facts import Facts
-from tools.lab.rounds.judge import judge
-from tools.lab.rounds.place import Lab
-from tools.lab.rounds.plan import HOLDER, Fault, Plan
-from tools.lab.rounds.play import play
-from tools.lab.rounds.recorder import Recorder
-from tools.lab.rounds.worker import lab_of
+from tools.lab.faults.base import Lab
+from tools.lab.random_faults.execution import execute_plan
+from tools.lab.random_faults.invariants import find_violations
+from tools.lab.random_faults.plan import HOLDER, Fault, Plan
+from tools.lab.random_faults.record import RunRecord
+from tools.lab.random_faults.recorder import Recorder
+from tools.lab.random_faults.worker import start_lab
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(300)]
 
@@ -25,13 +25,13 @@ SPLIT = Fault("partition", HOLDER, 0.0, 16.0)
 
 @pytest.fixture(scope="module")
 def place() -> Iterator[tuple[Lab, Recorder]]:
-    with lab_of(2) as place:
+    with start_lab(2) as place:
         yield place
 
 
-def played(place: tuple[Lab, Recorder], *faults: Fault) -> Facts:
-    facts = play(*place, Plan(0, 1, 2, faults))
-    assert judge(facts) == (), facts.lines
+def played(place: tuple[Lab, Recorder], *faults: Fault) -> RunRecord:
+    facts = execute_plan(*place, Plan(0, 1, 2, faults))
+    assert find_violations(facts) == (), facts.history
     return facts
 
 
@@ -47,6 +47,6 @@ def test_a_survivor_takes_over_in_time_though_pacemaker_cannot_be_read(
 ) -> None:
     dies = Fault("power_loss", HOLDER, 1.0, 15.0)
     facts = played(place, Fault("crm_mon_fails", STANDBY, 0.0, 14.0), dies)
-    (power,) = (put for put in facts.puts if put.kind.takes_power)
+    (power,) = (put for put in facts.faults if put.kind.powers_off)
     (move,) = facts.moves
-    assert move.at < power.lifting_at
+    assert move.at < power.clearing_at

@@ -14,12 +14,12 @@ import pytest
 from tests.support.prerequisites import require
 from tools.lab.emulator.ways import Mute
 from tools.lab.limits import AllowanceLedger
-from tools.lab.rounds import show
-from tools.lab.rounds.facts import End, Facts, Line, Move, Operation, Put, Span, Voting
-from tools.lab.rounds.judge import INVARIANTS, judge
-from tools.lab.rounds.outcome import from_json, outcome_of, timeline, to_json
-from tools.lab.rounds.plan import Fault, Plan
-from tools.lab.rounds.story import Story
+from tools.lab.random_faults import report as show
+from tools.lab.random_faults.analysis import Story
+from tools.lab.random_faults.invariants import INVARIANTS, find_violations
+from tools.lab.random_faults.outcome import from_json, outcome_of, timeline, to_json
+from tools.lab.random_faults.plan import Fault, Plan
+from tools.lab.random_faults.record import End, Line, Move, Operation, Put, RunRecord, Span, Voting
 from tools.spec.spinning import TOOLS
 
 BEGAN = 1000.0
@@ -56,20 +56,20 @@ def end(node: str, term: int, **more: Any) -> End:
     return dataclasses.replace(End(3.0, "", (node,), node, node, term, "settled"), **more)
 
 
-def calm(*puts: Put, nodes: Sequence[str] = ("n1", "n2"), **more: Any) -> Facts:
+def calm(*puts: Put, nodes: Sequence[str] = ("n1", "n2"), **more: Any) -> RunRecord:
     """A round on n1, term 4, in which nothing came of the faults."""
     faults = tuple(Fault(p.kind_name, 0, 0.0, 1.0) for p in puts)
-    facts = Facts(
+    facts = RunRecord(
         plan=Plan(1, 1, len(nodes), faults),
         nodes=tuple(nodes),
         holder="n1",
         term=4,
         began_at=BEGAN,
         agents_ended=(),
-        puts=puts,
+        faults=puts,
         operations=(),
         moves=(),
-        lines=(),
+        history=(),
         heard=(),
         function_errors=(),
         calls=frozenset({("n1", "events:PutEvents"), ("Arbitration", "ec2:AssociateAddress")}),
@@ -80,7 +80,7 @@ def calm(*puts: Put, nodes: Sequence[str] = ("n1", "n2"), **more: Any) -> Facts:
     return dataclasses.replace(facts, **more)
 
 
-def takeover(*puts: Put, at: float = 3.5, **more: Any) -> Facts:
+def takeover(*puts: Put, at: float = 3.5, **more: Any) -> RunRecord:
     """The same, but n2 took over from n1, in good order."""
     changes: dict[str, Any] = {
         "operations": (op(at - 0.1, "n2", "start"), op(at + 0.3, "n2", "start", 0)),
@@ -92,7 +92,7 @@ def takeover(*puts: Put, at: float = 3.5, **more: Any) -> Facts:
     return calm(*puts, **{**changes, **more})
 
 
-def with_overlay(*puts: Put, **more: Any) -> Facts:
+def with_overlay(*puts: Put, **more: Any) -> RunRecord:
     """The same, and an overlay address went along a moment later; changes are of that one."""
     changes: dict[str, Any] = {
         "resource": "vip",
@@ -106,7 +106,7 @@ def with_overlay(*puts: Put, **more: Any) -> Facts:
     return takeover(*puts, others=(takeover(*puts, **{**changes, **more}),))
 
 
-def healed(refused_at: float, *more: Put) -> Facts:
+def healed(refused_at: float, *more: Put) -> RunRecord:
     """A partition of 3 s; n2 began a start, and what comes after the address restarted on n1."""
     cut = put("partition", "n2", 0, 3)
     began, ended = op(refused_at - 0.3, "n2", "start"), op(refused_at, "n2", "start", 1)
@@ -116,14 +116,14 @@ def healed(refused_at: float, *more: Put) -> Facts:
 
 
 def voted(
-    facts: Facts,
+    facts: RunRecord,
     n1_until: float = inf,
     n2_since: float | None = None,
     policy: str = "freeze",
     alone: Sequence[str] = ("n2",),
     *,
     alone_since: float = 2.5,
-) -> Facts:
+) -> RunRecord:
     """The same round with the third vote: when the database ran, and who was quorate alone."""
     copies = [Span("n1", 0.0, BEGAN + n1_until)]
     copies += [] if n2_since is None else [Span("n2", BEGAN + n2_since, inf)]
@@ -155,7 +155,7 @@ GOOD = {
     "a power loss that n2 takes over": takeover(POWER_LOSS),
     "a freeze that n2 takes over": takeover(put("freeze", "n1", 0, 8)),
     "a partition that moves nothing": calm(put("partition", "n1", 0, 8)),
-    "AWS is away": calm(put("aws_away", "", 0, 8)),
+    "AWS is away": calm(put("aws_blackhole_all", "", 0, 8)),
     "a lab that stood still": calm(
         put("partition", "n1", 0, 8),
         function_errors=((BEGAN + 4, "Arbitration: DynamoDB call failed"),),
@@ -286,7 +286,7 @@ BAD = {
     ),
     "a move because AWS was away": (
         "healthy_service_is_left_alone",
-        takeover(put("aws_away", "", 0, 8)),
+        takeover(put("aws_blackhole_all", "", 0, 8)),
     ),
     "a restart because the agent was killed": (
         "healthy_service_is_left_alone",
@@ -307,7 +307,7 @@ BAD = {
         "one_move_a_fault",
         takeover(
             POWER_LOSS,
-            lines=(grant(3.5, 5, "n2"), grant(5, 6, "n1"), grant(6, 7, "n2")),
+            history=(grant(3.5, 5, "n2"), grant(5, 6, "n1"), grant(6, 7, "n2")),
             moves=(move(3.6, "n1", "n2"), move(5.1, "n2", "n1"), move(6.1, "n1", "n2")),
             end=end("n2", 7),
         ),
@@ -320,18 +320,18 @@ BAD = {
                 *(op(3.4, "n2", "start"), op(3.8, "n2", "start", 0)),
                 *(op(9, "n2", "stop"), op(9.1, "n2", "stop", 0)),
             ),
-            lines=(grant(3.5, 5, "n2"), grant(9.1, 6, "n1", "R061")),
+            history=(grant(3.5, 5, "n2"), grant(9.1, 6, "n1", "R061")),
             moves=(move(3.6, "n1", "n2"), move(9.2, "n2", "n1")),
             end=end("n1", 6),
         ),
     ),
     "an association without a grant": (
         "moves_are_told",
-        takeover(POWER_LOSS, lines=(), end=end("n2", 4)),
+        takeover(POWER_LOSS, history=(), end=end("n2", 4)),
     ),
     "an association elsewhere than granted": (
         "moves_are_told",
-        takeover(POWER_LOSS, lines=(grant(3.5, 5, "n1"),)),
+        takeover(POWER_LOSS, history=(grant(3.5, 5, "n1"),)),
     ),
     "an association long after its grant": (
         "moves_are_told",
@@ -339,7 +339,7 @@ BAD = {
     ),
     "a term that is given twice": (
         "terms_grow",
-        takeover(POWER_LOSS, lines=(grant(3.5, 4, "n2"),)),
+        takeover(POWER_LOSS, history=(grant(3.5, 4, "n2"),)),
     ),
     "a table that forgets a term": ("terms_grow", takeover(POWER_LOSS, end=end("n2", 4))),
     "a disassociation": (
@@ -351,7 +351,7 @@ BAD = {
     ),
     "a node that calls EC2": (
         "only_the_arbiter_calls_ec2",
-        calm(put("aws_away", "", 0, 8), calls=frozenset({("n2", "ec2:AssociateAddress")})),
+        calm(put("aws_blackhole_all", "", 0, 8), calls=frozenset({("n2", "ec2:AssociateAddress")})),
     ),
     "somebody else who moves the address": (
         "only_the_arbiter_calls_ec2",
@@ -439,21 +439,21 @@ BAD = {
 
 
 @pytest.mark.parametrize("facts", GOOD.values(), ids=GOOD.keys())
-def test_a_round_that_went_as_it_must_is_not_complained_about(facts: Facts) -> None:
-    assert judge(facts) == ()
+def test_a_round_that_went_as_it_must_is_not_complained_about(facts: RunRecord) -> None:
+    assert find_violations(facts) == ()
 
 
 @pytest.mark.parametrize(("invariant", "facts"), BAD.values(), ids=BAD.keys())
-def test_a_round_that_went_wrong_is_complained_about(invariant: str, facts: Facts) -> None:
+def test_a_round_that_went_wrong_is_complained_about(invariant: str, facts: RunRecord) -> None:
     if facts.export:
         for tool in TOOLS:
             require(tool, available=shutil.which(tool) is not None)
-    assert invariant in {violation.partition(":")[0] for violation in judge(facts)}
+    assert invariant in {violation.partition(":")[0] for violation in find_violations(facts)}
 
 
 def test_grant_is_attributed_by_its_node_field_and_not_by_its_message() -> None:
     reworded = dataclasses.replace(grant(3.5, 5, "n2"), sentence="n1 lost the address")
-    assert list(judge(takeover(POWER_LOSS, lines=(reworded,)))) == []
+    assert list(find_violations(takeover(POWER_LOSS, history=(reworded,)))) == []
 
 
 def test_who_lost_its_way_to_aws_by_a_move_is_excused_for_as_long_as_it_was_gone() -> None:
@@ -486,10 +486,10 @@ THAWED_START = (op(3.4, "n2", "start"), op(3.8, "n2", "start", 0), op(8.5, "n1",
     ],
 )
 def test_run_counts_only_the_allowances_that_it_needed(
-    facts: Facts, expected: dict[str, int]
+    facts: RunRecord, expected: dict[str, int]
 ) -> None:
     ledger = AllowanceLedger()
-    assert judge(facts, ledger) == ()
+    assert find_violations(facts, ledger) == ()
     assert ledger.used == expected
 
 

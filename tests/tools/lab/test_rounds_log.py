@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.lab.rounds.pacemaker_log import NO_RESULT, PacemakerLogs, operations
+from tools.lab.random_faults.pacemaker_log import NO_RESULT, PacemakerLogs, operations
 
 NOW = datetime.now()  # noqa: DTZ005 - the log has local times
 HEAD = NOW.strftime("%b %d %H:%M:%S.%f")[:-3]
@@ -53,10 +53,10 @@ def test_a_line_of_last_year_is_not_taken_for_one_to_come() -> None:
 def test_each_look_gives_what_is_new_and_no_half_written_line(tmp_path: Path) -> None:
     log = tmp_path / "pacemaker.log"
     logs = PacemakerLogs({"n1": log})
-    assert logs.news("eip") == []
+    assert logs.read_new_operations("eip") == []
     log.write_text(f"{LINES[1]}\n{LINES[2][:70]}")
-    assert [o.action for o in logs.news("eip")] == ["probe"]
-    assert logs.news("eip") == []
+    assert [o.action for o in logs.read_new_operations("eip")] == ["probe"]
+    assert logs.read_new_operations("eip") == []
     with log.open("a") as more:
         more.write(f"{LINES[2][70:]}\n")
-    assert [(o.action, o.rc) for o in logs.news("eip")] == [("start", None)]
+    assert [(o.action, o.rc) for o in logs.read_new_operations("eip")] == [("start", None)]

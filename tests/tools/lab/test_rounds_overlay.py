@@ -13,10 +13,10 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.journal import Reroute
 from tools.lab.emulator.overlays import Overlay, as_moves
 from tools.lab.emulator.world import World
-from tools.lab.rounds.injections import INJECTIONS
-from tools.lab.rounds.place import Lab
-from tools.lab.rounds.plan import KINDS
-from tools.lab.rounds.recorder import apart, as_a_whole
+from tools.lab.faults import INJECTORS
+from tools.lab.faults.base import Lab
+from tools.lab.random_faults.plan import KINDS
+from tools.lab.random_faults.recorder import apart, as_a_whole
 from tools.lab.site import ROOT
 
 OVERLAY = Overlay("vip", "10.99.0.10", ("rtb-1", "rtb-2"))
@@ -70,7 +70,7 @@ OF_ROUTES = [name for name, kind in KINDS.items() if kind.of_routes]
 
 @pytest.mark.parametrize("kind", OF_ROUTES)
 def test_a_fault_of_routes_is_real_and_ends(lab: Lab, kind: str) -> None:
-    with INJECTIONS[kind](lab, "") as proof:
+    with INJECTORS[kind](lab, "") as proof:
         assert proof() == ""
     ec2, overlay = lab.aws.client("ec2", "Arbitration"), lab.world.overlays["vip"]
     ec2.describe_route_tables()
@@ -89,5 +89,5 @@ def test_one_that_is_not_there_is_noticed(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     monkeypatch.setattr(lab.aws.faults, "set", MagicMock())
-    with INJECTIONS[kind](lab, "") as proof:
+    with INJECTORS[kind](lab, "") as proof:
         assert eventually(proof)

@@ -11,7 +11,7 @@ from tools.lab.site import ROOT
 
 _WATCHES = """
 import time
-from tools.lab.rounds.stalls import Stalls
+from tools.lab.random_faults.stalls import Stalls
 stalls = Stalls()
 time.sleep(0.5)
 print("watches", flush=True)

@@ -1,4 +1,4 @@
-"""Promise rounds as a command: `python -m tools.lab.rounds --promises --rounds 300`.
+"""Promise rounds as a command: `python -m tools.lab.random_faults --promises --rounds 300`.
 
 Odd rounds are for two nodes, even ones for three, as with fault rounds. `--jobs` clusters live side
 by side.

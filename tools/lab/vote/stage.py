@@ -153,7 +153,7 @@ class Stage:
             return str(view)
         if (
             view.failures
-        ):  # a ban would decide the next scene; `tools.lab.rounds` judges who lifts it
+        ):  # a ban would decide the next scene; `tools.lab.random_faults` judges who lifts it
             self.cluster.clean_up("eip")
             return str(view)
         # Both are asked: after a heal, the CIB may name the wrong node as the DC for good.

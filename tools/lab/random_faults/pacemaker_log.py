@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 
-from tools.lab.rounds.facts import Operation
+from tools.lab.random_faults.record import Operation
 
 _AT = r"^(?P<at>\w{3} +\d+ \d\d:\d\d:\d\d\.\d+) \S+ pacemaker-"
 _BEGUN = re.compile(_AT + r"execd .*executing - rsc:(?P<rsc>\S+) action:(?P<action>\w+) ")
@@ -31,7 +31,7 @@ class PacemakerLogs:
         self._files = files
         self._read: dict[str, int] = dict.fromkeys(files, 0)
 
-    def news(self, resource: str) -> list[Operation]:
+    def read_new_operations(self, resource: str) -> list[Operation]:
         """The operations on a resource that were logged since the last look, in order."""
         found: list[Operation] = []
         for node, path in self._files.items():

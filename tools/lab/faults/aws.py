@@ -8,14 +8,14 @@ from collections.abc import Iterator
 from botocore.exceptions import ClientError
 
 from tools.lab.emulator.faults import Mode
-from tools.lab.rounds.place import Injection, Lab, Proof
+from tools.lab.faults.base import Injector, Lab, Verifier
 
 
-def service_fault(mode: Mode, *services: str) -> Injection:
+def service_fault(mode: Mode, *services: str) -> Injector:
     """Services of AWS answer with errors, to nodes and functions alike."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, _node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, _node: str) -> Iterator[Verifier]:
         faults = [lab.aws.faults.set(mode, service=service) for service in services]
         refused = [_is_refused(lab, service) for service in services]
         yield lambda: "" if all(refused) else f"{services} answered: {refused}"
@@ -25,13 +25,11 @@ def service_fault(mode: Mode, *services: str) -> Injection:
     return put_on
 
 
-def tampering(
-    *, drop: float = 0.0, duplicate: float = 0.0, delay_seconds: float = 0.0
-) -> Injection:
+def tampering(*, drop: float = 0.0, duplicate: float = 0.0, delay_seconds: float = 0.0) -> Injector:
     """Events are lost, doubled and late on their way to the function."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, _node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, _node: str) -> Iterator[Verifier]:
         # What becomes of each event is drawn anew in each round: the plan says when, not which.
         it = lab.aws.events.tamper(
             drop=drop, duplicate=duplicate, delay_seconds=(0.0, delay_seconds)

@@ -14,10 +14,10 @@ from typing import Any
 from tools.lab import reports
 from tools.lab.emulator.journal import Move as Entry
 from tools.lab.emulator.runtime import Invocation
-from tools.lab.rounds.facts import Heard, Line, Move, Operation
-from tools.lab.rounds.pacemaker_log import PacemakerLogs
-from tools.lab.rounds.place import Lab
-from tools.lab.rounds.stalls import Stalls
+from tools.lab.faults.base import Lab
+from tools.lab.random_faults.pacemaker_log import PacemakerLogs
+from tools.lab.random_faults.record import Heard, Line, Move, Operation
+from tools.lab.random_faults.stalls import Stalls
 from tools.lab.site import CLUSTER_ID
 
 _MOST_LINES = 100
@@ -44,14 +44,14 @@ class Recorder:
     def forget(self) -> None:
         """Drops all that was recorded so far: a round begins."""
         for resource, logs in self._logs.items():
-            logs.news(resource)
+            logs.read_new_operations(resource)
         with self._lock:
             self._heard.clear()
             self._errors.clear()
 
     def operations(self, resource: str) -> tuple[Operation, ...]:
         """What Pacemaker did with a resource since the last look."""
-        return tuple(self._logs[resource].news(resource))
+        return tuple(self._logs[resource].read_new_operations(resource))
 
     def heard(self) -> tuple[Heard, ...]:
         """The news in the reports that reached AWS."""

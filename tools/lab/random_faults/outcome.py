@@ -8,8 +8,8 @@ from math import inf
 from typing import Any
 
 from tools.lab.limits import AllowanceLedger
-from tools.lab.rounds.facts import Facts
-from tools.lab.rounds.vote_judge import two_copies
+from tools.lab.random_faults.quorum_invariants import two_copies
+from tools.lab.random_faults.record import RunRecord
 
 
 @dataclasses.dataclass(frozen=True)
@@ -53,7 +53,7 @@ class Outcome:
 
 
 def outcome_of(
-    facts: Facts,
+    facts: RunRecord,
     violations: tuple[str, ...],
     seconds: float,
     layout: str = "classic",
@@ -67,7 +67,7 @@ def outcome_of(
         layout=layout,
         plan=str(facts.plan),
         kinds=tuple(fault.kind for fault in facts.plan.faults),
-        faults=" + ".join(_with_role(facts, str(put), put.node) for put in facts.puts),
+        faults=" + ".join(_with_role(facts, str(put), put.node) for put in facts.faults),
         holder=facts.holder,
         moves=len([move for move in facts.moves if move.source != move.target]),
         whole_seconds=round(facts.end.seconds, 2),
@@ -81,13 +81,13 @@ def outcome_of(
     )
 
 
-def timeline(facts: Facts) -> Iterator[str]:
+def timeline(facts: RunRecord) -> Iterator[str]:
     """All that happened in a round in the order of time, one line each."""
     lines: list[tuple[float, str, str]] = []
-    for put in facts.puts:
+    for put in facts.faults:
         where = "" if put.kind.everywhere else f" on {put.node}"
         lines.append((put.put_at, "fault", f"{put.kind_name} is put{where}"))
-        lines.append((put.lifting_at, "fault", f"{put.kind_name} is lifted{where}"))
+        lines.append((put.clearing_at, "fault", f"{put.kind_name} is lifted{where}"))
     lines += [(heard.at, "report", f"{heard.node}: {heard.text}") for heard in facts.heard]
     for one in (facts, *facts.others):
         lines += _of_address(one)
@@ -100,7 +100,7 @@ def timeline(facts: Facts) -> Iterator[str]:
         yield f"{at - facts.began_at:+8.2f} s  {mark:6}  {text}"
 
 
-def _of_the_vote(facts: Facts) -> Iterator[tuple[float, str, str]]:
+def _of_the_vote(facts: RunRecord) -> Iterator[tuple[float, str, str]]:
     """When the database began and ceased to run on a node, and a node to be quorate alone."""
     if facts.voting is None:
         return
@@ -116,7 +116,7 @@ def _of_the_vote(facts: Facts) -> Iterator[tuple[float, str, str]]:
                 yield span.until, "vote", f"{span.node} {what} no longer"
 
 
-def _of_address(facts: Facts) -> Iterator[tuple[float, str, str]]:
+def _of_address(facts: RunRecord) -> Iterator[tuple[float, str, str]]:
     """What Pacemaker, the arbiter and EC2 did about one address."""
     name = f" of {facts.resource}" if facts.others or facts.turn else ""
     for operation in facts.operations:
@@ -124,7 +124,7 @@ def _of_address(facts: Facts) -> Iterator[tuple[float, str, str]]:
         if operation.rc is not None or operation.action != "monitor":
             text = f"Pacemaker on {operation.node}: {operation.action}{name} {what}"
             yield operation.at, "crm", text
-    yield from ((line.at, line.rule, line.sentence) for line in facts.lines)
+    yield from ((line.at, line.rule, line.sentence) for line in facts.history)
     for move in facts.moves:
         text = f"{move.operation}{name}: {move.source or 'nobody'} -> {move.target or 'nobody'}"
         yield move.at, "EC2", text
@@ -143,7 +143,7 @@ def from_json(data: dict[str, Any]) -> Outcome:
     return Outcome(**{**data, **lists})
 
 
-def _with_role(facts: Facts, text: str, node: str) -> str:
+def _with_role(facts: RunRecord, text: str, node: str) -> str:
     kind, _, rest = text.partition(f" {node} ")
     if not rest:
         return text

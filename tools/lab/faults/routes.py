@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 
 if TYPE_CHECKING:
     from tools.lab.emulator.faults import Mode
-    from tools.lab.rounds.place import Injection, Lab, Proof
+    from tools.lab.faults.base import Injector, Lab, Verifier
 
 LATE_SECONDS = 7.0
 """Whoever calls has given up by then, and the route changes all the same."""
@@ -20,11 +20,11 @@ _DENIED = "UnauthorizedOperation"
 _WOULD = "DryRunOperation"
 
 
-def one_table(mode: Mode, expected: str) -> Injection:
+def one_table(mode: Mode, expected: str) -> Injector:
     """EC2 refuses or throttles each change of one table; the others do as they are told."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, _node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, _node: str) -> Iterator[Verifier]:
         table, other, *_ = _tables(lab)
         faults = [
             lab.aws.faults.set(
@@ -46,7 +46,7 @@ def one_table(mode: Mode, expected: str) -> Injection:
 
 
 @contextlib.contextmanager
-def unseen(lab: Lab, _node: str) -> Iterator[Proof]:
+def unseen(lab: Lab, _node: str) -> Iterator[Verifier]:
     """Nobody can see where routes lead; they can be changed."""
     fault = lab.aws.faults.set("error", service="ec2", operation="DescribeRouteTables")
     try:
@@ -60,7 +60,7 @@ def unseen(lab: Lab, _node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def late(lab: Lab, _node: str) -> Iterator[Proof]:
+def late(lab: Lab, _node: str) -> Iterator[Verifier]:
     """Each change of a route is made and answered late; what is under way is done at the end."""
     fault = lab.aws.faults.set(
         "slow", service="ec2", operation="ReplaceRoute", seconds=LATE_SECONDS

@@ -27,7 +27,7 @@ class Kind:
     `weight` among the others, `seconds` it lasts at least and at most, `occupies`: two faults that
     occupy the same part exclude each other. What it does to its node, as the judge sees it:
     `ends_service`: the resource may rightly go elsewhere; `divides`: others may lose sight of the
-    node, or it of them; `mutes`: the control plane may not hear it; `takes_power`: nothing runs
+    node, or it of them; `mutes`: the control plane may not hear it; `powers_off`: nothing runs
     there; `stays`: it is not lifted before the round is judged, so the others must do without.
     `least_nodes`: the smallest cluster that it can be put on; `alone`: the others' help is needed,
     so that no other fault goes with it; `of_routes`: it is drawn only where there is an overlay
@@ -41,7 +41,7 @@ class Kind:
     ends_service: bool = False
     divides: bool = False
     mutes: bool = False
-    takes_power: bool = False
+    powers_off: bool = False
     stays: bool = False
     least_nodes: int = 2
     alone: bool = False
@@ -57,7 +57,7 @@ KINDS: Mapping[str, Kind] = {
         ends_service=True,
         divides=True,
         mutes=True,
-        takes_power=True,
+        powers_off=True,
     ),
     "reboot": Kind(
         3,
@@ -66,16 +66,16 @@ KINDS: Mapping[str, Kind] = {
         ends_service=True,
         divides=True,
         mutes=True,
-        takes_power=True,
+        powers_off=True,
     ),
-    "dead_for_good": Kind(
+    "permanent_power_loss": Kind(
         3,
         (1, 4),
         ("stack", "agent", "metadata", "filter", "crm_mon", "ring", "services", "events", "aws"),
         ends_service=True,
         divides=True,
         mutes=True,
-        takes_power=True,
+        powers_off=True,
         stays=True,
     ),
     "leaves_and_joins": Kind(
@@ -85,7 +85,7 @@ KINDS: Mapping[str, Kind] = {
         ends_service=True,
         divides=True,
         mutes=True,
-        takes_power=True,
+        powers_off=True,
         least_nodes=3,
         alone=True,
     ),
@@ -102,7 +102,7 @@ KINDS: Mapping[str, Kind] = {
     "aws_unreachable": Kind(2, (1, 14), ("aws",), mutes=True),
     "aws_refused": Kind(2, (1, 14), ("aws",), mutes=True),
     "aws_blackhole": Kind(3, (1, 14), ("aws",), mutes=True),
-    "aws_away": Kind(2, (1, 14), ("aws",), everywhere=True, mutes=True),
+    "aws_blackhole_all": Kind(2, (1, 14), ("aws",), everywhere=True, mutes=True),
     "aws_errors": Kind(3, (1, 12), ("services",), everywhere=True, mutes=True),
     "aws_throttles": Kind(3, (1, 12), ("services",), everywhere=True, mutes=True),
     "ec2_errors": Kind(3, (1, 12), ("services",), everywhere=True),
@@ -116,7 +116,7 @@ KINDS: Mapping[str, Kind] = {
     "metadata_hangs": Kind(2, (1, 14), ("metadata",)),
     "table_refused": Kind(9, (1, 12), ("services",), everywhere=True, of_routes=True),
     "table_throttled": Kind(9, (1, 12), ("services",), everywhere=True, of_routes=True),
-    "tables_unseen": Kind(6, (1, 12), ("services",), everywhere=True, of_routes=True),
+    "tables_unreadable": Kind(6, (1, 12), ("services",), everywhere=True, of_routes=True),
     "routes_late": Kind(9, (1, 12), ("services",), everywhere=True, of_routes=True),
 }
 """All that is put on, by name. `filter`: the packet filters, which a loss of power would take."""

@@ -7,8 +7,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
-from tools.lab.rounds.facts import Facts, Span
-from tools.lab.rounds.story import Story
+from tools.lab.random_faults.analysis import Story
+from tools.lab.random_faults.record import RunRecord, Span
 
 LEARNING = "the loser learns it and stops"
 _CANNOT_STOP = {
@@ -20,12 +20,16 @@ _START_WAITS = "after that, a start waits for AWS"
 _NO_AGENT, _NO_AWS = "cut off, and its agent is dead or hung", "cut off, and no answer from AWS"
 _NO_ANSWER = {
     **dict.fromkeys(("kill_agent", "freeze_agent"), _NO_AGENT),
-    **dict.fromkeys(("aws_unreachable", "aws_refused", "aws_blackhole", "aws_away"), _NO_AWS),
+    **dict.fromkeys(
+        ("aws_unreachable", "aws_refused", "aws_blackhole", "aws_blackhole_all"), _NO_AWS
+    ),
     **dict.fromkeys(("aws_errors", "aws_throttles"), _NO_AWS),
 }
 
 
-def two_copies(facts: Facts, ledger: AllowanceLedger) -> Iterator[tuple[float, dict[str, float]]]:
+def two_copies(
+    facts: RunRecord, ledger: AllowanceLedger
+) -> Iterator[tuple[float, dict[str, float]]]:
     """Each time that the database ran twice: since when, and for how many seconds by reason."""
     for older, begin, end in _at_once(facts, facts.voting.copies if facts.voting else ()):
         excuses = list(_excuses(facts, older, ledger))
@@ -38,46 +42,46 @@ def two_copies(facts: Facts, ledger: AllowanceLedger) -> Iterator[tuple[float, d
 
 
 def _excuses(
-    facts: Facts, older: str, ledger: AllowanceLedger
+    facts: RunRecord, older: str, ledger: AllowanceLedger
 ) -> Iterator[tuple[str, float, float]]:
     """Why two copies must be, from and to. Each ends with its fault, or with the join after it."""
     rejoin_seconds = ledger.extra_seconds(Allowance.REJOIN)
-    for put in (p for p in facts.puts if p.kind_name in _CANNOT_STOP):
+    for put in (p for p in facts.faults if p.kind_name in _CANNOT_STOP):
         if ledger.allows(Allowance.CANNOT_STOP):
             yield _CANNOT_STOP[put.kind_name], put.put_at, put.lifted_at
         # Pacemaker plans nothing new while the other node's start of the address waits for AWS.
-        for aws in (p for p in facts.puts if _NO_ANSWER.get(p.kind_name) == _NO_AWS):
+        for aws in (p for p in facts.faults if _NO_ANSWER.get(p.kind_name) == _NO_AWS):
             if ledger.allows(
                 Allowance.START_WAITS_FOR_AWS, aws.put_at < put.lifted_at < aws.lifted_at
             ):
                 yield _START_WAITS, put.lifted_at, aws.lifted_at + rejoin_seconds
     if ledger.allows(Allowance.NO_VOTE_RESPONSE, facts.voting and facts.voting.policy == "freeze"):
         yield from _find_missing_responses(facts, older)
-    for cut in facts.puts:
+    for cut in facts.faults:
         if cut.kind.divides:
             yield "Pacemaker joins the nodes again", cut.lifted_at, cut.lifted_at + rejoin_seconds
     if ledger.allows(Allowance.LAB_STALL):
         yield from (("the lab stood still", *stall) for stall in facts.stalls)
 
 
-def _find_missing_responses(facts: Facts, node: str) -> Iterator[tuple[str, float, float]]:
+def _find_missing_responses(facts: RunRecord, node: str) -> Iterator[tuple[str, float, float]]:
     """Yield the reason, start and end of each time that a partitioned node got no response.
 
     Such a node keeps its services running. Without a partition, Pacemaker needs no response.
     """
     unanswered = [(_NO_AWS, m.since, m.until) for m in facts.mute if m.node == node] + [
         (_NO_ANSWER[put.kind_name], put.put_at, put.lifted_at)
-        for put in facts.puts
+        for put in facts.faults
         if put.kind_name in _NO_ANSWER and put.hits(node)
     ]
-    for (why, since, until), cut in itertools.product(unanswered, facts.puts):
+    for (why, since, until), cut in itertools.product(unanswered, facts.faults):
         if cut.kind.divides:
             yield why, max(since, cut.put_at), min(until, cut.lifted_at)
 
 
-def _at_once(facts: Facts, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:
+def _at_once(facts: RunRecord, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:
     """When something was so on both nodes: on which one first, from and to."""
-    over = max((put.lifted_at for put in facts.puts), default=facts.began_at) + facts.end.seconds
+    over = max((put.lifted_at for put in facts.faults), default=facts.began_at) + facts.end.seconds
     for first, second in itertools.combinations(sorted(spans, key=lambda span: span.since), 2):
         end = min(first.until, second.until, over)
         if second.since < end:
@@ -119,7 +123,7 @@ def healthy_copy_is_left_alone(story: Story) -> Iterator[str]:
     With `freeze` it is no reason that the holder gets no answer, unless the other got the vote.
     """
     facts, voting = story.facts, story.facts.voting
-    if voting is None or any(p.kind.ends_service and p.hits(facts.holder) for p in facts.puts):
+    if voting is None or any(p.kind.ends_service and p.hits(facts.holder) for p in facts.faults):
         return
     outvoted = [span.since for span in voting.quorate_alone if span.node != facts.holder]
     for copy in voting.copies:

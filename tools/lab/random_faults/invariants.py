@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
-from tools.lab.rounds import vote_judge
-from tools.lab.rounds.facts import Facts, Line, Move, Operation
-from tools.lab.rounds.story import API_FAULTS, Story
+from tools.lab.random_faults import quorum_invariants
+from tools.lab.random_faults.analysis import API_FAULTS, Story
+from tools.lab.random_faults.record import Line, Move, Operation, RunRecord
 from tools.spec.histories import NoHistoryError, read
 from tools.spec.spinning import ModelError, missing_tools
 from tools.spec.validate import validate
@@ -25,11 +25,11 @@ _OK = 0
 
 def faults_were_real(story: Story) -> Iterator[str]:
     """Each fault did what its name says."""
-    for put in story.facts.puts:
+    for put in story.facts.faults:
         if put.not_real:
             yield f"{put} was no such fault: {put.not_real}"
-    if len(story.facts.puts) != len(story.facts.plan.faults):
-        yield f"only {len(story.facts.puts)} faults were put on"
+    if len(story.facts.faults) != len(story.facts.plan.faults):
+        yield f"only {len(story.facts.faults)} faults were put on"
 
 
 def terms_grow(story: Story) -> Iterator[str]:
@@ -108,7 +108,7 @@ def healthy_service_is_left_alone(story: Story) -> Iterator[str]:
 def one_move_a_fault(story: Story) -> Iterator[str]:
     """I7: one fault causes at most one move, its end included; only moves off a node count."""
     moves = [move for move in story.facts.moves if move.source != move.target]
-    movers = [p for p in story.facts.puts if p.kind.ends_service or p.kind.divides]
+    movers = [p for p in story.facts.faults if p.kind.ends_service or p.kind.divides]
     if len(moves) > len(movers):
         yield f"{len(moves)} moves, and only {len(movers)} faults that may cause one"
 
@@ -132,27 +132,27 @@ def starts_succeed_where_granted(story: Story) -> Iterator[str]:
 
 def the_lost_is_taken_over(story: Story) -> Iterator[str]:
     """What the fault is about does happen: without it, no invariant would have been tried."""
-    if len(story.facts.puts) != 1:
+    if len(story.facts.faults) != 1:
         return
-    (put,) = story.facts.puts
+    (put,) = story.facts.faults
     if put.node != story.facts.holder:
         return
-    lasted = put.lifting_at - put.in_force_at
+    lasted = put.clearing_at - put.in_force_at
     long_enough = put.kind_name in ("power_loss", "kill_corosync", "kill_pacemaker", "freeze")
     is_its_turn = lasted >= story.facts.turn * story.allowances.extra_seconds(Allowance.GROUP_ORDER)
     due = (put.kind_name == "stop" and is_its_turn) or (
         long_enough and lasted >= Limit.TAKEOVER.seconds
     )
-    if put.kind_name != "stop" and vote_judge.has_just_gained_quorum(story, put.lifting_at):
+    if put.kind_name != "stop" and quorum_invariants.has_just_gained_quorum(story, put.clearing_at):
         return
-    if due and not any(move.at <= put.lifting_at for move in story.facts.moves):
+    if due and not any(move.at <= put.clearing_at for move in story.facts.moves):
         yield f"nobody took over from {put.node} while {put} lasted"
 
 
 def tables_agree(story: Story) -> Iterator[str]:
     """All route tables of an overlay address lead to one node, soon after a move or a fault."""
     facts = story.facts
-    over = max((put.lifted_at for put in facts.puts), default=facts.began_at)
+    over = max((put.lifted_at for put in facts.faults), default=facts.began_at)
     stood_still = sum(end - begin for begin, end in facts.stalls)
     limit = Limit.ROUTES_AGREE.seconds
     limit += stood_still if story.allowances.allows(Allowance.LAB_STALL, stood_still) else 0.0
@@ -198,7 +198,7 @@ def functions_do_not_fail(story: Story) -> Iterator[str]:
             lost += 1
         elif story.allowances.allows(Allowance.AWS_FAULT) and any(
             put.kind_name in API_FAULTS and put.put_at <= at <= story.reconnected_at(put.lifted_at)
-            for put in story.facts.puts
+            for put in story.facts.faults
         ):
             lost += error.startswith("Arbitration:")
         else:
@@ -248,14 +248,14 @@ INVARIANTS: Mapping[str, Invariant] = {
         functions_do_not_fail,
         agents_do_not_end,
         steps_are_specified,
-        vote_judge.one_copy_of_the_service,
-        vote_judge.one_half_is_quorate,
-        vote_judge.healthy_copy_is_left_alone,
+        quorum_invariants.one_copy_of_the_service,
+        quorum_invariants.one_half_is_quorate,
+        quorum_invariants.healthy_copy_is_left_alone,
     )
 }
 
 
-def judge(facts: Facts, allowances: AllowanceLedger | None = None) -> tuple[str, ...]:
+def find_violations(facts: RunRecord, allowances: AllowanceLedger | None = None) -> tuple[str, ...]:
     """Return the violations of a run, each prefixed with the name of its invariant.
 
     A violation that concerns only another IP of the cluster ends with that IP's resource name.
@@ -278,7 +278,7 @@ def judge(facts: Facts, allowances: AllowanceLedger | None = None) -> tuple[str,
     return tuple(found)
 
 
-def _claimed_in_a_heal(facts: Facts, ledger: AllowanceLedger) -> bool:
+def _claimed_in_a_heal(facts: RunRecord, ledger: AllowanceLedger) -> bool:
     """Whether a start began so shortly before two nodes joined that Pacemaker could not stop it.
 
     It takes the refused start for a second copy of the address then, and restarts what comes after
@@ -291,18 +291,18 @@ def _claimed_in_a_heal(facts: Facts, ledger: AllowanceLedger) -> bool:
         if operation.action == "start" and operation.node != facts.holder and operation.rc is None
     ]
     margin = Allowance.START_DURING_REJOIN.seconds
-    joined = [put.lifted_at - margin for put in facts.puts if put.kind.divides]
+    joined = [put.lifted_at - margin for put in facts.faults if put.kind.divides]
     return ledger.allows(
         Allowance.START_DURING_REJOIN,
         any(start.at > at or _is_mute(facts, start, at) for start in begun for at in joined),
     )
 
 
-def _is_mute(facts: Facts, start: Operation, until: float) -> bool:
+def _is_mute(facts: RunRecord, start: Operation, until: float) -> bool:
     """Whether the node that starts has no way to AWS from then until later than this."""
     return any(
         put.kind.mutes and put.hits(start.node) and put.put_at < start.at and put.lifted_at > until
-        for put in facts.puts
+        for put in facts.faults
     )
 
 
@@ -315,7 +315,7 @@ def _evaluate(story: Story, invariants: Mapping[str, Invariant]) -> list[str]:
     ]
 
 
-def _grant_of(facts: Facts, move: Move) -> Line | None:
+def _grant_of(facts: RunRecord, move: Move) -> Line | None:
     """The last grant before a move, which is the one that it carries out."""
     before = [line for line in facts.grants if line.at <= move.at + ROUNDING_SECONDS]
     return before[-1] if before else None

@@ -1,4 +1,4 @@
-"""`python -m tools.lab.rounds --rounds 100 --seed 1`: random real faults on real clusters, judged.
+"""`python -m tools.lab.random_faults --rounds 100 --seed 1`: random real faults on real clusters, judged.
 
 Odd rounds are for a cluster of two nodes, even ones for three. Both run at the same time, or one
 after the other on a slow machine, each in a sandbox of its own that leaves nothing behind.
@@ -21,13 +21,13 @@ from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.emulator.ways import LAYOUTS
 from tools.lab.limits import Suite, describe_usage, format_usage
 from tools.lab.promises.rounds import run as run_promises
-from tools.lab.rounds import show
-from tools.lab.rounds.outcome import Outcome, from_json, to_json
-from tools.lab.rounds.plan import KINDS, draw
+from tools.lab.random_faults import report as show
+from tools.lab.random_faults.outcome import Outcome, from_json, to_json
+from tools.lab.random_faults.plan import KINDS, draw
 from tools.spec.spinning import missing_tools
 
 
-def play(
+def execute_plan(
     seed: int, numbers: Sequence[int], way: Sequence[str], logs: Path | None, jobs: int
 ) -> Iterator[Outcome]:
     """Plays rounds on a cluster for each size among them, or on `jobs` with the third vote.
@@ -57,7 +57,7 @@ def play(
 
 
 def _worker(what: Sequence[str], more: Sequence[str], descriptor: int) -> list[str]:
-    return ["tools.lab.rounds.worker", *what, str(descriptor), *more]
+    return ["tools.lab.random_faults.worker", *what, str(descriptor), *more]
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -88,7 +88,7 @@ def run(arguments: argparse.Namespace) -> int:
         print(f"{tool} is missing: no history is held against the specification", flush=True)
     outcomes: list[Outcome] = []
     try:
-        for outcome in play(arguments.seed, numbers, way, arguments.logs, arguments.jobs):
+        for outcome in execute_plan(arguments.seed, numbers, way, arguments.logs, arguments.jobs):
             outcomes.append(outcome)
             print(show.line(outcome, len(outcomes), len(numbers)), flush=True)
             if not outcome.ok or arguments.timeline:
@@ -131,7 +131,7 @@ def _numbers(arguments: argparse.Namespace) -> list[int]:
 
 def main() -> int:
     """Reads the command line."""
-    parser = argparse.ArgumentParser(prog="python -m tools.lab.rounds", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.lab.random_faults", description=__doc__)
     parser.add_argument("--rounds", type=int, default=20, help="how many")
     parser.add_argument("--seed", type=int, default=1, help="of what is drawn")
     parser.add_argument("--first", type=int, default=1, help="the number of the first one")

@@ -9,15 +9,15 @@ import time
 from collections.abc import Iterator
 
 from tools.lab.cluster import membership
+from tools.lab.faults.base import Lab, Verifier, awake, still_there
 from tools.lab.real_site import start_agent
-from tools.lab.rounds.place import Lab, Proof, awake, still_there
 
 _AGENT_STOP_SECONDS = 1.5
 """For the last report; systemd allows it ten."""
 
 
 @contextlib.contextmanager
-def stop(lab: Lab, node: str) -> Iterator[Proof]:
+def stop(lab: Lab, node: str) -> Iterator[Verifier]:
     """Pacemaker and Corosync are stopped in good order, as their units do."""
     lab.cluster.stop(node)
     yield lambda: still_there(lab, node, "corosync") or still_there(lab, node, "pacemaker")
@@ -25,7 +25,7 @@ def stop(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def power_loss(lab: Lab, node: str) -> Iterator[Proof]:
+def power_loss(lab: Lab, node: str) -> Iterator[Verifier]:
     """Links and processes are gone at once; the disk stays."""
     lab.cluster.power_off(node)
     yield lambda: "it has power" if lab.cluster.node(node).powered else ""
@@ -42,7 +42,7 @@ def _shut_down(lab: Lab, node: str) -> None:
 
 
 @contextlib.contextmanager
-def reboot(lab: Lab, node: str) -> Iterator[Proof]:
+def reboot(lab: Lab, node: str) -> Iterator[Verifier]:
     """Power goes and comes, in good order."""
     _shut_down(lab, node)
     yield lambda: "it has power" if lab.cluster.node(node).powered else ""
@@ -50,7 +50,7 @@ def reboot(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def leaves_and_joins(lab: Lab, node: str) -> Iterator[Proof]:
+def leaves_and_joins(lab: Lab, node: str) -> Iterator[Verifier]:
     """The node is taken out of the cluster; then a new one of its name joins the running rest."""
     _shut_down(lab, node)
     membership.remove(lab.cluster, node)
@@ -59,14 +59,14 @@ def leaves_and_joins(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def dead_for_good(lab: Lab, node: str) -> Iterator[Proof]:
+def permanent_power_loss(lab: Lab, node: str) -> Iterator[Verifier]:
     """Power loss of which nobody is told, and which nobody ends: the round is judged without it."""
     lab.cluster.power_off(node)
     yield lambda: "it has power" if lab.cluster.node(node).powered else ""
 
 
 @contextlib.contextmanager
-def freeze(lab: Lab, node: str) -> Iterator[Proof]:
+def freeze(lab: Lab, node: str) -> Iterator[Verifier]:
     """Every process of the node stands still; its kernel still answers."""
     lab.cluster.freeze(node)
     yield (
@@ -79,7 +79,7 @@ def freeze(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def kill_corosync(lab: Lab, node: str) -> Iterator[Proof]:
+def kill_corosync(lab: Lab, node: str) -> Iterator[Verifier]:
     """SIGKILL for Corosync alone; later its whole stack is started anew."""
     lab.cluster.kill_corosync(node)
     yield lambda: still_there(lab, node, "corosync")
@@ -87,7 +87,7 @@ def kill_corosync(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def kill_pacemaker(lab: Lab, node: str) -> Iterator[Proof]:
+def kill_pacemaker(lab: Lab, node: str) -> Iterator[Verifier]:
     """SIGKILL for all of Pacemaker; the resource and Corosync run on."""
     lab.cluster.kill_pacemaker(node)
     yield lambda: still_there(lab, node, "pacemaker")
@@ -95,7 +95,7 @@ def kill_pacemaker(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def kill_agent(lab: Lab, node: str) -> Iterator[Proof]:
+def kill_agent(lab: Lab, node: str) -> Iterator[Verifier]:
     """SIGKILL for the agent, which systemd would start again: here after the fault's time."""
     lab.cluster.node(node).kill("eip-agent")
     yield lambda: still_there(lab, node, "eip-agent")
@@ -103,7 +103,7 @@ def kill_agent(lab: Lab, node: str) -> Iterator[Proof]:
 
 
 @contextlib.contextmanager
-def freeze_agent(lab: Lab, node: str) -> Iterator[Proof]:
+def freeze_agent(lab: Lab, node: str) -> Iterator[Verifier]:
     """The agent alone stands still."""
     pids = lab.cluster.node(node).pids("eip-agent")
     for pid in pids:

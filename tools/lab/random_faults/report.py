@@ -7,8 +7,8 @@ import sys
 from collections import Counter
 from collections.abc import Sequence
 
-from tools.lab.rounds.outcome import Outcome
-from tools.lab.rounds.plan import KINDS
+from tools.lab.random_faults.outcome import Outcome
+from tools.lab.random_faults.plan import KINDS
 
 _GREEN, _RED, _BOLD = "32", "31", "1"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from tools.lab.emulator.ways import Mute
-from tools.lab.rounds.plan import KINDS, Kind, Plan
+from tools.lab.random_faults.plan import KINDS, Kind, Plan
 
 
 @dataclass(frozen=True)
@@ -22,7 +22,7 @@ class Put:
     node: str
     put_at: float
     in_force_at: float
-    lifting_at: float
+    clearing_at: float
     lifted_at: float
     not_real: str = ""
 
@@ -41,7 +41,7 @@ class Put:
 
     def __str__(self) -> str:
         where = f" {self.node}" if not self.kind.everywhere else ""
-        return f"{self.kind_name}{where} {self.lifting_at - self.in_force_at:.1f} s"
+        return f"{self.kind_name}{where} {self.clearing_at - self.in_force_at:.1f} s"
 
 
 @dataclass(frozen=True)
@@ -121,7 +121,7 @@ class Voting:
 
 
 @dataclass(frozen=True)
-class Facts:
+class RunRecord:
     """Everything about one round.
 
     `holder` and `term` are those of its begin; `mark_before` and `mark_after` tell when the
@@ -141,10 +141,10 @@ class Facts:
     term: int
     began_at: float
     agents_ended: tuple[str, ...]
-    puts: tuple[Put, ...]
+    faults: tuple[Put, ...]
     operations: tuple[Operation, ...]
     moves: tuple[Move, ...]
-    lines: tuple[Line, ...]
+    history: tuple[Line, ...]
     heard: tuple[Heard, ...]
     function_errors: tuple[tuple[float, str], ...]
     calls: frozenset[tuple[str, str]]
@@ -157,10 +157,10 @@ class Facts:
     resource: str = "eip"
     turn: int = 0
     torn: tuple[tuple[float, float], ...] = ()
-    others: tuple[Facts, ...] = ()
+    others: tuple[RunRecord, ...] = ()
     voting: Voting | None = None
 
     @property
     def grants(self) -> tuple[Line, ...]:
         """The lines of the history that give the address to somebody."""
-        return tuple(line for line in self.lines if line.kind == "grant")
+        return tuple(line for line in self.history if line.kind == "grant")

@@ -1,6 +1,6 @@
 """Plays rounds on one real cluster, in a sandbox of its own, and tells of each as it ends.
 
-`python -m tools.lab.rounds.worker SIZE SEED NUMBERS DESCRIPTOR LAYOUT SECONDS OVERLAY VOTE [LOGS]`:
+`python -m tools.lab.random_faults.worker SIZE SEED NUMBERS DESCRIPTOR LAYOUT SECONDS OVERLAY VOTE [LOGS]`:
 outcomes go to the descriptor, a line of JSON each.
 """
 
@@ -18,14 +18,14 @@ from pathlib import Path
 
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.faults.base import Lab
 from tools.lab.limits import AllowanceLedger
+from tools.lab.random_faults.execution import NotCalmError, execute_plan
+from tools.lab.random_faults.invariants import find_violations
+from tools.lab.random_faults.outcome import Outcome, outcome_of, to_json
+from tools.lab.random_faults.plan import draw
+from tools.lab.random_faults.recorder import Recorder
 from tools.lab.real_site import install, real_cluster
-from tools.lab.rounds.judge import judge
-from tools.lab.rounds.outcome import Outcome, outcome_of, to_json
-from tools.lab.rounds.place import Lab
-from tools.lab.rounds.plan import draw
-from tools.lab.rounds.play import NotCalmError, play
-from tools.lab.rounds.recorder import Recorder
 from tools.lab.site import VIP
 from tools.lab.vote.site import QUORUM, add_services, count_on_the_vote
 
@@ -35,7 +35,7 @@ _MOST_CLUSTERS = 4
 
 
 @contextlib.contextmanager
-def lab_of(
+def start_lab(
     size: int, layout: Layout = LAYOUTS["classic"], *, overlay: bool = False, third_vote: str = ""
 ) -> Iterator[tuple[Lab, Recorder]]:
     """A fresh cluster with the product installed, and what records it.
@@ -68,17 +68,17 @@ def rounds(
     """Plays these rounds in order; a lab that is spoiled is replaced by a new one."""
     left = list(numbers)
     for _ in range(_MOST_CLUSTERS):
-        with lab_of(size, layout, overlay=overlay, third_vote=third_vote) as (lab, recorder):
+        with start_lab(size, layout, overlay=overlay, third_vote=third_vote) as (lab, recorder):
             while left:
                 plan, began = draw(seed, left[0], overlay=overlay), time.monotonic()
                 try:
-                    facts = play(lab, recorder, plan)
+                    facts = execute_plan(lab, recorder, plan)
                 except NotCalmError as error:
                     print(f"round {plan.number} could not begin: {error}", flush=True)
                     break
                 left.pop(0)
                 ledger = AllowanceLedger()
-                violations = judge(facts, ledger)
+                violations = find_violations(facts, ledger)
                 if logs is not None:
                     folder = logs / f"round-{plan.number}"
                     folder.mkdir(parents=True, exist_ok=True)

@@ -9,15 +9,15 @@ import time
 from collections import Counter
 
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.faults import INJECTORS
+from tools.lab.faults.base import Lab
 from tools.lab.limits import Limit
+from tools.lab.random_faults import quorum_device as third_vote
+from tools.lab.random_faults.agents import keep_agents_running
+from tools.lab.random_faults.plan import Fault, Plan
+from tools.lab.random_faults.record import End, Put, RunRecord
+from tools.lab.random_faults.recorder import Recorder
 from tools.lab.real_site import local_of
-from tools.lab.rounds import third_vote
-from tools.lab.rounds.agents import keep_agents_running
-from tools.lab.rounds.facts import End, Facts, Put
-from tools.lab.rounds.injections import INJECTIONS
-from tools.lab.rounds.place import Lab
-from tools.lab.rounds.plan import Fault, Plan
-from tools.lab.rounds.recorder import Recorder
 from tools.lab.site import status_of
 
 _STAYS_SECONDS = 1.0
@@ -28,7 +28,7 @@ class NotCalmError(Exception):
     """The cluster was not whole when a round was to begin: the lab must be made anew."""
 
 
-def play(lab: Lab, recorder: Recorder, plan: Plan) -> Facts:
+def execute_plan(lab: Lab, recorder: Recorder, plan: Plan) -> RunRecord:
     """One round on a lab that is whole; afterwards it is whole again, or the facts say why not.
 
     Raises:
@@ -53,17 +53,17 @@ def play(lab: Lab, recorder: Recorder, plan: Plan) -> Facts:
     else:
         look.wait(whole_seconds, dead)
     seconds = time.monotonic() - lifted_at
-    facts = Facts(
+    facts = RunRecord(
         plan=plan,
         nodes=tuple(lab.cluster.nodes),
         holder=holder,
         term=terms[first],
         began_at=began_at,
-        puts=puts,
+        faults=puts,
         agents_ended=agents_ended,
         moves=recorder.moves(first, began_at),
         operations=recorder.operations(first),
-        lines=recorder.lines(first, began_at),
+        history=recorder.lines(first, began_at),
         heard=recorder.heard(),
         function_errors=recorder.function_errors(),
         calls=recorder.calls(began_at),
@@ -96,7 +96,9 @@ def play(lab: Lab, recorder: Recorder, plan: Plan) -> Facts:
     return facts
 
 
-def _of_another(lab: Lab, recorder: Recorder, look: Look, facts: Facts, resource: str) -> Facts:
+def _of_another(
+    lab: Lab, recorder: Recorder, look: Look, facts: RunRecord, resource: str
+) -> RunRecord:
     """The same round, of another address of the cluster; what is told once is left out."""
     told = look.told[resource]
     return dataclasses.replace(
@@ -105,7 +107,7 @@ def _of_another(lab: Lab, recorder: Recorder, look: Look, facts: Facts, resource
         agents_ended=(),
         moves=recorder.moves(resource, facts.began_at),
         operations=recorder.operations(resource),
-        lines=recorder.lines(resource, facts.began_at),
+        history=recorder.lines(resource, facts.began_at),
         torn=recorder.torn(resource, facts.began_at),
         heard=(),
         function_errors=(),
@@ -255,14 +257,14 @@ def _put(lab: Lab, fault: Fault, node: str, held: Counter[str]) -> Put:
     """Puts one fault on, holds it for its time, proves that it is there, and lifts it."""
     held[node] += 1
     put_at = time.monotonic()
-    with INJECTIONS[fault.kind](lab, node) as proof:
+    with INJECTORS[fault.kind](lab, node) as proof:
         in_force_at = time.monotonic()
         time.sleep(fault.seconds)
         not_real = proof()
-        lifting_at = time.monotonic()
+        clearing_at = time.monotonic()
     lifted_at = time.monotonic()
     held[node] -= 1
-    return Put(fault.kind, node, put_at, in_force_at, lifting_at, lifted_at, not_real)
+    return Put(fault.kind, node, put_at, in_force_at, clearing_at, lifted_at, not_real)
 
 
 def _constraints(lab: Lab) -> int:

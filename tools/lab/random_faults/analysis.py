@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from math import inf
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
-from tools.lab.rounds.facts import Facts, Operation, Put
-from tools.lab.rounds.plan import HOLDER, role_name
+from tools.lab.random_faults.plan import HOLDER, role_name
+from tools.lab.random_faults.record import Operation, Put, RunRecord
 
 FRESH_SECONDS = 2 * Limit.CLAIM_REPORT.seconds + Limit.CLAIM_MARGIN.seconds
 """How long a claim counts after the arbiter received it."""
 
-API_FAULTS = ("aws_errors", "aws_throttles", "ec2_errors", "tables_unseen")
+API_FAULTS = ("aws_errors", "aws_throttles", "ec2_errors", "tables_unreadable")
 """On their account a function may fail."""
 
 EC2_FAULTS = (*API_FAULTS, "table_refused", "table_throttled", "routes_late")
@@ -30,7 +30,7 @@ _OK = 0
 class Story:
     """One round's facts, asked by the judge."""
 
-    def __init__(self, facts: Facts, allowances: AllowanceLedger | None = None) -> None:
+    def __init__(self, facts: RunRecord, allowances: AllowanceLedger | None = None) -> None:
         self.facts = facts
         self.allowances = allowances or AllowanceLedger()
 
@@ -66,8 +66,8 @@ class Story:
                 # The agent has said so to the control plane before Pacemaker wrote it down.
                 lead = self.allowances.extra_seconds(Allowance.MONITOR_RESULT)
                 yield operation.at - lead - ROUNDING_SECONDS, False
-        for put in self.facts.puts:
-            if put.kind.takes_power and put.node == node:
+        for put in self.facts.faults:
+            if put.kind.powers_off and put.node == node:
                 yield put.in_force_at if put.kind_name == "reboot" else put.put_at, False
 
     def of(self, node: str) -> list[Operation]:
@@ -76,7 +76,7 @@ class Story:
 
     def claimed_at(self, node: str, at: float) -> bool:
         """Whether Pacemaker on a node was starting or running the resource a fresh claim ago."""
-        is_delayed = any(put.kind_name == "events_late" for put in self.facts.puts)
+        is_delayed = any(put.kind_name == "events_late" for put in self.facts.faults)
         late = FRESH_SECONDS + self.allowances.extra_seconds(Allowance.SLOW_DELIVERY)
         late += self.allowances.extra_seconds(Allowance.INJECTED_DELAY, is_delayed)
         return any(
@@ -105,11 +105,11 @@ class Story:
         for put in self.puts_on(node, "freeze"):
             yield put.in_force_at, False
             # It goes on where it stood, if with a start or a copy that will have to end.
-            yield put.lifting_at, True
+            yield put.clearing_at, True
 
     def puts_on(self, node: str, *kinds: str) -> list[Put]:
         """The faults of these kinds that hit a node."""
-        return [p for p in self.facts.puts if p.kind_name in kinds and p.hits(node)]
+        return [p for p in self.facts.faults if p.kind_name in kinds and p.hits(node)]
 
     def location_at(self, at: float) -> str:
         """Where EC2 had the address."""
@@ -130,7 +130,7 @@ class Story:
             and grants[-1].node == node
             and any(
                 put.kind_name in EC2_FAULTS and put.overlaps(grants[-1].at, at)
-                for put in self.facts.puts
+                for put in self.facts.faults
             )
         )
         return self.allowances.allows(Allowance.AWS_FAULT, is_waiting)
@@ -165,7 +165,7 @@ class Story:
         for mute in self.facts.mute:
             if mute.node == node and mute.since + silent <= at <= self.reconnected_at(mute.until):
                 return "a move had taken its way to AWS"
-        for put in self.facts.puts:
+        for put in self.facts.faults:
             muted = put.hits(node) and put.kind.mutes
             if muted and put.put_at + silent <= at <= self.reconnected_at(put.lifted_at):
                 return str(put)
@@ -176,7 +176,7 @@ class Story:
 
     def was_divided(self, at: float) -> Put | None:
         """A fault that may have kept nodes out of each other's sight until then."""
-        for put in self.facts.puts:
+        for put in self.facts.faults:
             until = self.reconnected_at(put.lifted_at) + self._after_partition()
             if put.kind.divides and put.put_at <= at <= until:
                 return put
@@ -206,7 +206,7 @@ class Story:
 
     def disturbers(self) -> list[Put]:
         """The faults on account of which the holder's service may rightly be stopped."""
-        holder, puts = self.facts.holder, self.facts.puts
+        holder, puts = self.facts.holder, self.facts.faults
         real_quorum = len(self.facts.nodes) >= REAL_QUORUM
         found = []
         for put in puts:

@@ -7,17 +7,17 @@ import time
 from collections.abc import Iterator
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.rounds.place import _PROBE_SECONDS, Injection, Lab, Proof
+from tools.lab.faults.base import _PROBE_SECONDS, Injector, Lab, Verifier
 
 _CRM_MON = "/usr/local/sbin/crm_mon"
 _CIB_SECONDS, _STAYS_GONE_SECONDS = 30.0, 3.0
 
 
-def crm_mon(script: str, expected_status: int) -> Injection:
+def crm_mon(script: str, expected_status: int) -> Injector:
     """A node's `crm_mon` is another program: Pacemaker itself runs on and is not asked."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
         # Before the real one on the path of everything that runs there.
         place = lab.cluster.node(node)
         place.install(_CRM_MON, script, mode=0o755)
@@ -30,7 +30,7 @@ def crm_mon(script: str, expected_status: int) -> Injection:
 
 
 @contextlib.contextmanager
-def acl_on(lab: Lab, _node: str) -> Iterator[Proof]:
+def acl_on(lab: Lab, _node: str) -> Iterator[Verifier]:
     """Pacemaker's ACLs are on, and nobody has a role: only root and hacluster may read."""
     _set_property(lab, "--update", "true")
     met = _property(lab)

@@ -8,13 +8,13 @@ from typing import Literal
 
 from tools.lab.cluster import network
 from tools.lab.cluster.protocol import AwsBlockMode
-from tools.lab.rounds.place import Injection, Lab, Proof, awake, probe
+from tools.lab.faults.base import Injector, Lab, Verifier, awake, probe
 
 _CLOSED_PORT = 9
 
 
 @contextlib.contextmanager
-def partition(lab: Lab, node: str) -> Iterator[Proof]:
+def partition(lab: Lab, node: str) -> Iterator[Verifier]:
     """The ring is cut between this node and all others."""
     lab.cluster.partition(node)
     others = [n for n in lab.cluster.nodes if n != node]
@@ -23,11 +23,11 @@ def partition(lab: Lab, node: str) -> Iterator[Proof]:
     lab.cluster.heal()
 
 
-def loss(way: Literal["in", "out"]) -> Injection:
+def loss(way: Literal["in", "out"]) -> Injector:
     """All that reaches a node over the ring is dropped, or all that it sends to the others."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
         # Dropped where it arrives: dropped where it is sent, Corosync would be told.
         sender = lab.cluster.node(node).number if way == "out" else None
         there = [n for n in lab.cluster.nodes if (n == node) == (way == "in")]
@@ -39,7 +39,9 @@ def loss(way: Literal["in", "out"]) -> Injection:
         def proof() -> str:
             corosync = lab.cluster.node(node).pids("corosync")
             speaks = corosync and awake(corosync)
-            dropped.extend(network.unblock_input(pid, network.match_ring_traffic(sender)) for pid in pids)
+            dropped.extend(
+                network.unblock_input(pid, network.match_ring_traffic(sender)) for pid in pids
+            )
             if way == "out" and not speaks:
                 return ""  # another fault has it send nothing
             return "" if all(dropped) else f"{dropped} packets were dropped"
@@ -49,11 +51,11 @@ def loss(way: Literal["in", "out"]) -> Injection:
     return put_on
 
 
-def aws_cut(how: AwsBlockMode, *, everywhere: bool = False) -> Injection:
+def aws_cut(how: AwsBlockMode, *, everywhere: bool = False) -> Injector:
     """One node, or every node, loses AWS; the metadata service stays."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
         nodes = lab.cluster.nodes if everywhere else [node]
         for name in nodes:
             lab.cluster.block_aws(name, how)
@@ -66,11 +68,11 @@ def aws_cut(how: AwsBlockMode, *, everywhere: bool = False) -> Injection:
     return put_on
 
 
-def metadata(how: Literal["DROP", "REJECT"]) -> Injection:
+def metadata(how: Literal["DROP", "REJECT"]) -> Injector:
     """A node's metadata service refuses, or does not answer."""
 
     @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Proof]:
+    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
         pid = lab.cluster.node(node).pid
         network.block_input(pid, network.METADATA_TRAFFIC, how)
         met = probe(lab, node, network.METADATA_ADDRESS, 80)

@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from tools.lab.limits import Allowance
-from tools.lab.rounds import route_faults
-from tools.lab.rounds.network_faults import aws_cut, loss, metadata, partition
-from tools.lab.rounds.node_faults import (
-    dead_for_good,
+from tools.lab.faults import routes
+from tools.lab.faults.aws import service_fault, tampering
+from tools.lab.faults.base import Injector
+from tools.lab.faults.network import aws_cut, loss, metadata, partition
+from tools.lab.faults.node import (
     freeze,
     freeze_agent,
     kill_agent,
     kill_corosync,
     kill_pacemaker,
     leaves_and_joins,
+    permanent_power_loss,
     power_loss,
     reboot,
     stop,
 )
-from tools.lab.rounds.pacemaker_faults import acl_on, crm_mon
-from tools.lab.rounds.place import Injection
-from tools.lab.rounds.service_faults import service_fault, tampering
+from tools.lab.faults.pacemaker import acl_on, crm_mon
+from tools.lab.limits import Allowance
 
 _TIMED_OUT, _DISCONNECTED = 124, 102
 _NOT_CONNECTED = """#!/bin/sh
@@ -30,12 +30,12 @@ exit 102
 """
 
 
-INJECTIONS: Mapping[str, Injection] = {
+INJECTORS: Mapping[str, Injector] = {
     "stop": stop,
     "power_loss": power_loss,
     "reboot": reboot,
     "leaves_and_joins": leaves_and_joins,
-    "dead_for_good": dead_for_good,
+    "permanent_power_loss": permanent_power_loss,
     "freeze": freeze,
     "kill_corosync": kill_corosync,
     "kill_pacemaker": kill_pacemaker,
@@ -47,7 +47,7 @@ INJECTIONS: Mapping[str, Injection] = {
     "aws_unreachable": aws_cut("unreachable"),
     "aws_refused": aws_cut("refuse"),
     "aws_blackhole": aws_cut("blackhole"),
-    "aws_away": aws_cut("blackhole", everywhere=True),
+    "aws_blackhole_all": aws_cut("blackhole", everywhere=True),
     "aws_errors": service_fault("error", "dynamodb", "ec2", "events"),
     "aws_throttles": service_fault("throttle", "dynamodb", "ec2", "events"),
     "ec2_errors": service_fault("error", "ec2"),
@@ -59,9 +59,9 @@ INJECTIONS: Mapping[str, Injection] = {
     "acl_on": acl_on,
     "metadata_refused": metadata("REJECT"),
     "metadata_hangs": metadata("DROP"),
-    "table_refused": route_faults.one_table("error", "UnauthorizedOperation"),
-    "table_throttled": route_faults.one_table("throttle", "RequestLimitExceeded"),
-    "tables_unseen": route_faults.unseen,
-    "routes_late": route_faults.late,
+    "table_refused": routes.one_table("error", "UnauthorizedOperation"),
+    "table_throttled": routes.one_table("throttle", "RequestLimitExceeded"),
+    "tables_unreadable": routes.unseen,
+    "routes_late": routes.late,
 }
-"""One for each kind of `tools.lab.rounds.plan`."""
+"""One for each kind of `tools.lab.random_faults.plan`."""

@@ -17,8 +17,8 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 from tools.lab.site import Site
 
-Proof = Callable[[], str]
-Injection = Callable[["Lab", str], contextlib.AbstractContextManager[Proof]]
+Verifier = Callable[[], str]
+Injector = Callable[["Lab", str], contextlib.AbstractContextManager[Verifier]]
 _PROBE_SECONDS = 0.4
 _PROBE = """import socket, sys
 try:

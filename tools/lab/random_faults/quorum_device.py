@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 
-from tools.lab.rounds.facts import Put, Span, Voting
-from tools.lab.rounds.pacemaker_log import monotonic_of
-from tools.lab.rounds.place import Lab
+from tools.lab.faults.base import Lab
+from tools.lab.random_faults.pacemaker_log import monotonic_of
+from tools.lab.random_faults.record import Put, Span, Voting
 from tools.lab.vote.site import CLONE, DB, record_of
 
 _LOG = "var/log/corosync/corosync.log"
