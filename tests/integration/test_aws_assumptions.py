@@ -30,10 +30,10 @@ from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import Local
 from tests.support.local_reconciler import LocalReconciler
+from tools.lab.demo.server import WidgetServer
 from tools.lab.emulator import other_readings
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.fidelity import Guesses
-from tools.lab.serve import WidgetServer
 
 LONG_DEADLINE_MS = 60_000
 """No agent repeats reports here, so the deadline must outlast a cold start on a busy machine."""

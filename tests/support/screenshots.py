@@ -17,9 +17,9 @@ from selenium.webdriver import Chrome
 
 from tests.support.chromium import chromium
 from tests.support.fake_fleet import ARN, Clusters, build_dashboard, fleet, ill, moved, well
-from tools.lab.demo_page import Visit, dashboard
-from tools.lab.playground import Playground
-from tools.lab.widget_page import cleaned
+from tools.lab.demo.fault_panel import FaultPanel
+from tools.lab.demo.pages import PageState, render_dashboard
+from tools.lab.demo.widget import sanitize_widget
 
 PICTURES = ROOT / "docs" / "images"
 WIDTH = 1200
@@ -42,14 +42,14 @@ def show(
     size: tuple[int, int],
     theme: str = "light",
     cluster: str = "",
-    playground: Playground | None = None,
+    playground: FaultPanel | None = None,
 ) -> None:
     """Open a dashboard page in the browser, rendered as in the local demo."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
-    widget = cleaned(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
-    visit = Visit("a-token", dark=theme == "dark")
+    widget = sanitize_widget(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
+    visit = PageState("a-token", dark=theme == "dark")
     file = folder / "page.html"
-    file.write_text(dashboard(widget, f"{ARN}-Dashboard", visit, playground, "a-nonce"))
+    file.write_text(render_dashboard(widget, f"{ARN}-Dashboard", visit, playground, "a-nonce"))
     width, height = size
     metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
@@ -88,7 +88,7 @@ def main() -> None:
             show(browser, moved(), folder, size=size)
             keep(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
-            broken = Playground(nodes, broken={"ring"})
+            broken = FaultPanel(nodes, broken={"ring"})
             partitioned = fleet(*ill()[:1])
             show(browser, partitioned, folder, size=size, theme="dark", playground=broken)
             keep(browser, "demo", "body", margin=0)

@@ -17,19 +17,19 @@ from pathlib import Path
 from typing import Any
 
 from tools.lab.cluster import sandbox
-from tools.lab.contest.contenders import (
-    RESOURCE,
-    Awseip,
-    AwsVpcMoveIp,
-    Contender,
-    Dummy,
-    EipArbiter,
-)
 from tools.lab.contest.light import corosync_to_wire, lightness
 from tools.lab.contest.tables import OverlayTrials
 from tools.lab.contest.trials import Trials
-from tools.lab.real_site import Place, real_cluster
-from tools.lab.site import VIP
+from tools.lab.deployment import OVERLAY_IP
+from tools.lab.environment import Environment, real_cluster
+from tools.lab.solutions import (
+    RESOURCE,
+    Awseip,
+    AwsVpcMoveIp,
+    Dummy,
+    EipArbiter,
+    Solution,
+)
 
 TABLES = (3, 10)
 """The route tables that carry an overlay address."""
@@ -68,7 +68,7 @@ class Contest:
                 self._power_losses(self._join(place, contender), contender, SLOW_TOKEN_MS)
                 contender.leave(place)
 
-    def _power_losses(self, trials: Trials, contender: Contender, token_ms: int) -> None:
+    def _power_losses(self, trials: Trials, contender: Solution, token_ms: int) -> None:
         for _ in range(self._arguments.rounds):
             came = trials.takeover("power loss")
             self._keep(f"power loss, token {token_ms}", contender, came)
@@ -104,7 +104,7 @@ class Contest:
 
     def overlay(self) -> None:
         """An overlay address in few route tables and in many; what comes of a table that fails."""
-        overlays = {RESOURCE: VIP}
+        overlays = {RESOURCE: OVERLAY_IP}
         for count in TABLES:
             with real_cluster(resources=(), overlays=overlays, tables=count) as place:
                 for contender in (Dummy(), AwsVpcMoveIp(), EipArbiter()):
@@ -121,11 +121,11 @@ class Contest:
                         self._keep("drift", contender, trials.drift())
                     contender.leave(place)
 
-    def _repeat(self, name: str, contender: Contender, trial: Callable[[], object]) -> None:
+    def _repeat(self, name: str, contender: Solution, trial: Callable[[], object]) -> None:
         for _ in range(self._arguments.rounds):
             self._keep(name, contender, trial())
 
-    def _join(self, place: Place, contender: Contender) -> Trials:
+    def _join(self, place: Environment, contender: Solution) -> Trials:
         self._say(f"{contender.name} joins a cluster")
         contender.join(place)
         trials = Trials(place, contender)
@@ -135,7 +135,7 @@ class Contest:
     def _say(self, text: str) -> None:
         print(f"  {time.monotonic() - self._began:7.0f} s  {text}", flush=True)
 
-    def _keep(self, trial: str, contender: Contender, came: Any) -> None:
+    def _keep(self, trial: str, contender: Solution, came: Any) -> None:
         plain = dataclasses.asdict(came) if dataclasses.is_dataclass(came) else came  # type: ignore[arg-type]
         self.samples.setdefault(trial, {}).setdefault(contender.name, []).append(plain)
         text = " ".join(f"{k}={v}" for k, v in plain.items()) if isinstance(plain, dict) else plain

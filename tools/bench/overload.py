@@ -23,9 +23,9 @@ from eip_contract.report import DETAIL_TYPE
 
 from tests.support import builders
 from tools.bench.ways import SETTLED_SECONDS, _timed
+from tools.lab.deployment import Deployment, simulated_deployment
 from tools.lab.emulator.world import Node, World
 from tools.lab.simulated.cluster import SimulatedCluster
-from tools.lab.site import Site, simulated_site
 
 CONCURRENCY, SLOW_SECONDS, TIMES = 2, 0.25, 10
 CLUSTERS, PAUSE_SECONDS = 4, 2.0
@@ -37,7 +37,7 @@ def overload(seconds: float) -> dict[str, Any]:
     print(f"measuring claims in {seconds:.0f} s of {rate:.0f} reports a second", flush=True)
     with (
         tempfile.TemporaryDirectory(prefix="eip-arbiter-overload-") as folder,
-        simulated_site(Path(folder)) as site,
+        simulated_deployment(Path(folder)) as site,
     ):
         cluster = cast("SimulatedCluster", site.cluster)
         cluster.wait_until(
@@ -66,7 +66,7 @@ def overload(seconds: float) -> dict[str, Any]:
 class Crowd:
     """Other clusters' nodes, all calm, which report much more often than they should."""
 
-    def __init__(self, site: Site, folder: Path) -> None:
+    def __init__(self, site: Deployment, folder: Path) -> None:
         self._aws, self.sent = site.aws, 0
         self._over = threading.Event()
         self._threads: list[threading.Thread] = []
@@ -115,7 +115,7 @@ class Crowd:
             self.sent += 1
 
 
-def _nodes(site: Site, folder: Path, cluster_id: str) -> list[Node]:
+def _nodes(site: Deployment, folder: Path, cluster_id: str) -> list[Node]:
     """Two instances of another cluster; who signs a call is known by the node's name alone."""
     names = [f"{cluster_id}-n{number}" for number in (1, 2)]
     world = World(site.aws, folder, cluster_id=cluster_id, node_names=names)

@@ -14,8 +14,8 @@ import time
 from pathlib import Path
 from typing import Any, cast
 
+from tools.lab.deployment import Deployment, simulated_deployment
 from tools.lab.simulated.cluster import SimulatedCluster
-from tools.lab.site import Site, simulated_site
 
 WARM, SETTLED_SECONDS = 5, 120.0
 DEAD: dict[str, tuple[tuple[str, str], ...]] = {
@@ -31,7 +31,7 @@ def ways(starts: int) -> list[dict[str, Any]]:
     print(f"measuring {starts} claims by each way", flush=True)
     with (
         tempfile.TemporaryDirectory(prefix="eip-arbiter-ways-") as folder,
-        simulated_site(Path(folder)) as site,
+        simulated_deployment(Path(folder)) as site,
     ):
         cluster = cast("SimulatedCluster", site.cluster)
         cluster.wait_until(
@@ -44,7 +44,9 @@ def ways(starts: int) -> list[dict[str, Any]]:
         return [_by(site, cluster, active, way, starts) for way in DEAD]
 
 
-def _by(site: Site, cluster: SimulatedCluster, node: str, way: str, starts: int) -> dict[str, Any]:
+def _by(
+    site: Deployment, cluster: SimulatedCluster, node: str, way: str, starts: int
+) -> dict[str, Any]:
     for service, operation in DEAD[way]:
         site.aws.faults.set("error", service=service, operation=operation)
     claims, bare = list[float](), list[float]()

@@ -19,12 +19,12 @@ from tools.lab import peers
 from tools.lab.cluster import sandbox
 from tools.lab.contest.outage import OUTAGES, replay
 from tools.lab.contest.outage import render as render_outage
+from tools.lab.demo.server import WidgetServer
+from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, simulated_deployment
 from tools.lab.emulator.server import PortError
 from tools.lab.emulator.ways import LAYOUTS, Layout
-from tools.lab.real_site import real_site
+from tools.lab.environment import real_deployment
 from tools.lab.scenes import Scenes
-from tools.lab.serve import WidgetServer
-from tools.lab.site import CLUSTER_ID, ROOT, Site, simulated_site
 from tools.lab.stage import Outcome
 from tools.lab.table import render, write_json
 from tools.lab.timeline import Timeline
@@ -48,7 +48,7 @@ REAL_SCENES = (
 
 
 def tell(
-    site: Site, scenes: list[str], *, outage_seconds: float, quiet: bool = False
+    site: Deployment, scenes: list[str], *, outage_seconds: float, quiet: bool = False
 ) -> list[Outcome]:
     """Runs scenes by name, one after the other, while a client calls the Elastic IP."""
     timeline = Timeline(site.aws, site.world, quiet=quiet)
@@ -57,7 +57,7 @@ def tell(
     # A signal may end the story at any line, between these two as well: a thread that only watches
     # must not keep the process.
     client = threading.Thread(
-        target=timeline.watch_client, args=(site.who_answers, ended), daemon=True
+        target=timeline.watch_client, args=(site.probe_client, ended), daemon=True
     )
     try:
         client.start()
@@ -80,7 +80,7 @@ def demo(arguments: argparse.Namespace) -> int:
     print("the AWS is embedded in this process, and Pacemaker is SIMULATED (make lab: a real one).")
     with (
         tempfile.TemporaryDirectory(prefix="eip-arbiter-demo-") as folder,
-        simulated_site(
+        simulated_deployment(
             Path(folder), aws_port=arguments.aws_port, layout=_layout(arguments)
         ) as site,
     ):
@@ -97,7 +97,7 @@ def demo(arguments: argparse.Namespace) -> int:
     return _finish(arguments, outcomes, "simulated", began, {})
 
 
-def _serve(site: Site, port: int) -> int:
+def _serve(site: Deployment, port: int) -> int:
     """The dashboard's widget in a browser, and the AWS API for the AWS CLI, until Ctrl-C."""
     widget = WidgetServer(site.aws, port, site.cluster)  # first, since its port may be taken
     print("waiting until both nodes are ready for a failover (up to a minute)", flush=True)
@@ -148,7 +148,7 @@ def real(arguments: argparse.Namespace) -> int:
     began = time.monotonic()
     print(f"EIP Arbiter lab: real Pacemaker and Corosync, token {arguments.token} ms,")
     print("the classic set-up; the AWS is embedded in this process.")
-    with real_site(token_ms=arguments.token, layout=_layout(arguments)) as site:
+    with real_deployment(token_ms=arguments.token, layout=_layout(arguments)) as site:
         outcomes = tell(
             site,
             arguments.scenes or list(REAL_SCENES),
@@ -188,7 +188,7 @@ def _layout(arguments: argparse.Namespace) -> Layout:
     )
 
 
-def _monitor_cpu(site: Site) -> float:
+def _monitor_cpu(site: Deployment) -> float:
     """Median CPU seconds of one monitor of the resource agent where the resource runs."""
     (node,) = site.running_on()
 

@@ -9,12 +9,12 @@ import sys
 import uuid
 from dataclasses import dataclass
 
+from tools.lab.deployment import ROOT
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.site import ROOT
 
 
 @dataclass(frozen=True)
-class Mail:
+class Email:
     """One message of the topic."""
 
     subject: str
@@ -38,18 +38,18 @@ class Mailbox:
             Endpoint=f"arn:aws:sqs:{aws.region}:{aws.account_id}:{name}",
         )
 
-    def new(self) -> list[Mail]:
+    def receive(self) -> list[Email]:
         """What has come since the last call."""
-        found, queue = list[Mail](), {"QueueUrl": self._url}
+        found, queue = list[Email](), {"QueueUrl": self._url}
         while some := self._sqs.receive_message(**queue, MaxNumberOfMessages=10).get("Messages"):
             for message in some:
                 self._sqs.delete_message(**queue, ReceiptHandle=message["ReceiptHandle"])
                 body = json.loads(message["Body"])
-                found.append(Mail(body.get("Subject", ""), body["Message"]))
+                found.append(Email(body.get("Subject", ""), body["Message"]))
         return found
 
 
-def pasted(aws: AwsEmulator, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_cli_process(aws: AwsEmulator, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs `eip-arbiter` as an operator."""
     key, secret = aws.credentials("operator")
     environment = {

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from tools.lab.booted import Booted, BootError, with_agent
 from tools.lab.cluster import sandbox
-from tools.lab.site import ROOT
+from tools.lab.deployment import ROOT
 
 RELEASES = ("bookworm", "trixie", "sid")
 FOLDER = Path("/var/cache/eip-arbiter-matrix")  # some hundred MB, to be kept

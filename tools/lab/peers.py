@@ -8,9 +8,9 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass
 
-from tools.lab.contest.contenders import Awseip, Dummy
 from tools.lab.contest.trials import Outage, Partition, Takeover, Trials
-from tools.lab.real_site import real_cluster
+from tools.lab.environment import real_cluster
+from tools.lab.solutions import Awseip, Dummy
 from tools.lab.stage import Outcome
 
 

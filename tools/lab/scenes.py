@@ -9,7 +9,7 @@ import threading
 import time
 
 from tools.lab.cluster.protocol import AwsBlockMode
-from tools.lab.site import START_TIMEOUT_SECONDS, fail_over
+from tools.lab.deployment import START_TIMEOUT_SECONDS, fail_over
 from tools.lab.stage import Outcome, Stage
 
 CALM_SECONDS = 11.0

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.deployment import ARBITRATION_FUNCTIONS, Deployment, get_status
 from tools.lab.emulator.journal import Move
-from tools.lab.site import ARBITERS, Site, status_of
 from tools.lab.timeline import Timeline
 
 FIRST_SECONDS = 120.0
@@ -54,7 +54,7 @@ class Stage:
         outage_seconds: how long AWS is away in the scene about that.
     """
 
-    def __init__(self, site: Site, timeline: Timeline, *, outage_seconds: float) -> None:
+    def __init__(self, site: Deployment, timeline: Timeline, *, outage_seconds: float) -> None:
         self.site, self.timeline = site, timeline
         self.cluster, self.world = site.cluster, site.world
         self.outage_seconds = outage_seconds
@@ -116,7 +116,7 @@ class Stage:
 
         The calls of a join, which is slow on a cold start, would be counted as the next scene's.
         """
-        if any(self.site.aws.functions.get(name).is_busy for name in ARBITERS):
+        if any(self.site.aws.functions.get(name).is_busy for name in ARBITRATION_FUNCTIONS):
             return False
         return len(self.status()["nodes"]) == len(self.cluster.nodes)
 
@@ -163,7 +163,7 @@ class Stage:
 
     def status(self) -> dict[str, list[dict[str, object]]]:
         """The operator's `status`."""
-        return status_of(self.site.aws)
+        return get_status(self.site.aws)
 
     def all_heard(self, since: float) -> bool:
         """Whether the control plane has heard every node since then."""

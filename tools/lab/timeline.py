@@ -102,12 +102,12 @@ class Timeline:
         """Notes something that a scene saw."""
         self.add(Happening(time.monotonic(), "note", "", text))
 
-    def watch_client(self, who_answers: Callable[[], str | None], ended: threading.Event) -> None:
+    def watch_client(self, probe_client: Callable[[], str | None], ended: threading.Event) -> None:
         """Calls the Elastic IP again and again, and notes whenever somebody else answers."""
         while not ended.wait(CLIENT_SECONDS):
             with self._lock:
                 self._print_until(time.monotonic() - HOLD_SECONDS)
-            answer = who_answers() or ""
+            answer = probe_client() or ""
             before, self._answering = self._answering or "", answer
             if answer != before:
                 text = f"a client of the address is answered by {answer or 'nobody'}"

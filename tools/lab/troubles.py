@@ -16,9 +16,9 @@ from typing import Any, cast
 from tools.lab.cluster import sandbox
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.real import RealCluster
-from tools.lab.mailbox import Mail, Mailbox, pasted
-from tools.lab.real_site import Place, install, real_cluster
-from tools.lab.site import CLUSTER_ID, ROOT, Site, status_of
+from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, get_status
+from tools.lab.environment import Environment, install, real_cluster
+from tools.lab.mailbox import Email, Mailbox, run_cli_process
 
 PAGE, TABLE = ROOT / "docs/runbook.md", "| trouble |"
 AWAY_FILE = "/run/eip-agent/away"
@@ -33,7 +33,7 @@ _PACEMAKER = "$(pidof pacemakerd pacemaker-controld)"
 class OnCall:
     """What arrives when, and what the person does; seconds count from the fault."""
 
-    site: Site
+    site: Deployment
     mailbox: Mailbox
     beats: list[float]
     active: str
@@ -41,7 +41,7 @@ class OnCall:
     began: float = field(default_factory=time.monotonic)
     arrived: list[str] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)
-    _mails: list[Mail] = field(default_factory=list)
+    _mails: list[Email] = field(default_factory=list)
     _events: list[dict[str, Any]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -57,7 +57,7 @@ class OnCall:
         seconds = (at or time.monotonic()) - self.began
         self.arrived.append(f"{seconds:.0f} s, {how}: {sentence}")
         print(f"  {self.arrived[-1]}", flush=True)
-        is_served = self.site.who_answers() is not None
+        is_served = self.site.probe_client() is not None
         if (sentence.startswith(OUTAGE_PREFIX) and is_served) or (
             WARNING_MARKER in sentence and not is_served
         ):
@@ -67,7 +67,7 @@ class OnCall:
         """Waits, and reads the mails that come meanwhile."""
 
         def look() -> bool:
-            for mail in self.mailbox.new():
+            for mail in self.mailbox.receive():
                 if mail.subject.startswith("OK: "):  # A new alarm has had its first datapoint.
                     continue
                 self._mails.append(mail)
@@ -77,10 +77,10 @@ class OnCall:
 
         self.cluster.wait_until(look, what, PATIENCE_SECONDS)
 
-    def wait_for_email(self, detail_type: str, **fields: str) -> Mail:
+    def wait_for_email(self, detail_type: str, **fields: str) -> Email:
         """Wait for an event with this type and these fields, and return the email about it."""
 
-        def find_emails() -> list[Mail]:
+        def find_emails() -> list[Email]:
             # An email's subject is the beginning of its event's message.
             return [
                 mail
@@ -96,7 +96,7 @@ class OnCall:
     def paste(self, command: str, *more: str) -> str:
         """One step: a command as it was delivered; `more` answers its question."""
         self.steps.append(f"`{command.partition(' --stack')[0]}`")
-        done = pasted(self.site.aws, *shlex.split(command)[1:], *more)
+        done = run_cli_process(self.site.aws, *shlex.split(command)[1:], *more)
         print(f"  $ {command}\n{done.stderr}{done.stdout}", flush=True)
         if done.returncode not in (0, 1):
             raise ClusterError(f"{command} ended with {done.returncode}")
@@ -121,8 +121,8 @@ class OnCall:
             is_closed = opened == len(subjects) - len(others)
             return (
                 is_closed
-                and status_of(self.site.aws)["state"] == "ok"
-                and bool(self.site.who_answers())
+                and get_status(self.site.aws)["state"] == "ok"
+                and bool(self.site.probe_client())
             )
 
         self.until(is_calm, "all is well")
@@ -149,7 +149,7 @@ def banned_then_dead(it: OnCall) -> None:
     it.cluster.power_off(it.active)
     it.began = time.monotonic()
     it.paste(it.wait_for_email("Problem Opened", kind="down").commands[0], "--yes")
-    it.until(lambda: it.site.who_answers() == it.standby, "the command has ended the outage")
+    it.until(lambda: it.site.probe_client() == it.standby, "the command has ended the outage")
     it.do(f"start {it.active}", lambda: it.cluster.power_on(it.active))
 
 
@@ -181,10 +181,10 @@ def order_not_followed(it: OnCall) -> None:
     """Pacemaker does not carry out a switchover."""
     it.on(it.standby, f"kill -STOP {_PACEMAKER}")
     order = ("switchover", CLUSTER_ID, "--to", it.standby, "--yes")
-    ordered = pasted(it.site.aws, *order, "--no-wait")
+    ordered = run_cli_process(it.site.aws, *order, "--no-wait")
     if ordered.returncode:
         raise ClusterError(f"the switchover was not accepted: {ordered.stderr}")
-    while (status := status_of(it.site.aws))["addresses"][0]["request"]:
+    while (status := get_status(it.site.aws))["addresses"][0]["request"]:
         if [problem["kind"] for problem in status["problems"]] != ["failover-pending"]:
             raise ClusterError(f"a waiting switchover is told as: {status['problems']}")
         if not it.arrived:
@@ -212,7 +212,7 @@ SCENES = {
 }
 
 
-def play(place: Place, names: list[str]) -> list[OnCall]:
+def play(place: Environment, names: list[str]) -> list[OnCall]:
     """Installs the agents and plays these scenes; raises `ClusterError` where one goes wrong."""
     site, beats, played = install(place, unreachable_command=UNREACHABLE_COMMAND), list[float](), []
     site.aws.events.subscribe(
@@ -220,7 +220,7 @@ def play(place: Place, names: list[str]) -> list[OnCall]:
             beats.append(time.monotonic()) if event["detail-type"] == "Heartbeat" else None
         )
     )
-    site.cluster.wait_until(lambda: bool(site.who_answers()), "the first start", PATIENCE_SECONDS)
+    site.cluster.wait_until(lambda: bool(site.probe_client()), "the first start", PATIENCE_SECONDS)
     for name in names:
         active = str(site.world.holder())
         (standby,) = set(site.cluster.nodes) - {active}

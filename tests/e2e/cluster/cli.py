@@ -6,11 +6,11 @@ import json
 from typing import Any
 
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.mailbox import pasted
+from tools.lab.mailbox import run_cli_process
 
 
 def run_cli_json(aws: AwsEmulator, *arguments: str) -> tuple[int, Any]:
     """Runs `eip-arbiter --json`, and gives its exit status and its answer."""
-    done = pasted(aws, "--json", *arguments)
+    done = run_cli_process(aws, "--json", *arguments)
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout)

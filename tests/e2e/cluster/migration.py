@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from tests.e2e.docs.pages import read_blocks
 from tools.lab.emulator.journal import Move, Reroute
-from tools.lab.real_site import Place
+from tools.lab.environment import Environment
 
 STATE = "/run/resource-agents/Dummy-app.state"
 STEP_PAUSE_SECONDS = float(os.environ.get("STEP_PAUSE_SECONDS", "0"))
@@ -42,7 +42,7 @@ exec /usr/bin/systemctl "$@"
 class Migration:
     """A cluster with the service `app`, and agents that are new there."""
 
-    place: Place
+    place: Environment
 
     def __post_init__(self) -> None:
         cluster = self.place.cluster

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tools.lab.real_site import Place, install, real_cluster, start_agent
+from tools.lab.environment import Environment, install, real_cluster, start_agent
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 
@@ -26,41 +26,43 @@ CONFIG = "/etc/eip-agent/eip-agent.conf"
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Place]:
+def place() -> Iterator[Environment]:
     with real_cluster() as made:
         install(made)
         made.cluster.wait_until(lambda: bool(made.cluster.started_on("eip")), "it is started", 150)
         yield made
 
 
-def doctor(place: Place, node: str) -> dict[str, dict[str, str]]:
+def doctor(place: Environment, node: str) -> dict[str, dict[str, str]]:
     """Each check's last finding."""
     done = place.cluster.run(node, ["eip-agent", "doctor", "--json"], check=False)
     return {finding["check"]: finding for finding in json.loads(done.stdout)["findings"]}
 
 
-def status(place: Place, node: str) -> dict[str, Any]:
+def status(place: Environment, node: str) -> dict[str, Any]:
     done = place.cluster.run(node, ["eip-agent", "status", "--json"])
     answer: dict[str, Any] = json.loads(done.stdout)
     return answer
 
 
-def sees(place: Place, node: str) -> bool:
+def sees(place: Environment, node: str) -> bool:
     return bool(status(place, node)["cluster_polls"] == "ok")
 
 
-def has_ended(place: Place, node: str) -> bool:
+def has_ended(place: Environment, node: str) -> bool:
     return not place.cluster.node(node).pids("eip-agent")
 
 
-def as_agent(place: Place, node: str, command: str) -> str:
+def as_agent(place: Environment, node: str, command: str) -> str:
     """Runs a command as the agent's user; its output and status."""
     user = int(place.cluster.run(node, ["id", "-u", "eip-agent"]).stdout)
     done = place.cluster.run(node, shlex.split(command), user=user, check=False)
     return f"{done.returncode}: {done.stdout}{done.stderr}"
 
 
-def test_without_a_role_the_reason_is_in_the_log_the_status_and_the_doctor(place: Place) -> None:
+def test_without_a_role_the_reason_is_in_the_log_the_status_and_the_doctor(
+    place: Environment,
+) -> None:
     place.cluster.pcs("n1", "acl", "enable")
     place.cluster.wait_until(
         lambda: status(place, "n1")["cluster_polls"] != "ok", "the agent is blind"
@@ -76,7 +78,7 @@ def test_without_a_role_the_reason_is_in_the_log_the_status_and_the_doctor(place
     assert found["Agent view"]["level"] == "failure"
 
 
-def test_the_agent_repairs_what_its_denied_attribute_did_to_the_cib(place: Place) -> None:
+def test_the_agent_repairs_what_its_denied_attribute_did_to_the_cib(place: Environment) -> None:
     """A join does it only now and then. Here the node's section is empty on purpose."""
     cluster, section = place.cluster, "//node_state[@uname='n2']/transient_attributes"
 
@@ -96,7 +98,7 @@ def test_the_agent_repairs_what_its_denied_attribute_did_to_the_cib(place: Place
     cluster.pcs("n1", "acl", "enable")
 
 
-def test_with_the_documented_role_the_agent_goes_on(place: Place) -> None:
+def test_with_the_documented_role_the_agent_goes_on(place: Environment) -> None:
     place.cluster.pcs("n1", *shlex.split(ROLE))
     place.cluster.pcs("n1", "acl", "user", "create", "eip-agent", "eip-agent-role")
     for node in place.cluster.nodes:
@@ -115,7 +117,7 @@ def test_with_the_documented_role_the_agent_goes_on(place: Place) -> None:
     assert as_agent(place, other, "crm_resource --clear --resource eip").startswith("0:")
 
 
-def test_with_the_documented_role_a_failure_can_be_forgotten(place: Place) -> None:
+def test_with_the_documented_role_a_failure_can_be_forgotten(place: Environment) -> None:
     def remembered() -> bool:
         shown = place.cluster.run("n1", ["crm_mon", "-1", "-f"]).stdout
         return "fail-count" in shown or "Failed Resource Actions" in shown
@@ -131,7 +133,9 @@ def test_with_the_documented_role_a_failure_can_be_forgotten(place: Place) -> No
     place.cluster.wait_until(lambda: not remembered(), "it is forgotten")
 
 
-def test_a_machine_that_is_called_otherwise_reports_under_pacemakers_name(place: Place) -> None:
+def test_a_machine_that_is_called_otherwise_reports_under_pacemakers_name(
+    place: Environment,
+) -> None:
     cluster = place.cluster
     for node in cluster.nodes:
         config = cluster.node(node).path(CONFIG).read_text().replace(f"node_name = {node}\n", "")
@@ -156,6 +160,6 @@ def test_a_machine_that_is_called_otherwise_reports_under_pacemakers_name(place:
     cluster.wait_until(lambda: place.world.holder() == other, "the address follows")
 
 
-def answers(place: Place, node: str) -> bool:
+def answers(place: Environment, node: str) -> bool:
     done = place.cluster.run(node, ["eip-agent", "status", "--json"], check=False)
     return done.returncode == 0 and bool(json.loads(done.stdout)["report"])

@@ -9,9 +9,9 @@ import pytest
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.decision.liveness import false_positive_grace_ms
 
-from tools.lab.real_site import real_site
+from tools.lab.deployment import CLUSTER_ID
+from tools.lab.environment import real_deployment
 from tools.lab.scenes import Scenes
-from tools.lab.site import CLUSTER_ID
 from tools.lab.timeline import Timeline
 
 LOSSES = int(os.environ.get("LOSSES", "3"))
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(LOSSES * (APART_SECO
 
 
 def test_no_power_loss_makes_the_next_one_wait() -> None:
-    with real_site(token_ms=1000) as site:
+    with real_deployment(token_ms=1000) as site:
         scenes = Scenes(site, Timeline(site.aws, site.world), outage_seconds=0.0)
         store = DynamoDbStore(site.aws.client("dynamodb", "looks"), site.aws.outputs["TableName"])
         began = time.monotonic()

@@ -17,7 +17,7 @@ from tests.e2e.docs.pages import ON_A_NODE, read_blocks, split_commands
 from tests.support.prerequisites import require
 from tools.lab.cluster.real import RealCluster
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.real_site import Place, install, real_cluster
+from tools.lab.environment import Environment, install, real_cluster
 from tools.lab.scenes import Scenes
 from tools.lab.timeline import Timeline
 
@@ -28,7 +28,7 @@ _STEP = re.compile(r"^ +\d\. (?P<where>.*):\n +(?P<command>.*)$", re.MULTILINE)
 
 
 @pytest.fixture
-def place() -> Iterator[Place]:
+def place() -> Iterator[Environment]:
     with real_cluster(2, token_ms=1000) as place:
         yield place
 
@@ -49,7 +49,7 @@ def knows_the_holder(cluster: RealCluster, node: str) -> bool:
     return status is not None and any(address.holder for address in status.addresses.values())
 
 
-def test_the_runbooks_page_is_enough(place: Place) -> None:
+def test_the_runbooks_page_is_enough(place: Environment) -> None:
     cluster, aws, site = place.cluster, place.aws, install(place)
     scenes = Scenes(site, Timeline(aws, place.world), outage_seconds=0.0)
     active, standby = scenes.active()

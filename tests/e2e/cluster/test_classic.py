@@ -21,14 +21,14 @@ from functools import partial
 
 import pytest
 
-from tools.lab.cluster import config, sandbox, network
+from tools.lab.cluster import config, network, sandbox
 from tools.lab.cluster.real import RealCluster
+from tools.lab.deployment import ARBITRATION_FUNCTIONS, ROOT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered
 from tools.lab.emulator.stack import deploy_beside
 from tools.lab.emulator.world import StackWorld
-from tools.lab.real_site import boot_agent, built_package
-from tools.lab.site import ARBITERS, ROOT
+from tools.lab.environment import boot_agent, build_package
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(180)]
 
@@ -64,7 +64,7 @@ class Classic:
 @pytest.fixture(scope="module")
 def package() -> Iterator[tuple[str, str]]:
     """Serves the agent's package; gives its address and its checksum."""
-    made = built_package()
+    made = build_package()
     handler = partial(Quiet, directory=str(made.parent))
     with http.server.ThreadingHTTPServer((network.AWS_ADDRESS, PACKAGES_PORT), handler) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -208,7 +208,7 @@ def start_services(classic: Classic, name: str) -> None:
     cluster, node = classic.cluster, classic.cluster.node(name)
     cluster.start(name)
     boot_agent(
-        cluster, name, page_too=False, env={"EIP_AGENT_ENDPOINT_URL": classic.aws.endpoint_url}
+        cluster, name, with_page=False, env={"EIP_AGENT_ENDPOINT_URL": classic.aws.endpoint_url}
     )
     unit = node.path("/etc/systemd/system/eip-classic-page.service").read_text()
     (command,) = [line for line in unit.splitlines() if line.startswith("ExecStart=")]
@@ -280,7 +280,7 @@ def test_a_planned_stop_moves_the_stacks_address_once(classic: Classic) -> None:
     assert classic.world.holder() == other
     moves = classic.aws.journal.moves()[before:]
     assert [m.operation for m in moves] == ["AssociateAddress"]
-    assert moves[0].principal in ARBITERS
+    assert moves[0].principal in ARBITRATION_FUNCTIONS
 
 
 def test_a_machine_with_neither_address_is_told_so(classic: Classic) -> None:

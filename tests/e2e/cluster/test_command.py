@@ -9,20 +9,20 @@ import pytest
 
 from tests.e2e.cluster.cli import run_cli_json
 from tools.lab.cluster.real import RealCluster
-from tools.lab.real_site import real_site
-from tools.lab.site import CLUSTER_ID, Site
+from tools.lab.deployment import CLUSTER_ID, Deployment
+from tools.lab.environment import real_deployment
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
-    with real_site() as site:
+def site() -> Iterator[Deployment]:
+    with real_deployment() as site:
         site.aws.invoke("Reconciler", {})  # a new cluster is listed once the reconciler has seen it
         yield site
 
 
-def settled(site: Site) -> tuple[str, str]:
+def settled(site: Deployment) -> tuple[str, str]:
     """The active node and the other one, once `list` finds nothing wrong."""
     site.cluster.wait_until(lambda: run_cli_json(site.aws, "list")[0] == 0, "list ends with 0", 90)
     (cluster,) = run_cli_json(site.aws, "list")[1]["clusters"]
@@ -30,7 +30,7 @@ def settled(site: Site) -> tuple[str, str]:
     return holder, next(node for node in site.cluster.nodes if node != holder)
 
 
-def test_a_switchover_is_planned_ordered_and_followed_to_its_end(site: Site) -> None:
+def test_a_switchover_is_planned_ordered_and_followed_to_its_end(site: Deployment) -> None:
     active, standby = settled(site)
     status, plan = run_cli_json(site.aws, "plan")
     assert (status, plan["addresses"][0]["to"]) == (0, standby)
@@ -45,7 +45,7 @@ def test_a_switchover_is_planned_ordered_and_followed_to_its_end(site: Site) -> 
     assert any(f"from {active} to {standby}" in line and "a test" in line for line in told)
 
 
-def forced(site: Site, target: str) -> dict[str, Any]:
+def forced(site: Deployment, target: str) -> dict[str, Any]:
     """The manual invoke's outcome; on a busy machine it may take a second one to get it."""
     order = {"action": "failover", "cluster": CLUSTER_ID, "target": target, "force": True}
     answer: dict[str, Any] = site.aws.invoke("Api", order).result
@@ -54,7 +54,7 @@ def forced(site: Site, target: str) -> dict[str, Any]:
     return answer
 
 
-def test_a_forced_failover_to_a_node_that_ec2_refuses_harms_nothing(site: Site) -> None:
+def test_a_forced_failover_to_a_node_that_ec2_refuses_harms_nothing(site: Deployment) -> None:
     active, standby = settled(site)
     before = run_cli_json(site.aws, "history")[1]["entries"]
     no = site.aws.faults.set(
@@ -68,7 +68,7 @@ def test_a_forced_failover_to_a_node_that_ec2_refuses_harms_nothing(site: Site) 
     assert (site.running_on(), site.world.holder()) == ([active], active)
 
 
-def test_force_lifts_a_ban_and_standby(site: Site) -> None:
+def test_force_lifts_a_ban_and_standby(site: Deployment) -> None:
     active, standby = settled(site)
     assert isinstance(site.cluster, RealCluster)
     site.cluster.pcs(active, "resource", "ban", "eip", standby)
@@ -78,7 +78,7 @@ def test_force_lifts_a_ban_and_standby(site: Site) -> None:
     assert "cli-" not in site.cluster.pcs(active, "constraint", "location", "--full")
 
 
-def test_a_split_brain_shows_and_an_order_decides_it(site: Site) -> None:
+def test_a_split_brain_shows_and_an_order_decides_it(site: Deployment) -> None:
     active, standby = settled(site)
     site.cluster.partition(active)
     try:

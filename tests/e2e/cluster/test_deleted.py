@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from tools.lab.real_site import install, real_cluster
+from tools.lab.environment import install, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 

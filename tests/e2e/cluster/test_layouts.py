@@ -10,10 +10,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tools.lab.contest.contenders import EipArbiter
 from tools.lab.emulator.ways import LAYOUTS
+from tools.lab.environment import real_cluster
 from tools.lab.layouts.steps import Year
-from tools.lab.real_site import real_cluster
+from tools.lab.solutions import EipArbiter
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(900)]
 

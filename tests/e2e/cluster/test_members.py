@@ -9,8 +9,8 @@ import pytest
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.decision.models import Membership
 
-from tools.lab.real_site import Place, install, real_cluster
-from tools.lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS
+from tools.lab.deployment import CLUSTER_ID, START_TIMEOUT_SECONDS
+from tools.lab.environment import Environment, install, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 
@@ -19,19 +19,19 @@ MOST_SECONDS = float(os.environ.get("SERVED_SECONDS", "60"))
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Place]:
+def place() -> Iterator[Environment]:
     with real_cluster(3) as place:
         install(place)
         yield place
 
 
-def membership(place: Place) -> Membership:
+def membership(place: Environment) -> Membership:
     store = DynamoDbStore(place.aws.client("dynamodb", "looks"), place.aws.outputs["TableName"])
     snapshot = store.read(CLUSTER_ID)
     return snapshot.membership if snapshot else Membership()
 
 
-def have_met(place: Place) -> list[str]:
+def have_met(place: Environment) -> list[str]:
     """All nodes, the active one first, once today's instances alone are the members."""
     ids = {node.instance_id for node in place.world.nodes.values()}
     place.cluster.wait_until(lambda: set(membership(place).members) == ids, "they have met", 90)
@@ -39,11 +39,11 @@ def have_met(place: Place) -> list[str]:
     return sorted(place.cluster.nodes, key=lambda node: node != place.world.holder())
 
 
-def is_served(place: Place) -> bool:
+def is_served(place: Environment) -> bool:
     return place.cluster.started_on("eip") == (place.world.holder(),)
 
 
-def replace(place: Place, *nodes: str) -> None:
+def replace(place: Environment, *nodes: str) -> None:
     """New instances take the place of these, of which one was active."""
     cluster = place.cluster
     for step in (cluster.power_off, place.world.replace):
@@ -56,7 +56,7 @@ def replace(place: Place, *nodes: str) -> None:
     cluster.repair()
 
 
-def test_a_copy_gets_no_address_until_it_has_joined(place: Place) -> None:
+def test_a_copy_gets_no_address_until_it_has_joined(place: Environment) -> None:
     """It has a standby's disk, name and tags, and no link to the real nodes."""
     (active, standby, copy), cluster = have_met(place), place.cluster
     cluster.power_off(copy)
@@ -83,7 +83,7 @@ def test_a_copy_gets_no_address_until_it_has_joined(place: Place) -> None:
     cluster.repair()
 
 
-def test_all_nodes_are_replaced_one_after_the_other(place: Place) -> None:
+def test_all_nodes_are_replaced_one_after_the_other(place: Environment) -> None:
     for node in place.cluster.nodes:
         if have_met(place)[0] != node:
             place.cluster.move_resource("eip", node)
@@ -91,11 +91,11 @@ def test_all_nodes_are_replaced_one_after_the_other(place: Place) -> None:
 
 
 @pytest.mark.parametrize("count", [3, 2])
-def test_several_nodes_are_replaced_at_once(place: Place, count: int) -> None:
+def test_several_nodes_are_replaced_at_once(place: Environment, count: int) -> None:
     replace(place, *have_met(place)[:count])
 
 
-def test_a_start_that_nobody_hears_makes_way_for_the_third_node(place: Place) -> None:
+def test_a_start_that_nobody_hears_makes_way_for_the_third_node(place: Environment) -> None:
     (active, second, third), cluster = have_met(place), place.cluster
     cluster.pcs(active, "constraint", "location", "eip", "prefers", f"{second}=10")
     cluster.block_aws(second)

@@ -8,9 +8,9 @@ import pytest
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 
 from tests.e2e.cluster.migration import STEP_PAUSE_SECONDS, Migration
-from tools.lab.contest.contenders import Awseip
-from tools.lab.real_site import install_agents, real_cluster
-from tools.lab.site import ARBITERS, CLUSTER_ID
+from tools.lab.deployment import ARBITRATION_FUNCTIONS, CLUSTER_ID
+from tools.lab.environment import install_agents, real_cluster
+from tools.lab.solutions import Awseip
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
 
@@ -63,11 +63,13 @@ def test_the_page_migrates_a_cluster_without_a_move_and_without_a_restart(
     assert "This node is set up for a failover" in said
     assert all(kept in configured(migration) for kept in ('value="7"', 'rsc="eip"'))
     migration.wait_until_healthy()
-    assert "Nothing to change." in migration.run_command(migration.nodes[1], "eip-agent", "setup")[1]
+    assert (
+        "Nothing to change." in migration.run_command(migration.nodes[1], "eip-agent", "setup")[1]
+    )
 
 
 def test_a_planned_stop_afterwards_moves_the_address_by_the_arbiter(migration: Migration) -> None:
-    assert migration.fail_over("stop", "eip") <= set(ARBITERS)
+    assert migration.fail_over("stop", "eip") <= set(ARBITRATION_FUNCTIONS)
 
 
 def test_nobody_leaves_to_an_agent_that_cannot_ask_ec2(migration: Migration) -> None:

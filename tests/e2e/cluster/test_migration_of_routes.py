@@ -7,15 +7,15 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.cluster.migration import STEP_PAUSE_SECONDS, Migration
-from tools.lab.real_site import Place, install_agents, real_cluster
-from tools.lab.site import ARBITERS
+from tools.lab.deployment import ARBITRATION_FUNCTIONS
+from tools.lab.environment import Environment, install_agents, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
 
 VIP, FOLDER = "10.99.0.10", "/etc/aws-vpc-move-ip"
 
 
-def create_move_ip(place: Place) -> None:
+def create_move_ip(place: Environment) -> None:
     """The real agent, which constraints tie to the service, with Debian's AWS CLI.
 
     That one does not read AWS_ENDPOINT_URL, so a wrapper gives it as an option.
@@ -72,13 +72,15 @@ def has_local_address(migration: Migration) -> list[bool]:
 def test_the_page_migrates_a_cluster_without_a_changed_route_and_without_a_restart(
     migration: Migration,
 ) -> None:
-    migration.run_documented_setup("migration.md", "on the active node", "--shell", "crm", killed=True)
+    migration.run_documented_setup(
+        "migration.md", "on the active node", "--shell", "crm", killed=True
+    )
     assert has_local_address(migration) == [True, False]
     migration.wait_until_healthy()
 
 
 def test_a_planned_stop_afterwards_moves_all_routes_by_the_arbiter(migration: Migration) -> None:
-    assert migration.fail_over("stop", "vip") <= set(ARBITERS)
+    assert migration.fail_over("stop", "vip") <= set(ARBITRATION_FUNCTIONS)
     assert has_local_address(migration) == [True, False]
 
 

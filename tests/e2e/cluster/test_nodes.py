@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tools.lab.cluster.real import RealCluster
-from tools.lab.real_site import MARK, install, real_cluster
+from tools.lab.environment import STATE_FILE, install, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(120)]
 
@@ -145,7 +145,7 @@ def test_a_node_without_room_for_the_mark_takes_over_and_keeps_the_service(
 ) -> None:
     (active,) = cluster.started_on("eip")
     (other,) = set(cluster.nodes) - {active}
-    folder = MARK.rpartition("/")[0]
+    folder = STATE_FILE.rpartition("/")[0]
     cluster.run(other, ["mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", folder])
     cluster.run(other, ["dd", "if=/dev/zero", f"of={folder}/fill", "bs=4k", "count=1"])
     cluster.pcs(active, "node", "standby", active)
@@ -157,7 +157,7 @@ def test_a_node_without_room_for_the_mark_takes_over_and_keeps_the_service(
     cluster.run(other, ["rm", "/run/eip-agent/words.json"])
     begin_agent(cluster, other)
     cluster.wait_until(
-        lambda: cluster.run(other, ["test", "-s", MARK], check=False).returncode == 0,
+        lambda: cluster.run(other, ["test", "-s", STATE_FILE], check=False).returncode == 0,
         "a monitor writes the mark again",
     )
     assert (cluster.started_on("eip"), start_failed(cluster, other)) == ((other,), False)

@@ -7,38 +7,38 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tools.lab.cluster import network
-from tools.lab.real_site import Place, install, real_cluster
+from tools.lab.environment import Environment, install, real_cluster
 from tools.lab.scenes import Scenes
 from tools.lab.timeline import Timeline
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(300)]
 
-Kill = Callable[[Place, str], None]
+Kill = Callable[[Environment, str], None]
 
 
 def dead(service: str, operation: str = "*", code: str = "InternalError") -> Kill:
-    def kill(place: Place, _standby: str) -> None:
+    def kill(place: Environment, _standby: str) -> None:
         place.aws.faults.set("error", service=service, operation=operation, code=code)
 
     return kill
 
 
-def queue(place: Place, _standby: str) -> None:
+def queue(place: Environment, _standby: str) -> None:
     place.aws.functions.queue_stands = True
 
 
-def metadata(place: Place, standby: str) -> None:
+def metadata(place: Environment, standby: str) -> None:
     network.block_input(place.cluster.node(standby).pid, network.METADATA_TRAFFIC, "DROP")
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Place]:
+def place() -> Iterator[Environment]:
     with real_cluster(2, token_ms=1000) as place:
         yield place
 
 
 @pytest.fixture(scope="module")
-def scenes(place: Place) -> Scenes:
+def scenes(place: Environment) -> Scenes:
     site = install(place)
     return Scenes(site, Timeline(place.aws, place.world), outage_seconds=0.0)
 
@@ -54,7 +54,7 @@ def scenes(place: Place) -> Scenes:
     ],
 )
 def test_the_service_runs_on_the_survivor(
-    place: Place, scenes: Scenes, kill: Kill, *, at_its_address: bool
+    place: Environment, scenes: Scenes, kill: Kill, *, at_its_address: bool
 ) -> None:
     cluster, site = place.cluster, scenes.site
     active, standby = scenes.active()

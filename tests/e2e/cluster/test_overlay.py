@@ -16,12 +16,12 @@ from tests.e2e.cluster.cli import run_cli_json
 from tools.lab.cluster import page
 from tools.lab.cluster.clients import Clients
 from tools.lab.cluster.real import RealCluster
-from tools.lab.contest.contenders import EipArbiter
+from tools.lab.deployment import CLUSTER_ID, OVERLAY_IP, get_status
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
+from tools.lab.environment import LINK_SETTLE_SECONDS, Environment, install, real_cluster
 from tools.lab.random_faults.pacemaker_log import PacemakerLogs
-from tools.lab.real_site import LINK_REST_SECONDS, Place, install, real_cluster
-from tools.lab.site import CLUSTER_ID, VIP, status_of
+from tools.lab.solutions import EipArbiter
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(300)]
 
@@ -34,7 +34,7 @@ SPLIT_SECONDS = 20.0
 class Overlaid:
     """A cluster whose service has an overlay address, and a client for each route table."""
 
-    place: Place
+    place: Environment
     clients: Clients
 
     @property
@@ -55,11 +55,11 @@ class Overlaid:
 
     def answered(self) -> set[str]:
         """Who answers the clients: one name where all reach the same node."""
-        return set(self.clients.ask(VIP, PORT).values())
+        return set(self.clients.ask(OVERLAY_IP, PORT).values())
 
     def address(self) -> dict[str, Any]:
         """What the arbiter's `status` says of it."""
-        (address,) = status_of(self.aws)["addresses"]
+        (address,) = get_status(self.aws)["addresses"]
         found: dict[str, Any] = address
         return found
 
@@ -87,7 +87,7 @@ def _page(cluster: RealCluster, name: str) -> None:
 
 @pytest.fixture(scope="module")
 def overlaid() -> Iterator[Overlaid]:
-    with real_cluster(resources=(), overlays={"vip": VIP}) as place:
+    with real_cluster(resources=(), overlays={"vip": OVERLAY_IP}) as place:
         cluster, nodes = place.cluster, place.world.nodes
         numbers = {nodes[name].interface_id: cluster.node(name).number for name in cluster.nodes}
         clients = Clients(place.world.overlays["vip"].tables, numbers, place.aws.journal)
@@ -109,7 +109,7 @@ def active(overlaid: Overlaid) -> Iterator[str]:
 
     def calm() -> bool:
         serving[:] = cluster.started_on("vip-local")
-        return len(serving) == 1 and EipArbiter().is_calm(overlaid.place)
+        return len(serving) == 1 and EipArbiter().is_steady(overlaid.place)
 
     cluster.wait_until(calm, "one node serves, and all is well", 120)
     overlaid.serves(serving[0])
@@ -164,7 +164,7 @@ def test_a_partition_and_its_heal_move_and_restart_nothing(
     failed, and stops the rest of the group on the active node. `docs/nodes.md` states this limit.
     """
     cluster, standby = overlaid.cluster, other_than(overlaid, active)
-    time.sleep(LINK_REST_SECONDS)
+    time.sleep(LINK_SETTLE_SECONDS)
     log = cluster.node(active).disk / "var/log/pacemaker/pacemaker.log"
     operations, began = PacemakerLogs({active: log}), overlaid.aws.journal.now()
     operations.read_new_operations("vip-local")
@@ -182,7 +182,9 @@ def test_a_partition_and_its_heal_move_and_restart_nothing(
         cluster.heal()
     cluster.wait_online()
     # Pacemaker schedules its actions after the nodes are online, so a restart could still follow.
-    cluster.wait_until(lambda: EipArbiter().is_calm(overlaid.place), "the failure is cleared", 120)
+    cluster.wait_until(
+        lambda: EipArbiter().is_steady(overlaid.place), "the failure is cleared", 120
+    )
     overlaid.serves(active)
     assert overlaid.aws.journal.reroutes(since=began) == []
     # What comes after the address in its group is what clients talk to.
@@ -229,7 +231,7 @@ def test_a_route_that_a_person_changed_is_put_back_by_the_watch(
         NetworkInterfaceId=overlaid.world.nodes[other_than(overlaid, active)].interface_id,
     )
     overlaid.cluster.wait_until(
-        lambda: overlaid.clients.ask(VIP, PORT)[astray] == "", "its client reaches nobody"
+        lambda: overlaid.clients.ask(OVERLAY_IP, PORT)[astray] == "", "its client reaches nobody"
     )
     term = overlaid.address()["term"]
     _age_the_last_move(overlaid.aws)

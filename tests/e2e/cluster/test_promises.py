@@ -14,8 +14,8 @@ import pytest
 
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.real import RealCluster
-from tools.lab.real_site import ALERT_AGENT, Place, install_agents, real_cluster
-from tools.lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS
+from tools.lab.deployment import CLUSTER_ID, START_TIMEOUT_SECONDS
+from tools.lab.environment import ALERT_AGENT, Environment, install_agents, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 
@@ -24,7 +24,7 @@ SECONDS = 30.0
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Place]:
+def place() -> Iterator[Environment]:
     with real_cluster() as place:
         install_agents(place)
         pcs = place.cluster.pcs
@@ -47,18 +47,18 @@ def place() -> Iterator[Place]:
         yield place
 
 
-def asked(place: Place, verb: str, **request: str) -> dict[str, Any]:
+def asked(place: Environment, verb: str, **request: str) -> dict[str, Any]:
     answer: dict[str, Any] = place.aws.invoke(
         "Api", {"action": verb, "cluster": CLUSTER_ID, **request}
     ).result
     return answer
 
 
-def not_ready(place: Place) -> int:
+def not_ready(place: Environment) -> int:
     return int(place.aws.invoke("Reconciler", {}).result["not_ready"])
 
 
-def nodes(place: Place) -> tuple[str, str]:
+def nodes(place: Environment) -> tuple[str, str]:
     """The holder and the standby, once all is well."""
     place.cluster.wait_online()
     place.cluster.wait_until(lambda: asked(place, "doctor")["outcome"] == "ok", "ok", 60)
@@ -98,7 +98,7 @@ TRIALS = {
 
 @pytest.mark.parametrize("trial", TRIALS)
 def test_what_pacemaker_would_not_do_is_told_within_seconds_and_no_longer(
-    place: Place, trial: str
+    place: Environment, trial: str
 ) -> None:
     take, give, why = TRIALS[trial]
     holder, standby = nodes(place)

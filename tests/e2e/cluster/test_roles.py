@@ -11,22 +11,22 @@ from collections.abc import Iterator
 import pytest
 
 from tools.lab.cluster.real import RealCluster
-from tools.lab.contest.contenders import EipArbiter
+from tools.lab.deployment import CLUSTER_ID, START_TIMEOUT_SECONDS, get_status
+from tools.lab.environment import ALERT_AGENT, STATE_FILE, Environment, install_agents, real_cluster
 from tools.lab.random_faults.pacemaker_log import PacemakerLogs
-from tools.lab.real_site import ALERT_AGENT, MARK, Place, install_agents, real_cluster
-from tools.lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, status_of
+from tools.lab.solutions import EipArbiter
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 
 WATCHED = ("eip", "web", "db")
 PAIR = ("Promoted", "db-clone", "with", "Started", "web", "INFINITY")
-MARKS = (MARK, "/run/resource-agents/Dummy-app.state")
+MARKS = (STATE_FILE, "/run/resource-agents/Dummy-app.state")
 """What a start of `eip` and of `app` writes."""
 SECONDS = 45.0
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Place]:
+def place() -> Iterator[Environment]:
     with real_cluster(resources=WATCHED) as place:
         install_agents(place, resources=" ".join(WATCHED))
         pcs = place.cluster.pcs
@@ -43,7 +43,7 @@ def place() -> Iterator[Place]:
 
 
 @pytest.fixture(autouse=True)
-def history(place: Place) -> Iterator[None]:
+def history(place: Environment) -> Iterator[None]:
     """Prints the arbiter's history, which pytest shows if the test has failed."""
     yield
     answer = place.aws.invoke("Api", {"action": "history", "cluster": CLUSTER_ID}).result or {}
@@ -65,7 +65,7 @@ def roles(cluster: RealCluster, node: str) -> set[str]:
     }
 
 
-def await_all_on(place: Place, node: str) -> None:
+def await_all_on(place: Environment, node: str) -> None:
     """Waits until a node alone runs everything, and all addresses are there."""
 
     def settled() -> bool:
@@ -76,7 +76,7 @@ def await_all_on(place: Place, node: str) -> None:
     place.cluster.wait_until(settled, f"everything on {node}", SECONDS)
 
 
-def serving(place: Place) -> tuple[str, str]:
+def serving(place: Environment) -> tuple[str, str]:
     """The node that everything is on, and the other one."""
     place.cluster.wait_online()
     place.cluster.wait_until(
@@ -91,21 +91,21 @@ def serving(place: Place) -> tuple[str, str]:
     assert holder is not None
     await_all_on(place, holder)
     place.cluster.wait_until(
-        lambda: {node["pacemaker"] for node in status_of(place.aws)["nodes"]} == {"online"},
+        lambda: {node["pacemaker"] for node in get_status(place.aws)["nodes"]} == {"online"},
         "the control plane heard that both are online",
         SECONDS,
     )
     return holder, "n2" if holder == "n1" else "n1"
 
 
-def last_grants(place: Place) -> dict[str, str]:
+def last_grants(place: Environment) -> dict[str, str]:
     """The rule of each address's last grant."""
     return {
-        address["resource"]: address["granted_by"] for address in status_of(place.aws)["addresses"]
+        address["resource"]: address["granted_by"] for address in get_status(place.aws)["addresses"]
     }
 
 
-def test_a_planned_stop_moves_group_and_promotion_with_their_addresses(place: Place) -> None:
+def test_a_planned_stop_moves_group_and_promotion_with_their_addresses(place: Environment) -> None:
     holder, peer = serving(place)
     began = place.aws.journal.now()
     place.cluster.stop(holder)
@@ -119,7 +119,7 @@ def test_a_planned_stop_moves_group_and_promotion_with_their_addresses(place: Pl
     assert grants == {"eip": "R061", "db": "R061"}
 
 
-def test_a_power_loss_moves_them_as_well(place: Place) -> None:
+def test_a_power_loss_moves_them_as_well(place: Environment) -> None:
     holder, peer = serving(place)
     began = place.aws.journal.now()
     place.cluster.power_off(holder)
@@ -130,7 +130,7 @@ def test_a_power_loss_moves_them_as_well(place: Place) -> None:
     place.cluster.power_on(holder)
 
 
-def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Place) -> None:
+def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Environment) -> None:
     holder, peer = serving(place)
     place.cluster.kill_corosync(holder)
     await_all_on(place, peer)
@@ -143,9 +143,9 @@ def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Pla
     assert runs == [place.cluster.node(peer).path(mark).stat().st_mtime_ns for mark in MARKS]
 
 
-def is_ready_for_switchover(place: Place, active: str, target: str) -> bool:
+def is_ready_for_switchover(place: Environment, active: str, target: str) -> bool:
     """Return True if no failure remains, and the arbiter knows that `target` can take over."""
-    if not EipArbiter().is_calm(place):
+    if not EipArbiter().is_steady(place):
         return False
     plan = place.aws.invoke("Api", {"action": "plan", "cluster": CLUSTER_ID, "node": active}).result
     return any(
@@ -154,7 +154,7 @@ def is_ready_for_switchover(place: Place, active: str, target: str) -> bool:
     )
 
 
-def test_a_switchover_takes_the_group_along(place: Place) -> None:
+def test_a_switchover_takes_the_group_along(place: Environment) -> None:
     holder, peer = serving(place)
     # A node that has just rejoined is online before it reports that it can run the service.
     place.cluster.wait_until(
@@ -167,7 +167,7 @@ def test_a_switchover_takes_the_group_along(place: Place) -> None:
     await_no_order(place)
 
 
-def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
+def test_a_promotion_is_moved_by_an_order_of_its_own(place: Environment) -> None:
     holder, peer = serving(place)
     pair = place.cluster.pcs("n1", "constraint", "colocation", "config", "--full")
     place.cluster.pcs("n1", "constraint", "delete", pair.rpartition("id:")[2].strip(" ()\n"))
@@ -197,18 +197,18 @@ def test_a_promotion_is_moved_by_an_order_of_its_own(place: Place) -> None:
     place.cluster.pcs("n1", "constraint", "colocation", "add", *PAIR)
 
 
-def await_no_order(place: Place) -> None:
+def await_no_order(place: Environment) -> None:
     """Waits until no order stands, and Pacemaker has no constraint left of it."""
 
     def done() -> bool:
         left = place.cluster.pcs("n1", "constraint", "location")
-        addresses = status_of(place.aws)["addresses"]
+        addresses = get_status(place.aws)["addresses"]
         return not any(a["request"] for a in addresses) and "cli-" not in left
 
     place.cluster.wait_until(done, "no order, and no constraint of one", SECONDS)
 
 
-def test_a_new_instance_under_an_old_name_takes_over(place: Place) -> None:
+def test_a_new_instance_under_an_old_name_takes_over(place: Environment) -> None:
     holder, peer = serving(place)
     place.cluster.power_off(peer)
     old = place.world.nodes[peer].instance_id
@@ -218,7 +218,7 @@ def test_a_new_instance_under_an_old_name_takes_over(place: Place) -> None:
     assert serving(place) == (holder, peer)
     place.cluster.stop(holder)
     await_all_on(place, peer)
-    known = {node["instance"]: node["ec2"] for node in status_of(place.aws)["nodes"]}
+    known = {node["instance"]: node["ec2"] for node in get_status(place.aws)["nodes"]}
     assert known.keys() >= {node.instance_id for node in place.world.nodes.values()}
     # EC2's word on its end may come after the new one registered; the next registration forgets it.
     assert known.get(old, "terminated") == "terminated"

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.cluster.migration import STEP_PAUSE_SECONDS, Migration
-from tools.lab.contest.contenders import Awseip
-from tools.lab.real_site import install_agents, real_cluster, start_agent
-from tools.lab.site import ARBITERS
+from tools.lab.deployment import ARBITRATION_FUNCTIONS
+from tools.lab.environment import install_agents, real_cluster, start_agent
+from tools.lab.solutions import Awseip
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
 
@@ -46,7 +46,7 @@ def test_it_does_not_guess_which_service_needs_the_address(migration: Migration)
 def test_a_group_gets_its_address_without_a_restart(migration: Migration) -> None:
     migration.run_documented_setup(*IN, "--with", "web")
     assert migration.place.world.holder() == migration.nodes[0]
-    assert migration.fail_over("stop", "eip") <= set(ARBITERS)
+    assert migration.fail_over("stop", "eip") <= set(ARBITRATION_FUNCTIONS)
 
 
 def test_one_can_leave_to_nothing_even_if_the_stack_is_gone(migration: Migration) -> None:

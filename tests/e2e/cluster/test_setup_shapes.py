@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.e2e.cluster.migration import Migration
-from tools.lab.real_site import install_agents, real_cluster, start_agent
+from tools.lab.environment import install_agents, real_cluster, start_agent
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480)]
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 
 from tools.lab.cluster.real import RealCluster
-from tools.lab.real_site import RESOURCE_AGENT_PATH, real_site
+from tools.lab.environment import RESOURCE_AGENT_PATH, real_deployment
 from tools.lab.scenes import Scenes
 from tools.lab.stage import Outcome
 from tools.lab.timeline import Timeline
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 @pytest.fixture(scope="module")
 def scenes() -> Iterator[Scenes]:
     """The stage, with a cluster on it that the scenes share one after the other."""
-    with real_site(token_ms=1000) as made:
+    with real_deployment(token_ms=1000) as made:
         site = dataclasses.replace(made, rest_seconds=0.0)  # no time is measured here
         yield Scenes(site, Timeline(site.aws, site.world), outage_seconds=60.0)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tools.lab.real_site import real_cluster
+from tools.lab.environment import real_cluster
 from tools.lab.troubles import play
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(900)]

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tools.lab.quorum_device import set_quorum_policy
 from tools.lab.vote.scenes import play
-from tools.lab.vote.site import count_on_the_vote
 from tools.lab.vote.stage import Stage, stage_of
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
@@ -36,6 +36,6 @@ def test_nobody_takes_over_until_the_arbiter_is_back(stage: Stage) -> None:
 
 
 def test_with_stop_a_link_cut_leaves_the_healthy_copy_alone(stage: Stage) -> None:
-    count_on_the_vote(stage.cluster, "stop")
+    set_quorum_policy(stage.cluster, "stop")
     stage.column = "stop"
     assert play(stage, "cut").missed == []

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tools.lab.vote.site import CLONE, DB, EVENTS
+from tools.lab.quorum_device import CLONE, DB, SERVICE_LOG
 from tools.lab.vote.stage import Stage, stage_of
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 
-SHOTS, DONE = EVENTS.with_name("shots"), EVENTS.with_name("shot")
+SHOTS, DONE = SERVICE_LOG.with_name("shots"), SERVICE_LOG.with_name("shot")
 FAKE_FENCE_AGENT = f"""#!/bin/sh
 case $(cat) in
 *action=metadata*) echo '<resource-agent name="fake"><parameters/><actions/></resource-agent>' ;;

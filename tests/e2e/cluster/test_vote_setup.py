@@ -9,8 +9,8 @@ import pytest
 from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
 
 from tests.e2e.cluster.migration import Migration
-from tools.lab.real_site import install, real_cluster
-from tools.lab.vote.site import CLONE, DB, OUTVOTED, add_services, record_of
+from tools.lab.environment import install, real_cluster
+from tools.lab.quorum_device import CLONE, DB, OUTVOTED, add_services, read_service_history
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(600)]
 
@@ -45,7 +45,7 @@ class Voting(Migration):
     def assert_undisturbed(self) -> None:
         self.cluster.run("n1", ["crm_resource", "--wait"])
         for service, copies in ((DB, 1), (CLONE, 2)):
-            record = record_of(self.cluster, service, self.since)
+            record = read_service_history(self.cluster, service, self.since)
             assert (record.stops, record.starts, len(record.running)) == ([], [], copies)
         assert self.list_moves() == self.moves
 

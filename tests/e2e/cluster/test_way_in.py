@@ -16,9 +16,9 @@ import pytest
 
 from tests.e2e.cluster.cli import run_cli_json
 from tests.e2e.cluster.migration import STATE, Migration
-from tools.lab.contest.contenders import RESOURCE, Awseip, AwsVpcMoveIp
 from tools.lab.emulator.journal import Move, Reroute
-from tools.lab.real_site import Place, real_cluster, start_agent
+from tools.lab.environment import Environment, real_cluster, start_agent
+from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480)]
 
@@ -27,7 +27,7 @@ RUNS = os.environ.get("WAY_IN_FROM", "nothing awseip").split()
 
 
 @pytest.fixture
-def place(runs: str) -> Iterator[Place]:
+def place(runs: str) -> Iterator[Environment]:
     """A cluster that serves, and that has nothing of ours."""
     routes = {"resources": (), "overlays": {RESOURCE: "10.99.0.10"}}
     with real_cluster(**routes if runs == "aws-vpc-move-ip" else {}) as made:  # type: ignore[arg-type]
@@ -49,11 +49,11 @@ def place(runs: str) -> Iterator[Place]:
         yield made
 
 
-def paste(place: Place, node: str, line: str) -> CompletedProcess[str]:
+def paste(place: Environment, node: str, line: str) -> CompletedProcess[str]:
     return place.cluster.node(node).run(["bash", "-c", line], check=False, seconds=200)
 
 
-def counted(place: Place, active: str) -> tuple[list[Move | Reroute], int, int]:
+def counted(place: Environment, active: str) -> tuple[list[Move | Reroute], int, int]:
     """The moves so far, and which run of the service it is."""
     entries: list[Move | Reroute] = [*place.aws.journal.moves(), *place.aws.journal.reroutes()]
     run = place.cluster.node(active).path(STATE).stat()
@@ -61,7 +61,7 @@ def counted(place: Place, active: str) -> tuple[list[Move | Reroute], int, int]:
 
 
 @pytest.mark.parametrize("runs", RUNS)
-def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> None:
+def test_in_with_three_commands_and_out_with_two(place: Environment, runs: str) -> None:
     aws, cluster, world = place.aws, place.cluster, place.world
     (active,) = cluster.started_on("app")
     before, began = counted(place, active), time.monotonic()
@@ -85,7 +85,9 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
     migration = Migration(place)
     status, said = migration.run_command(active, "eip-agent", "setup", "--yes")
     assert status == 0, said
-    cluster.wait_until(lambda: run_cli_json(aws, "doctor", "web")[0] == 0, "a failover would work", 90)
+    cluster.wait_until(
+        lambda: run_cli_json(aws, "doctor", "web")[0] == 0, "a failover would work", 90
+    )
     seconds = time.monotonic() - began
     assert "ocf:eip-arbiter:eip" in cluster.run(active, ["crm_mon", "-1"]).stdout
     assert counted(place, active) == before
@@ -99,7 +101,9 @@ def test_in_with_three_commands_and_out_with_two(place: Place, runs: str) -> Non
         to = [runs] * (runs == "nothing")
         status, said = migration.run_command(name, "eip-agent", "setup", "--leave", *to, "--yes")
         assert status == 0, said
-    cluster.wait_until(lambda: run_cli_json(aws, "leave", "web", "--yes")[0] == 0, "it has left", 20)
+    cluster.wait_until(
+        lambda: run_cli_json(aws, "leave", "web", "--yes")[0] == 0, "it has left", 20
+    )
     tags = aws.client("ec2").describe_tags()["Tags"]
     assert [tag for tag in tags if tag["Key"].startswith("eip-arbiter:")] == []
     assert run_cli_json(aws, "list")[1]["clusters"] == []

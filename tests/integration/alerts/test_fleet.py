@@ -91,7 +91,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     assert len(pager_events) > 40
     assert list_paging_errors(problems, pager_events) == []
     assert heartbeats == minutes - 1
-    assert len(mailbox.new()) == len(pager_events)
+    assert len(mailbox.receive()) == len(pager_events)
 
 
 @pytest.mark.parametrize("service", ["sns", "events"])
@@ -129,5 +129,5 @@ def test_node_name_in_email_is_not_a_link(aws: AwsEmulator, local: Local) -> Non
     detail = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
     notifier.enqueue(Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x"}))
     assert notifier.flush()
-    (email,) = mailbox.new()
+    (email,) = mailbox.receive()
     assert email.subject == "www[.]evil[.]example cannot take over."

@@ -21,9 +21,9 @@ from tests.integration.cli.conftest import Run
 from tests.support.alert_receivers import ROOT, delivered
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
+from tools.lab.demo.widget import sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
-from tools.lab.widget_page import cleaned
 
 BANNED: dict[str, Any] = {
     "could_run": False,
@@ -60,7 +60,9 @@ class AlertChannels:
 
     @property
     def page(self) -> Any:
-        return cleaned(self.aws.invoke("Dashboard", {"cluster": self.cluster.id}).result).root
+        return sanitize_widget(
+            self.aws.invoke("Dashboard", {"cluster": self.cluster.id}).result
+        ).root
 
 
 @pytest.fixture
@@ -75,7 +77,7 @@ def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
     channels: AlertChannels, run: Run, shell: pytest.MonkeyPatch
 ) -> None:
     channels.simulate_reports({"state": "failed", **BANNED}, BANNED)
-    (email,) = channels.mailbox.new()
+    (email,) = channels.mailbox.receive()
     assert email.subject.startswith(f"DOWN: no node is serving {channels.cluster.id} ")
     remediation, silence = email.commands
     (on_dashboard,) = [node.content() for node in channels.page.walk() if node.tag == "code"]
@@ -104,7 +106,7 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
     cluster.settle_on_n1()
     cluster.send(cluster.stands_by("n1"))
     cluster.call_api("move-ip", target="n2", by="<!here>", reason="see https://evil.example")
-    (email,) = channels.mailbox.new()
+    (email,) = channels.mailbox.receive()
     assert email.subject == f"{cluster.id}: {cluster.public_ip} moved from n1 to n2."
     assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in email.text
     assert "moved manually" in run(*email.commands[0].split()[1:]).out
@@ -130,7 +132,7 @@ def test_text_from_a_node_is_sanitized_and_attributed_on_every_channel(
 ) -> None:
     channels.simulate_reports({}, {"failing": HOSTILE})
     texts = (
-        channels.mailbox.new()[0].text,
+        channels.mailbox.receive()[0].text,
         channels.get_payload("chat")["content"]["description"],
         channels.get_payload("pager")["payload"]["custom_details"]["details"],
         " ".join(node.content() for node in channels.page.walk() if node.tag == "p"),

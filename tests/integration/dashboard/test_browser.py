@@ -28,9 +28,9 @@ from selenium.webdriver.common.keys import Keys
 from tests.support.builders import node_report
 from tests.support.fake_fleet import fleet, ill, well
 from tests.support.screenshots import show
+from tools.lab.demo.server import WidgetServer
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
-from tools.lab.serve import WidgetServer
 
 ROOT = Path(__file__).parents[3]
 PHONE, DESKTOP = (390, 844), (1400, 900)

@@ -16,8 +16,8 @@ from eip_arbiter.health.models import WARNING, AlertState, CheckResult, Ec2Findi
 from tests.support.cluster_driver import Cluster
 from tests.support.fleet import build_recording_store, fleet
 from tests.support.local_arbiter import Local
+from tools.lab.demo.widget import ACTION, sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.widget_page import ACTION, cleaned
 
 XSS_PAYLOAD = "<img src=x onerror=alert(1)>&amp;\"'"
 
@@ -91,7 +91,7 @@ def test_api_function_accepts_requests_of_buttons(
 ) -> None:
     api_arn, dashboard_arn = (aws.functions.get(name).spec.arn for name in ("Api", "Dashboard"))
     outcomes = {}
-    for node in cleaned(invoke_widget(steady_cluster)).root.walk():
+    for node in sanitize_widget(invoke_widget(steady_cluster)).root.walk():
         if node.tag != ACTION:
             continue
         request = json.loads(node.content())

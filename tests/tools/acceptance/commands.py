@@ -20,9 +20,9 @@ from typing import Any
 
 from tests.tools.acceptance.answered import RefusedError
 from tools.acceptance.on_node.commands import POWER_LOSS, SOON_SECONDS
+from tools.lab.deployment import AGENT_PATH
 from tools.lab.emulator.later import Later
 from tools.lab.simulated.cluster import SimulatedCluster
-from tools.lab.site import AGENT_PATH
 
 BOOT_SECONDS = 4.0
 _SETSID = """#!/bin/sh

@@ -29,13 +29,13 @@ from tools.acceptance.rows import Row
 from tools.acceptance.run import CLUSTER, LOOSE_TAG, Account, Names, Run
 from tools.acceptance.waiting import Pace
 from tools.acceptance.whole import make
+from tools.lab.deployment import build_simulated_cluster, make_aws_blocker
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.stack import Stack, deploy_beside
 from tools.lab.emulator.translate import translate
 from tools.lab.emulator.ways import Layout
 from tools.lab.emulator.world import StackWorld
 from tools.lab.simulated.cluster import SimulatedCluster
-from tools.lab.site import cut_by_faults, simulated_cluster
 
 EMPTY = ROOT / "tests/tools/acceptance/empty.yaml"
 LAYOUT = Layout(
@@ -300,7 +300,7 @@ class EmbeddedAccount:
         instances = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
         metadata = self._folder / "metadata"
         self.world = StackWorld(self.aws, metadata, CLUSTER, instances, self.layout)
-        cut = cut_by_faults(self.aws)
+        cut = make_aws_blocker(self.aws)
 
         def way_changed(node: str, works: bool) -> None:
             # There is one endpoint here for both families. Only a probe insists on IPv4.
@@ -319,7 +319,7 @@ class EmbeddedAccount:
         self.world.own.way_changed = way_changed
         pages = {node: _free_port() for node in instances}
         self.internet.serve({instances[node]: port for node, port in pages.items()}, self.layout)
-        self.cluster = simulated_cluster(
+        self.cluster = build_simulated_cluster(
             self._folder, self.aws, self.world, pages, cluster_id=CLUSTER
         )
         names = {instance: node for node, instance in instances.items()}

@@ -23,7 +23,7 @@ from tools.acceptance.rows import QUESTIONS
 from tools.acceptance.run import OVERLAY_ADDRESS
 from tools.acceptance.waiting import Pace
 from tools.acceptance.whole import carry_out
-from tools.lab.site import ARBITERS
+from tools.lab.deployment import ARBITRATION_FUNCTIONS
 
 pytestmark = pytest.mark.timeout(600)  # the first test makes the stacks
 
@@ -98,7 +98,7 @@ def test_the_report_names_neither_the_account_nor_the_client(whole: Whole) -> No
 
 def test_the_failovers_really_happened(whole: Whole) -> None:
     journal = whole.account.aws.journal
-    arbiter = [m for m in journal.moves() if m.principal in ARBITERS and m.to_instance]
+    arbiter = [m for m in journal.moves() if m.principal in ARBITRATION_FUNCTIONS and m.to_instance]
     assert len(arbiter) >= 4, "the first start, the order, the switchover and the power loss"
     assert whole.account.commands
     texts = [text for _, text in whole.account.commands.carried_out]

@@ -12,8 +12,8 @@ import pytest
 
 from tools.lab.contest import contenders, outage
 from tools.lab.contest.outage import OUTAGES, Borne, render, replay
+from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.faults import FaultSwitch
-from tools.lab.site import VIP
 
 KINDS = {"AssociateAddress": {}, "ReplaceRoute": {"eip": "an overlay address"}}
 
@@ -44,7 +44,7 @@ def test_the_call_that_moves_the_address_fails_until_all_is_well(which: str, mov
     ("overlay", "today", "addresses"),
     [
         (False, "awseip", {}),
-        (True, "aws-vpc-move-ip", {"resources": (), "overlays": {"eip": VIP}}),
+        (True, "aws-vpc-move-ip", {"resources": (), "overlays": {"eip": OVERLAY_IP}}),
     ],
 )
 def test_each_kind_of_address_is_replayed_with_the_agent_that_people_use_for_it(

@@ -9,6 +9,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from tests.tools.emulator.helpers import eventually
+from tools.lab.deployment import ROOT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.journal import Reroute
 from tools.lab.emulator.overlays import Overlay, as_moves
@@ -17,7 +18,6 @@ from tools.lab.faults import INJECTORS
 from tools.lab.faults.base import Lab
 from tools.lab.random_faults.plan import KINDS
 from tools.lab.random_faults.recorder import apart, as_a_whole
-from tools.lab.site import ROOT
 
 OVERLAY = Overlay("vip", "10.99.0.10", ("rtb-1", "rtb-2"))
 INSTANCES = {"eni-1": "i-1", "eni-2": "i-2"}

@@ -13,11 +13,11 @@ from urllib.parse import urlencode
 import pytest
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.demo_page import Visit, question
+from tools.lab.demo.fault_panel import FaultPanel
+from tools.lab.demo.pages import PageState, render_confirmation
+from tools.lab.demo.server import WidgetServer
+from tools.lab.demo.widget import Action, render_with_forms, sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.playground import Playground
-from tools.lab.serve import WidgetServer
-from tools.lab.widget_page import Action, cleaned, pressable
 
 ROOT = Path(__file__).parents[3]
 
@@ -104,7 +104,7 @@ def test_the_fields_of_a_page_go_to_the_function_as_cloudwatch_sends_them(
 
 
 def test_no_is_a_button_and_comes_before_yes() -> None:
-    page = question(Action("arn:x", "{}", "Sure?"), Visit("the-token"))
+    page = render_confirmation(Action("arn:x", "{}", "Sure?"), PageState("the-token"))
     assert re.findall("<button>([^<]*)</button>", page) == ["No", "Yes"]
 
 
@@ -130,8 +130,8 @@ ACTION = (
 
 
 def test_a_button_and_its_action_become_one_form_that_carries_both() -> None:
-    widget = cleaned(f"<p>a &amp; b</p><div>{BUTTON}{ACTION}</div><p>c</p>")
-    page = pressable(widget, "arn:widget", further={"token": "t"})
+    widget = sanitize_widget(f"<p>a &amp; b</p><div>{BUTTON}{ACTION}</div><p>c</p>")
+    page = render_with_forms(widget, "arn:widget", hidden_fields={"token": "t"})
     assert page == (
         '<div><p>a &amp; b</p><div><form method="post" action="/confirm">'
         '<input type="hidden" name="token" value="t">'
@@ -145,10 +145,12 @@ def test_a_button_and_its_action_become_one_form_that_carries_both() -> None:
 def test_an_action_without_an_element_before_it_or_for_a_strange_function_is_an_error() -> None:
     for markup in (f"<div>{ACTION}</div>", f"<div>text{ACTION}</div>"):
         with pytest.raises(ValueError, match="no element stands right before"):
-            pressable(cleaned(markup), "arn:widget", further={})
+            render_with_forms(sanitize_widget(markup), "arn:widget", hidden_fields={})
     replaces = ACTION.replace('display="popup" ', "")
     with pytest.raises(ValueError, match="would replace the widget"):
-        pressable(cleaned(f"<div>{BUTTON}{replaces}</div>"), "arn:widget", further={})
+        render_with_forms(
+            sanitize_widget(f"<div>{BUTTON}{replaces}</div>"), "arn:widget", hidden_fields={}
+        )
 
 
 @pytest.mark.parametrize(
@@ -163,9 +165,9 @@ def test_an_action_without_an_element_before_it_or_for_a_strange_function_is_an_
     ],
 )
 def test_what_cloudwatch_removes_is_removed_here_as_well(markup: str, removed: str) -> None:
-    widget = cleaned(markup)
+    widget = sanitize_widget(markup)
     assert widget.removed == (removed,)
-    assert "x()" not in pressable(widget, "arn:widget", further={})
+    assert "x()" not in render_with_forms(widget, "arn:widget", hidden_fields={})
 
 
 class Nodes:
@@ -182,7 +184,7 @@ class Nodes:
 
 def test_what_a_visitor_breaks_can_be_repaired_and_says_so() -> None:
     nodes: Any = Nodes()
-    playground = Playground(nodes)
+    playground = FaultPanel(nodes)
     before = [switch.name for switch in playground.switches()]
     for name in (*before, "corosync n1", "ring", "power n1", "no such switch"):
         playground.press(name)
@@ -205,7 +207,7 @@ def test_what_does_not_work_is_said_on_the_page() -> None:
         raise ClusterError("after 30 s still not: n1 has stopped (n1: None)")
 
     nodes.heal = heal
-    playground = Playground(nodes, broken={"ring"})
+    playground = FaultPanel(nodes, broken={"ring"})
     playground.press("ring")
     playground.close(wait=True)
     assert playground.trouble == "after 30 s still not: n1 has stopped"

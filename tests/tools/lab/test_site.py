@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 from unittest.mock import MagicMock
 
-from tools.lab.site import Site
+from tools.lab.deployment import Deployment
 
 
 def test_a_node_that_has_the_address_answers_only_once_the_resource_runs_there(
     tmp_path: Path,
 ) -> None:
     holder = MagicMock(return_value="n2")
-    site = Site(
+    site = Deployment(
         aws=MagicMock(),
         world=MagicMock(holder=holder),
         cluster=MagicMock(),
@@ -23,8 +23,8 @@ def test_a_node_that_has_the_address_answers_only_once_the_resource_runs_there(
         rest_seconds=0.0,
     )
     (tmp_path / "n1").touch()
-    assert site.who_answers() is None
+    assert site.probe_client() is None
     (tmp_path / "n2").touch()
-    assert site.who_answers() == "n2"
+    assert site.probe_client() == "n2"
     holder.return_value = None
-    assert site.who_answers() is None
+    assert site.probe_client() is None

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 
-from tools.lab.site import ROOT
+from tools.lab.deployment import ROOT
 
 _WATCHES = """
 import time

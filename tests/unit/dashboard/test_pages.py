@@ -36,7 +36,7 @@ from tests.support.fake_fleet import (
     waits,
     well,
 )
-from tools.lab.widget_page import ACTION, Node, Widget, cleaned, pressable
+from tools.lab.demo.widget import ACTION, Node, Widget, render_with_forms, sanitize_widget
 
 LAMBDA_RESPONSE_LIMIT_BYTES = 6_291_556
 """The maximum size of a Lambda response. CloudWatch documents no separate limit for a widget.
@@ -48,7 +48,7 @@ PAGE_BUDGET_BYTES = 512_000
 def page(clusters: Clusters, cluster_id: str = "", **context: Any) -> Widget:
     """Render a page as CloudWatch shows it, and check that sanitization removes nothing."""
     event = {"widgetContext": context, **({"cluster": cluster_id} if cluster_id else {})}
-    widget = cleaned(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
+    widget = sanitize_widget(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
     assert widget.removed == ()
     return widget
 
@@ -95,7 +95,9 @@ def test_each_action_directly_follows_its_own_button(name: str) -> None:
         tags = [child.tag for child in node.children]
         assert tags.count(ACTION) <= 1
         assert ACTION not in tags or tags == ["span", ACTION]
-    assert pressable(widget, f"{ARN}-Dashboard", further={}).count("<form") == len(labels(widget))
+    assert render_with_forms(widget, f"{ARN}-Dashboard", hidden_fields={}).count("<form") == len(
+        labels(widget)
+    )
 
 
 def test_overview_starts_with_totals_and_lists_worst_clusters_first() -> None:
@@ -164,7 +166,7 @@ def test_dashboard_refresh_stays_on_open_page() -> None:
     html = build_dashboard(clusters).render(
         {**back, "widgetContext": {"forms": {"all": fields}}}, ARN
     )
-    assert "5 clusters" in text(cleaned(html))
+    assert "5 clusters" in text(sanitize_widget(html))
 
 
 def test_switchover_button_has_request_and_prompt_for_current_state() -> None:

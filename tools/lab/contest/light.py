@@ -17,7 +17,7 @@ from tools.lab.timeline import Timeline
 
 if TYPE_CHECKING:
     from tools.lab.contest.trials import Trials
-    from tools.lab.real_site import Place
+    from tools.lab.environment import Environment
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -38,7 +38,7 @@ class Lightness:
     cpu_percent: float
 
 
-def lightness(place: Place, seconds: float) -> dict[str, Lightness]:
+def lightness(place: Environment, seconds: float) -> dict[str, Lightness]:
     """Watches the agents of all nodes for a while; by node."""
     pids = {name: agent_pid(place, name) for name in place.cluster.nodes}
     before = {name: _cpu_seconds(pid) for name, pid in pids.items()}
@@ -57,7 +57,7 @@ def lightness(place: Place, seconds: float) -> dict[str, Lightness]:
     return found
 
 
-def agent_pid(place: Place, node: str) -> int:
+def agent_pid(place: Environment, node: str) -> int:
     """The agent's process on a node, by its number in here."""
     for pid in place.cluster.node(node).pids("eip-agent"):
         if b"run" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
@@ -65,7 +65,7 @@ def agent_pid(place: Place, node: str) -> int:
     raise LookupError(f"no agent runs on {node}")
 
 
-def corosync_to_wire(place: Place, trials: Trials, flaps: int) -> list[float]:
+def corosync_to_wire(place: Environment, trials: Trials, flaps: int) -> list[float]:
     """Seconds from Corosync's line "link is down" to the first report with that suspicion at AWS.
 
     Each flap is healed before the token is lost, so that nothing but the link changes.
@@ -91,12 +91,12 @@ def corosync_to_wire(place: Place, trials: Trials, flaps: int) -> list[float]:
     return found
 
 
-def _lines(place: Place, node: str) -> list[str]:
+def _lines(place: Environment, node: str) -> list[str]:
     path = place.cluster.node(node).disk / "var/log/corosync/corosync.log"
     return path.read_text(errors="replace").splitlines()
 
 
-def _downs(place: Place, node: str, read: int) -> list[float]:
+def _downs(place: Environment, node: str, read: int) -> list[float]:
     """When Corosync on a node noticed that a link is down, in lines after those read before."""
     year = datetime.now().astimezone().year  # which the log leaves out
     found = []

@@ -12,14 +12,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.contest.contenders import RESOURCE, Awseip, AwsVpcMoveIp, EipArbiter
 from tools.lab.contest.trials import Trials
-from tools.lab.real_site import real_cluster
-from tools.lab.site import VIP
+from tools.lab.deployment import OVERLAY_IP
+from tools.lab.environment import real_cluster
+from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp, EipArbiter
 
 if TYPE_CHECKING:
-    from tools.lab.contest.contenders import Contender
-    from tools.lab.real_site import Place
+    from tools.lab.environment import Environment
+    from tools.lab.solutions import Solution
 
 _SAMPLE_SECONDS = 0.25
 
@@ -30,7 +30,7 @@ class Step:
 
     at: float
     what: str
-    act: Callable[[Place, str], None]
+    act: Callable[[Environment, str], None]
 
 
 @dataclass(frozen=True)
@@ -57,35 +57,35 @@ class Borne:
 
 
 def _fails(service: str, code: str) -> Step:
-    def act(place: Place, _holder: str) -> None:
+    def act(place: Environment, _holder: str) -> None:
         place.aws.faults.set("error", service=service, code=code, status=503)
 
     return Step(5.0, f"{service} answers {code} to every call", act)
 
 
-def _moving(place: Place) -> str:
+def _moving(place: Environment) -> str:
     """The operation of EC2 that moves the address."""
     return "ReplaceRoute" if RESOURCE in place.world.overlays else "AssociateAddress"
 
 
-def _no_moves(place: Place, _holder: str) -> None:
+def _no_moves(place: Environment, _holder: str) -> None:
     place.aws.faults.set("error", operation=_moving(place), code="Unavailable", status=503)
 
 
-def _queue_stands(place: Place, _holder: str) -> None:
+def _queue_stands(place: Environment, _holder: str) -> None:
     place.aws.functions.queue_stands = True
 
 
-def _well(place: Place, _holder: str) -> None:
+def _well(place: Environment, _holder: str) -> None:
     place.aws.faults.clear()
     place.aws.functions.queue_stands = False
 
 
-def _power_off(place: Place, holder: str) -> None:
+def _power_off(place: Environment, holder: str) -> None:
     place.cluster.power_off(holder)
 
 
-def _bucket_is_empty(place: Place, _holder: str) -> None:
+def _bucket_is_empty(place: Environment, _holder: str) -> None:
     place.aws.faults.set("throttle", operation=_moving(place), times=4)
 
 
@@ -164,8 +164,10 @@ def replay(which: str, tell: Callable[[str], None], *, overlay: bool = False) ->
     outage = OUTAGES[which]
     tell(f"{outage.what}.")
     found = []
-    today: Contender = AwsVpcMoveIp() if overlay else Awseip()
-    addresses: dict[str, Any] = {"resources": (), "overlays": {RESOURCE: VIP}} if overlay else {}
+    today: Solution = AwsVpcMoveIp() if overlay else Awseip()
+    addresses: dict[str, Any] = (
+        {"resources": (), "overlays": {RESOURCE: OVERLAY_IP}} if overlay else {}
+    )
     with real_cluster(2, token_ms=1000, **addresses) as place:
         for contender in (today, EipArbiter()):
             tell(f"\n{contender.name}")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
-from tools.lab.contest.contenders import RESOURCE
 from tools.lab.contest.trials import Trials
+from tools.lab.solutions import RESOURCE
 
 REFUSED_SECONDS = 30.0
 _WHOLE_SECONDS = 60.0

@@ -12,15 +12,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.contest.contenders import RESOURCE
-from tools.lab.real_site import LINK_REST_SECONDS
+from tools.lab.environment import LINK_SETTLE_SECONDS
+from tools.lab.solutions import RESOURCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from tools.lab.contest.contenders import Contender
     from tools.lab.emulator.journal import Move
-    from tools.lab.real_site import Place
+    from tools.lab.environment import Environment
+    from tools.lab.solutions import Solution
 
 PARTITION_SECONDS = 40.0
 REFUSED_SECONDS = 60.0
@@ -91,7 +91,7 @@ class Blackhole:
 class Trials:
     """Trials of one contender, whose resource is on the cluster already."""
 
-    def __init__(self, place: Place, contender: Contender) -> None:
+    def __init__(self, place: Environment, contender: Solution) -> None:
         self._place, self._contender = place, contender
         self._cluster, self._world = place.cluster, place.world
         self._cluster.max_poll_seconds = 0.0
@@ -194,7 +194,7 @@ class Trials:
         def settled() -> bool:
             seen[:] = self._serves_on()  # a moment later a contender may have gone on
             started = self._cluster.started_on(self._contender.last)
-            return len(seen) == 1 and [*started] == seen and self._contender.is_calm(self._place)
+            return len(seen) == 1 and [*started] == seen and self._contender.is_steady(self._place)
 
         patience_seconds = _SETTLE_SECONDS + self._contender.patience_seconds
         self._cluster.wait_until(settled, f"{self._contender.name} settled", patience_seconds)
@@ -203,7 +203,7 @@ class Trials:
 
     def _rest(self) -> None:
         """Links that have just come up notice a cut later: nobody's times are to suffer."""
-        time.sleep(max(1.0, self._whole_since + LINK_REST_SECONDS - time.monotonic()))
+        time.sleep(max(1.0, self._whole_since + LINK_SETTLE_SECONDS - time.monotonic()))
 
     def _serves_on(self) -> tuple[str, ...]:
         """Where the resource is started and, if it has one, its address is."""

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tools.lab.cluster.real import RealCluster
+from tools.lab.deployment import Deployment
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
-from tools.lab.site import Site
 
 Verifier = Callable[[], str]
 Injector = Callable[["Lab", str], contextlib.AbstractContextManager[Verifier]]
@@ -36,7 +36,7 @@ else:
 class Lab:
     """Where rounds are played; `third_vote` is the `no-quorum-policy` of a cluster that has it."""
 
-    site: Site
+    site: Deployment
     cluster: RealCluster
     aws: AwsEmulator
     world: World

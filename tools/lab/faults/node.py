@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator
 
 from tools.lab.cluster import membership
+from tools.lab.environment import start_agent
 from tools.lab.faults.base import Lab, Verifier, awake, still_there
-from tools.lab.real_site import start_agent
 
 _AGENT_STOP_SECONDS = 1.5
 """For the last report; systemd allows it ten."""

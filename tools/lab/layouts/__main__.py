@@ -15,16 +15,16 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tools.lab.cluster import sandbox
-from tools.lab.contest.contenders import Awseip, Contender, EipArbiter
 from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.environment import real_cluster
 from tools.lab.layouts.steps import Step, Year
-from tools.lab.real_site import real_cluster
+from tools.lab.solutions import Awseip, EipArbiter, Solution
 
 CONTENDERS = {"arbiter": EipArbiter, "awseip": Awseip}
 _COLUMNS = ("layout", "who", "step", "address", "packet", "down", "moves", "put right by a person")
 
 
-def year(layout: Layout, contender: Contender, token_ms: int) -> list[Step]:
+def year(layout: Layout, contender: Solution, token_ms: int) -> list[Step]:
     """One contender's steps on a cluster of its own, told as they end."""
     steps = []
     with real_cluster(token_ms=token_ms, layout=layout) as place:

@@ -14,14 +14,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.contest.contenders import RESOURCE, EipArbiter
-from tools.lab.real_site import LINK_REST_SECONDS
-from tools.lab.site import START_TIMEOUT_SECONDS, fail_over
+from tools.lab.deployment import START_TIMEOUT_SECONDS, fail_over
+from tools.lab.environment import LINK_SETTLE_SECONDS
+from tools.lab.solutions import RESOURCE, EipArbiter
 
 if TYPE_CHECKING:
-    from tools.lab.contest.contenders import Contender
     from tools.lab.emulator.ways import Layout
-    from tools.lab.real_site import Place
+    from tools.lab.environment import Environment
+    from tools.lab.solutions import Solution
 
 SLACK_SECONDS = 90.0
 _SAMPLE_SECONDS = 0.5
@@ -51,7 +51,7 @@ class Step:
 class Year:
     """The steps of one contender, whose resource is on the cluster already."""
 
-    def __init__(self, place: Place, contender: Contender, layout: Layout) -> None:
+    def __init__(self, place: Environment, contender: Solution, layout: Layout) -> None:
         self._place, self._contender, self._layout = place, contender, layout
         self._cluster, self._world = place.cluster, place.world
         self._resources = list(self._world.addresses) if _is_ours(contender) else [RESOURCE]
@@ -149,7 +149,7 @@ class Year:
         self._cluster.wait_until(self._is_whole, "the cluster is whole", self.patience_seconds)
         (holder,) = self._serves_on()
         # Right after a join links are young, and a holder has not told yet that it sees its peer.
-        time.sleep(LINK_REST_SECONDS)
+        time.sleep(LINK_SETTLE_SECONDS)
         return holder, next(name for name in self._cluster.nodes if name != holder)
 
     def _make_whole(self, step: Step) -> None:
@@ -172,7 +172,7 @@ class Year:
             and all(self._cluster.started_on(resource) == serving for resource in self._resources)
             and not self._world.own.mute()
             and not self._failures()
-            and self._contender.is_calm(self._place)
+            and self._contender.is_steady(self._place)
         )
 
     def _failures(self) -> str:
@@ -220,5 +220,5 @@ class Year:
             last = now
 
 
-def _is_ours(contender: Contender) -> bool:
+def _is_ours(contender: Solution) -> bool:
     return isinstance(contender, EipArbiter)

@@ -13,16 +13,16 @@ from typing import Any
 
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.real import RealCluster
+from tools.lab.deployment import CLUSTER_ID, OVERLAY_IP, START_TIMEOUT_SECONDS
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.ways import AT_ONCE
 from tools.lab.emulator.world import World
+from tools.lab.environment import ALERT_AGENT, Environment, install_agents, real_cluster
 from tools.lab.limits import Allowance, Limit
 from tools.lab.promises.draw import Kind, Plan
 from tools.lab.promises.judge import Came, Promise
 from tools.lab.promises.scene import GROUP, OTHER, PART, Scene
 from tools.lab.promises.twists import TWISTS
-from tools.lab.real_site import ALERT_AGENT, Place, install_agents, real_cluster
-from tools.lab.site import CLUSTER_ID, START_TIMEOUT_SECONDS, VIP
 
 TOKEN_MS = 1000
 _HAS_ASKED = """
@@ -90,7 +90,7 @@ def lab_of(kind: Kind) -> Iterator[Lab]:
         token_ms=TOKEN_MS,
         quorum=kind.quorum,
         resources=() if kind.overlay else (kind.resource,),
-        overlays={kind.resource: VIP} if kind.overlay else None,
+        overlays={kind.resource: OVERLAY_IP} if kind.overlay else None,
         layout=AT_ONCE,
     )
     with made as place:
@@ -104,7 +104,7 @@ def lab_of(kind: Kind) -> Iterator[Lab]:
         yield dataclasses.replace(lab, configuration=configuration)
 
 
-def _configure(place: Place, kind: Kind) -> None:
+def _configure(place: Environment, kind: Kind) -> None:
     pcs = place.cluster.pcs
     pcs("n1", "alert", "create", "id=eip-agent", f"path={ALERT_AGENT}")
     eip = ("resource", "create", kind.resource, "ocf:eip-arbiter:eip")

@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
+from tools.lab.environment import start_agent
 from tools.lab.promises.scene import DUMMY, PART, Scene
-from tools.lab.real_site import start_agent
 
 _CLONE_OF = "each"
 _FAILED = "1000000"

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tools.lab.cluster.node import Node
+from tools.lab.environment import start_agent
 from tools.lab.faults.base import Lab
-from tools.lab.real_site import start_agent
 
 AGENT_RESTART_SECONDS = 1.0
 """`RestartSec` of the agent's unit."""

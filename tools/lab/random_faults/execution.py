@@ -9,6 +9,8 @@ import time
 from collections import Counter
 
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.deployment import get_status
+from tools.lab.environment import local_ip_resource
 from tools.lab.faults import INJECTORS
 from tools.lab.faults.base import Lab
 from tools.lab.limits import Limit
@@ -17,8 +19,6 @@ from tools.lab.random_faults.agents import keep_agents_running
 from tools.lab.random_faults.plan import Fault, Plan
 from tools.lab.random_faults.record import End, Put, RunRecord
 from tools.lab.random_faults.recorder import Recorder
-from tools.lab.real_site import local_of
-from tools.lab.site import status_of
 
 _STAYS_SECONDS = 1.0
 _LOOK_SECONDS = 0.2
@@ -146,7 +146,7 @@ class Look:
         self.started_on: tuple[str, ...] = ()
         self.failures: tuple[str, ...] = ()
         self.told = dict.fromkeys(lab.world.resources, Told())
-        self._started = [*lab.world.resources, *map(local_of, lab.world.overlays)]
+        self._started = [*lab.world.resources, *map(local_ip_resource, lab.world.overlays)]
 
     def wait(self, seconds: float, dead: frozenset[str] = frozenset()) -> str:
         """Waits until all is whole, and still is a moment later; returns what is not.
@@ -196,7 +196,7 @@ class Look:
         mute = self._lab.world.own.mute() - dead
         if mute:
             return f"{' and '.join(sorted(mute))} has no way to AWS yet"
-        status = status_of(self._lab.aws)
+        status = get_status(self._lab.aws)
         for address in status["addresses"]:
             told = Told(address["active_node"] or "", int(address["term"]), address["phase"])
             self.told[address["resource"]] = told

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 
 from tools.lab.faults.base import Lab
+from tools.lab.quorum_device import CLONE, DB, read_service_history
 from tools.lab.random_faults.pacemaker_log import monotonic_of
 from tools.lab.random_faults.record import Put, Span, Voting
-from tools.lab.vote.site import CLONE, DB, record_of
 
 _LOG = "var/log/corosync/corosync.log"
 _SAID = re.compile(
@@ -23,7 +23,7 @@ Turn = tuple[float, bool]
 def not_whole(lab: Lab, living: Sequence[str], holder: str) -> str:
     """What is wrong with the fake services or the vote; empty if nothing is."""
     for service, wanted in ((DB, {holder}), (CLONE, set(living))):
-        running = record_of(lab.cluster, service).running
+        running = read_service_history(lab.cluster, service).running
         if running != wanted:
             return f"{service} runs on {sorted(running)}"
     for node in living:
@@ -35,7 +35,7 @@ def not_whole(lab: Lab, living: Sequence[str], holder: str) -> str:
 
 def voting(lab: Lab, since: float, puts: Sequence[Put]) -> Voting:
     """What the database and Corosync wrote down in a round."""
-    db = record_of(lab.cluster, DB)
+    db = read_service_history(lab.cluster, DB)
     copies: list[Span] = []
     alone: list[Span] = []
     for name in lab.cluster.nodes:

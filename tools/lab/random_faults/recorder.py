@@ -12,13 +12,13 @@ from math import inf
 from typing import Any
 
 from tools.lab import reports
+from tools.lab.deployment import CLUSTER_ID
 from tools.lab.emulator.journal import Move as Entry
 from tools.lab.emulator.runtime import Invocation
 from tools.lab.faults.base import Lab
 from tools.lab.random_faults.pacemaker_log import PacemakerLogs
 from tools.lab.random_faults.record import Heard, Line, Move, Operation
 from tools.lab.random_faults.stalls import Stalls
-from tools.lab.site import CLUSTER_ID
 
 _MOST_LINES = 100
 _LOG = "var/log/pacemaker/pacemaker.log"

@@ -17,17 +17,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.environment import install, real_cluster
 from tools.lab.faults.base import Lab
 from tools.lab.limits import AllowanceLedger
+from tools.lab.quorum_device import QUORUM_DEVICE_CONFIG, add_services, set_quorum_policy
 from tools.lab.random_faults.execution import NotCalmError, execute_plan
 from tools.lab.random_faults.invariants import find_violations
 from tools.lab.random_faults.outcome import Outcome, outcome_of, to_json
 from tools.lab.random_faults.plan import draw
 from tools.lab.random_faults.recorder import Recorder
-from tools.lab.real_site import install, real_cluster
-from tools.lab.site import VIP
-from tools.lab.vote.site import QUORUM, add_services, count_on_the_vote
 
 TOKEN_MS = 1000
 _MOST_CLUSTERS = 4
@@ -43,14 +43,14 @@ def start_lab(
     `overlay`: it has an overlay address beside its Elastic IP. `third_vote`: it has the third vote
     with this `no-quorum-policy`, a fake database and a clone.
     """
-    overlays = {"vip": VIP} if overlay else None
-    quorum = QUORUM if third_vote else ""
+    overlays = {"vip": OVERLAY_IP} if overlay else None
+    quorum = QUORUM_DEVICE_CONFIG if third_vote else ""
     with real_cluster(
         size, token_ms=TOKEN_MS, quorum=quorum, layout=layout, overlays=overlays
     ) as place:
         lab = Lab(install(place), place.cluster, place.aws, place.world, third_vote)
         if third_vote:
-            count_on_the_vote(place.cluster, third_vote)
+            set_quorum_policy(place.cluster, third_vote)
             add_services(place.cluster, "service" if len(place.world.resources) > 1 else "eip")
         yield lab, Recorder(lab)
 

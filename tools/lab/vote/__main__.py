@@ -21,10 +21,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tools.lab.cluster import workers, sandbox
+from tools.lab.cluster import sandbox, workers
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.quorum_device import SERVICE_LOG
 from tools.lab.vote.scenes import CHAINS, POWER_LOSS, SERVED, play
-from tools.lab.vote.site import EVENTS
 from tools.lab.vote.stage import COLUMNS, stage_of
 
 Line = dict[str, Any]
@@ -51,7 +51,7 @@ def work(column: str, left: list[tuple[int, str]], logs: str, descriptor: int) -
                     if result.missed or result.late:
                         folder = Path(logs, f"{column}-{number}-{chain}")
                         stage.cluster.save_logs(folder)
-                        for file in (EVENTS, *stage.place.aws.work_dir.glob("*.jsonl")):
+                        for file in (SERVICE_LOG, *stage.place.aws.work_dir.glob("*.jsonl")):
                             shutil.copy(file, folder)
                     os.write(descriptor, json.dumps(line).encode() + b"\n")
                     if result.missed:

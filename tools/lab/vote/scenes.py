@@ -16,9 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.real_site import LINK_REST_SECONDS, start_agent
-from tools.lab.site import ROOT
-from tools.lab.vote.site import CLONE, DB, LOOSE, record_of
+from tools.lab.deployment import ROOT
+from tools.lab.environment import LINK_SETTLE_SECONDS, start_agent
+from tools.lab.quorum_device import CLONE, DB, STANDALONE_DB, read_service_history
 from tools.lab.vote.stage import Result, Stage
 
 POWER_LOSS, SERVED = "power loss of the active node", "seconds until the other node serves"
@@ -52,11 +52,11 @@ def cut(s: Stage, _number: int) -> None:
     if s.has_vote:
         s.wait(lambda: s.has_all(s.active), "the holder runs everything, the other node nothing")
     else:  # which shows that the lab can see two copies
-        s.wait(lambda: s.two_copies(LOOSE), "two copies of the database without an address")
+        s.wait(lambda: s.two_copies(STANDALONE_DB), "two copies of the database without an address")
     _copies(s, 0)
-    s.note(_STOPS, s.stops(s.active, DB, CLONE, LOOSE), never)
+    s.note(_STOPS, s.stops(s.active, DB, CLONE, STANDALONE_DB), never)
     s.scene = "link cut, a database without an address on the standby"
-    _copies(s, LOSER_SECONDS, LOOSE)
+    _copies(s, LOSER_SECONDS, STANDALONE_DB)
     s.begin("heal of the link cut")
     was_active = s.active
     s.calm()
@@ -66,11 +66,11 @@ def cut(s: Stage, _number: int) -> None:
 
 def power(s: Stage, _number: int) -> None:
     """The active node loses its power, and EC2 says nothing of it."""
-    time.sleep(max(0.0, s.linked_at + LINK_REST_SECONDS - time.monotonic()))
+    time.sleep(max(0.0, s.linked_at + LINK_SETTLE_SECONDS - time.monotonic()))
     s.begin(POWER_LOSS)
     s.cluster.power_off(s.active)
     s.note(SERVED, s.wait(lambda: s.serves(s.standby), "the other node serves"))
-    s.note(_STOPS, s.stops(s.standby, DB, CLONE, LOOSE), 0 if s.column != "stop" else None)
+    s.note(_STOPS, s.stops(s.standby, DB, CLONE, STANDALONE_DB), 0 if s.column != "stop" else None)
 
 
 def isolated(s: Stage, _number: int) -> None:
@@ -93,9 +93,11 @@ def away_cut(s: Stage, _number: int) -> None:
     s.cluster.partition(s.standby)
     _watch(s, s.active, s.standby)
     if s.column == "stop":
-        s.wait(lambda: not any(map(s.runs, (DB, LOOSE, CLONE))), "both halves stop everything")
+        s.wait(
+            lambda: not any(map(s.runs, (DB, STANDALONE_DB, CLONE))), "both halves stop everything"
+        )
     _copies(s, 0)
-    s.note(_STOPS, sum(s.stops(node, DB, CLONE, LOOSE) for node in s.cluster.nodes), frozen)
+    s.note(_STOPS, sum(s.stops(node, DB, CLONE, STANDALONE_DB) for node in s.cluster.nodes), frozen)
     s.begin("arbiter back, link still cut")
     s.arbiter(away=False)
     if s.has_vote:
@@ -112,7 +114,9 @@ def away_power(s: Stage, _number: int) -> None:
     s.cluster.power_off(s.active)
     _watch(s, s.standby)
     s.note("copies at the end", len(s.runs(DB)), 0 if s.has_vote else None)
-    s.note(_STOPS, s.stops(s.standby, DB, CLONE, LOOSE), 0 if s.column == "freeze" else None)
+    s.note(
+        _STOPS, s.stops(s.standby, DB, CLONE, STANDALONE_DB), 0 if s.column == "freeze" else None
+    )
     s.begin("arbiter back, the active node still dead")
     s.arbiter(away=False)
     s.note(SERVED, s.wait(lambda: s.serves(s.standby), "the other node serves"))
@@ -124,7 +128,7 @@ def alone(s: Stage, _number: int) -> None:
     s.begin("power loss of the standby")
     s.cluster.power_off(s.standby)
     s.wait(lambda: s.has_all(s.active), "the survivor runs everything")
-    s.note(_STOPS, s.stops(s.active, DB, CLONE, LOOSE), 0)
+    s.note(_STOPS, s.stops(s.active, DB, CLONE, STANDALONE_DB), 0)
     s.begin("EC2 calls the standby off, then the arbiter is away for 25 s")
     aws.set_instance_state(peer, "stopped")
     if s.has_vote:
@@ -135,7 +139,7 @@ def alone(s: Stage, _number: int) -> None:
         time.sleep(_SYNC_SECONDS)  # the survivor confirms it with its next report
     s.arbiter(away=True)
     time.sleep(_PAST_THE_LEASE_SECONDS)
-    s.note(_STOPS, s.stops(s.active, DB, CLONE, LOOSE), 0)
+    s.note(_STOPS, s.stops(s.active, DB, CLONE, STANDALONE_DB), 0)
     s.note("nodes without quorum", not re.search(r"Quorate: +Yes", s.votes(s.active)), 0)
     s.cluster.power_off(s.active)
     aws.set_instance_state(peer, "running")
@@ -170,7 +174,7 @@ def agent_fails(s: Stage, number: int, *, hangs: bool) -> None:
         s.wait(lambda: any(map(s.has_all, s.cluster.nodes)), "one node runs everything")
     # A frozen node stops nothing until its agent is back and has been refused the vote.
     _copies(s, LOSER_SECONDS + (back if s.column == "freeze" else _SYNC_SECONDS))
-    record = record_of(s.cluster, DB, s.began)
+    record = read_service_history(s.cluster, DB, s.began)
     s.note("stops of the database", len(record.stops))
     if record.starts:
         s.note("seconds until a start, where there is one", record.starts[0][0] - s.began)

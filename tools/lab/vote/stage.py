@@ -13,9 +13,24 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.real_site import Place, boot_agent, install, real_cluster, site_of, start_agent
-from tools.lab.site import status_of
-from tools.lab.vote.site import CLONE, DB, LOOSE, QUORUM, add_services, count_on_the_vote, record_of
+from tools.lab.deployment import get_status
+from tools.lab.environment import (
+    Environment,
+    as_deployment,
+    boot_agent,
+    install,
+    real_cluster,
+    start_agent,
+)
+from tools.lab.quorum_device import (
+    CLONE,
+    DB,
+    QUORUM_DEVICE_CONFIG,
+    STANDALONE_DB,
+    add_services,
+    read_service_history,
+    set_quorum_policy,
+)
 
 COLUMNS = ("freeze", "stop", "two_node")
 PATIENCE_SECONDS = 90.0
@@ -31,10 +46,10 @@ class Result:
 
 
 class Stage:
-    """`active` had the address when the cluster was last calm, and `standby` had `LOOSE`."""
+    """`active` had the address when the cluster was last calm, and `standby` had `STANDALONE_DB`."""
 
-    def __init__(self, place: Place, column: str) -> None:
-        self.place, self.cluster, self.site = place, place.cluster, site_of(place)
+    def __init__(self, place: Environment, column: str) -> None:
+        self.place, self.cluster, self.site = place, place.cluster, as_deployment(place)
         self.column, self.has_vote = column, column != "two_node"
         self.active, self.standby = self.cluster.nodes
         self.result, self.scene, self.is_calm = Result(), "set-up", False
@@ -63,7 +78,7 @@ class Stage:
         end = time.monotonic() + PATIENCE_SECONDS
         while not condition():
             if time.monotonic() > end:
-                where = {name: sorted(self.runs(name)) for name in (DB, LOOSE, CLONE)}
+                where = {name: sorted(self.runs(name)) for name in (DB, STANDALONE_DB, CLONE)}
                 raise ClusterError(
                     f"not within {PATIENCE_SECONDS:g} s: {what}; {self.active} was active; {where},"
                     f" address started on {self.site.running_on()}, at {self.site.world.holder()}"
@@ -73,7 +88,7 @@ class Stage:
 
     def runs(self, service: str) -> set[str]:
         """The nodes that have a copy now."""
-        return record_of(self.cluster, service).running
+        return read_service_history(self.cluster, service).running
 
     def serves(self, node: str) -> bool:
         """Whether EC2 has the address there, and its resource and the database run there."""
@@ -82,16 +97,20 @@ class Stage:
 
     def has_all(self, node: str) -> bool:
         """Whether this node serves and runs everything, and the other one nothing."""
-        return self.serves(node) and all(self.runs(name) == {node} for name in (DB, LOOSE, CLONE))
+        return self.serves(node) and all(
+            self.runs(name) == {node} for name in (DB, STANDALONE_DB, CLONE)
+        )
 
     def two_copies(self, service: str = DB) -> float:
         """The scene's seconds with two copies."""
-        return record_of(self.cluster, service, self.began).two_copies_seconds
+        return read_service_history(self.cluster, service, self.began).multiple_active_seconds
 
     def stops(self, node: str, *services: str) -> int:
         """How many stops of these services the scene had on a node; the address's counts too."""
         stops = [
-            on for name in services for _, on in record_of(self.cluster, name, self.began).stops
+            on
+            for name in services
+            for _, on in read_service_history(self.cluster, name, self.began).stops
         ]
         had_address = node == self.active and self._address_since is not None
         return stops.count(node) + (
@@ -133,11 +152,11 @@ class Stage:
             self.wait(lambda: not self._unrest(), "the cluster is whole and calm", 0.5)
         except ClusterError as error:
             raise ClusterError(f"{error}; {self._unrest()}") from error
-        (self.active,), (self.standby,) = self.runs(DB), self.runs(LOOSE)
+        (self.active,), (self.standby,) = self.runs(DB), self.runs(STANDALONE_DB)
         self.is_calm = True
 
     def _placed(self) -> bool:
-        db, loose, both = self.runs(DB), self.runs(LOOSE), set(self.cluster.nodes)
+        db, loose, both = self.runs(DB), self.runs(STANDALONE_DB), set(self.cluster.nodes)
         is_spread = len(db) == len(loose) == 1 and db | loose == both == self.runs(CLONE)
         return is_spread and self.site.running_on() == [*db] == [self.site.world.holder()]
 
@@ -161,7 +180,7 @@ class Stage:
         states = self.cluster.run(first, ["sh", "-c", f"{ask}; wait"]).stdout
         if "S_IDLE" not in states or "S_NOT_DC" not in states:
             return states or "no controller answers"
-        nodes = status_of(self.place.aws)["nodes"]
+        nodes = get_status(self.place.aws)["nodes"]
         well = [
             node for node in nodes if node.get("pacemaker") == "online" and not node["suspects"]
         ]
@@ -171,12 +190,12 @@ class Stage:
 @contextlib.contextmanager
 def stage_of(column: str) -> Iterator[Stage]:
     """A fresh cluster with the shipped agent and arbiter, the address and the services."""
-    with real_cluster(quorum="" if column == "two_node" else QUORUM) as place:
+    with real_cluster(quorum="" if column == "two_node" else QUORUM_DEVICE_CONFIG) as place:
         install(place)
         place.at_boot[place.at_boot.index(boot_agent)] = start_agent  # nobody asks for the page
         # Pacemaker would take the other clusters' load for its own, and run one action at a time.
         place.cluster.run("n1", ["crm_attribute", "-n", "load-threshold", "-v", "100000%"])
         if column != "two_node":
-            count_on_the_vote(place.cluster, column)
+            set_quorum_policy(place.cluster, column)
         add_services(place.cluster, loose=True)
         yield Stage(place, column)

@@ -11,8 +11,8 @@ from dataclasses import asdict, dataclass
 from typing import Any
 from urllib.parse import urlencode
 
-from tools.lab.playground import Playground
-from tools.lab.widget_page import Action, Widget, hidden, pressable
+from tools.lab.demo.fault_panel import FaultPanel
+from tools.lab.demo.widget import Action, Widget, hidden, render_with_forms
 
 _TITLE = "EIP Arbiter, on this machine"
 _STYLE = """
@@ -55,7 +55,7 @@ setInterval(again, 2000);
 
 
 @dataclass(frozen=True, slots=True)
-class Visit:
+class PageState:
     """What every form of a page sends along: the page's token, its theme, the widget's fields."""
 
     token: str
@@ -72,13 +72,13 @@ class Visit:
         return {"token": self.token, "theme": self.theme, "forms": self.forms}
 
 
-def dashboard(
-    widget: Widget, widget_arn: str, visit: Visit, playground: Playground | None, nonce: str
+def render_dashboard(
+    widget: Widget, widget_arn: str, visit: PageState, playground: FaultPanel | None, nonce: str
 ) -> str:
     """The widget, renewed every two seconds, and beside it what a visitor can break."""
     fields = {k: v for k, v in visit.fields().items() if k != "token"}
     again, other = f"/?{urlencode(fields)}", "light" if visit.dark else "dark"
-    body = pressable(widget, widget_arn, further=visit.fields())
+    body = render_with_forms(widget, widget_arn, hidden_fields=visit.fields())
     elsewhere = html.escape(f"/?{urlencode({**fields, 'theme': other})}")
     switch = f'<a class="end" href="{elsewhere}">{other} theme</a>'
     note = f"<p>{_TITLE}: AWS is emulated, and Pacemaker is SIMULATED.</p>"
@@ -93,7 +93,7 @@ def dashboard(
     )
 
 
-def _play(playground: Playground, visit: Visit) -> str:
+def _play(playground: FaultPanel, visit: PageState) -> str:
     """The switches; those that are off are pressed."""
     parts = []
     for switch in playground.switches():
@@ -108,7 +108,7 @@ def _play(playground: Playground, visit: Visit) -> str:
     return f'<aside id="play"><h2>Break something</h2>{hint}{"".join(parts)}{trouble}</aside>'
 
 
-def question(action: Action, visit: Visit) -> str:
+def render_confirmation(action: Action, visit: PageState) -> str:
     """Asks before a call, as the console does; what changes nothing comes first."""
     ask, mark, more = (action.confirmation or "Call the function?").partition("?")
     fields = _hidden({**visit.fields(), **asdict(action)})
@@ -118,7 +118,7 @@ def question(action: Action, visit: Visit) -> str:
     return _frame(f'<main class="asks">{asked}{choice}</main>', visit)
 
 
-def answer(result: Any, visit: Visit) -> str:
+def answer(result: Any, visit: PageState) -> str:
     """The answer of the called function: what CloudWatch shows as it is, below its sentence."""
     said = result.get("message") if isinstance(result, dict) else None
     shown = html.escape(json.dumps(result, indent=2))
@@ -127,7 +127,7 @@ def answer(result: Any, visit: Visit) -> str:
     return _frame(f'<main class="asks">{heading}{back}<pre>{shown}</pre></main>', visit)
 
 
-def _back(label: str, visit: Visit) -> str:
+def _back(label: str, visit: PageState) -> str:
     """A button to the widget as it was."""
     fields = _hidden({"theme": visit.theme, "forms": visit.forms})
     return f'<form method="get" action="/">{fields}<button>{label}</button></form>'
@@ -137,7 +137,7 @@ def _hidden(fields: dict[str, str]) -> str:
     return "".join(map(str, hidden(fields)))
 
 
-def _frame(body: str, visit: Visit, head: str = "") -> str:
+def _frame(body: str, visit: PageState, head: str = "") -> str:
     back, ink = ("#0f1b2a", "#e6e9ec") if visit.dark else ("#fff", "#16191f")
     style = _STYLE.replace("BACK", back).replace("INK", ink)
     return (

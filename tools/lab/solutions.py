@@ -12,11 +12,11 @@ import statistics
 from typing import TYPE_CHECKING
 
 from tools.lab.cluster.network import AWS_INTERFACE
-from tools.lab.real_site import RESOURCE_AGENT_PATH, install, local_of
-from tools.lab.site import status_of
+from tools.lab.deployment import get_status
+from tools.lab.environment import RESOURCE_AGENT_PATH, install, local_ip_resource
 
 if TYPE_CHECKING:
-    from tools.lab.real_site import Place
+    from tools.lab.environment import Environment
 
 RESOURCE = "eip"
 MONITORS = 5
@@ -26,7 +26,7 @@ _FOLDER = "/etc/eip-arbiter-baseline"
 _OCF_RESOURCES = "/usr/lib/ocf/resource.d/"
 
 
-class Contender:
+class Solution:
     """A resource agent with all that belongs to it.
 
     Args:
@@ -52,18 +52,18 @@ class Contender:
         self.last = RESOURCE
         """The resource that Pacemaker starts last: then all of the service is there."""
 
-    def join(self, place: Place) -> None:
+    def join(self, place: Environment) -> None:
         """Puts the resource on the cluster, with all that it needs there."""
         self.create(place, "meta", "migration-threshold=INFINITY")  # Pacemaker's default
 
-    def create(self, place: Place, *more: str) -> None:
+    def create(self, place: Environment, *more: str) -> None:
         """Creates the resource; more words for `pcs` may follow its options."""
         options = [f"{name}={value}" for name, value in self._options(place).items()]
         provider, _, kind = self._agent.removeprefix(_OCF_RESOURCES).partition("/")
         command = ("resource", "create", RESOURCE, f"ocf:{provider}:{kind}", *options, *more)
         place.cluster.pcs("n1", *command)
 
-    def leave(self, place: Place) -> None:
+    def leave(self, place: Environment) -> None:
         """Takes the resource away, everywhere."""
         place.cluster.pcs("n1", "resource", "delete", RESOURCE)
         views = place.cluster.view
@@ -75,11 +75,11 @@ class Contender:
             f"{self.name} is gone",
         )
 
-    def is_calm(self, _place: Place) -> bool:
+    def is_steady(self, _place: Environment) -> bool:
         """Whether all that it does after a fault is done."""
         return True
 
-    def monitor_cpu_seconds(self, place: Place, holder: str) -> float:
+    def monitor_cpu_seconds(self, place: Environment, holder: str) -> float:
         """Median CPU seconds of one monitor, with all that it starts."""
         environment = {f"OCF_RESKEY_{name}": value for name, value in self._options(place).items()}
         environment |= {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": RESOURCE}
@@ -92,27 +92,27 @@ class Contender:
 
         return round(statistics.median(once() for _ in range(MONITORS)), 4)
 
-    def _options(self, _place: Place) -> dict[str, str]:
+    def _options(self, _place: Environment) -> dict[str, str]:
         """The resource's own parameters."""
         return {}
 
 
-class Dummy(Contender):
+class Dummy(Solution):
     """`ocf:heartbeat:Dummy`: a file that says started."""
 
     def __init__(self) -> None:
         super().__init__("Dummy", f"{_OCF_RESOURCES}heartbeat/Dummy", has_address=False)
 
 
-class _ByAwsCli(Contender):
+class _ByAwsCli(Solution):
     """One whose agent calls AWS's command line on the node."""
 
-    def create(self, place: Place, *more: str) -> None:
+    def create(self, place: Environment, *more: str) -> None:
         """With what it needs on the nodes."""
         self.prepare(place)
         super().create(place, *more)
 
-    def prepare(self, place: Place) -> dict[str, str]:
+    def prepare(self, place: Environment) -> dict[str, str]:
         """Gives the nodes an AWS CLI that finds the embedded AWS; returns the agent's parameters.
 
         Debian's (2.9) does not read AWS_ENDPOINT_URL, so a wrapper gives it as an option; and
@@ -142,7 +142,7 @@ class Awseip(_ByAwsCli):
     def __init__(self) -> None:
         super().__init__("awseip", f"{_OCF_RESOURCES}heartbeat/awseip")
 
-    def _options(self, place: Place) -> dict[str, str]:
+    def _options(self, place: Environment) -> dict[str, str]:
         address = place.world.addresses[RESOURCE]
         return {
             "awscli": f"{_FOLDER}/aws",
@@ -159,12 +159,12 @@ class AwsVpcMoveIp(_ByAwsCli):
         agent = f"{_OCF_RESOURCES}heartbeat/aws-vpc-move-ip"
         super().__init__("aws-vpc-move-ip", agent, patience_seconds=120.0)
 
-    def create(self, place: Place, *more: str) -> None:
+    def create(self, place: Environment, *more: str) -> None:
         """Gives its operations the times that its guides have: ten tables need them."""
         times = "op start timeout=180s stop timeout=180s monitor interval=60s timeout=60s"
         super().create(place, *times.split(), *more)
 
-    def _options(self, place: Place) -> dict[str, str]:
+    def _options(self, place: Environment) -> dict[str, str]:
         overlay = place.world.overlays[RESOURCE]
         return {
             "awscli": f"{_FOLDER}/aws",
@@ -174,24 +174,24 @@ class AwsVpcMoveIp(_ByAwsCli):
         }
 
 
-class EipArbiter(Contender):
+class EipArbiter(Solution):
     """The project: its package on each node, its resource agent, its control plane."""
 
     def __init__(self) -> None:
         super().__init__("EIP Arbiter", RESOURCE_AGENT_PATH, needs_clean_up=False)
 
-    def join(self, place: Place) -> None:
+    def join(self, place: Environment) -> None:
         """Installs the agents, which stay; so this contender comes last on a cluster."""
         install(place)
         if RESOURCE in place.world.overlays:
-            self.last = local_of(RESOURCE)
+            self.last = local_ip_resource(RESOURCE)
 
-    def leave(self, _place: Place) -> None:
+    def leave(self, _place: Environment) -> None:
         """Stays: the cluster's end is its end, and what comes after the trials needs it."""
 
-    def is_calm(self, place: Place) -> bool:
+    def is_steady(self, place: Environment) -> bool:
         """Whether the control plane hears all and sees no alarm; Pacemaker remembers no failure."""
-        status = status_of(place.aws)
+        status = get_status(place.aws)
         views = [place.cluster.view(name) for name in place.cluster.nodes]
         return (
             not any(a["split_brain"] for a in status["addresses"])

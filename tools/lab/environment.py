@@ -14,27 +14,27 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tools.lab.cluster import sandbox, page
+from tools.lab.cluster import page, sandbox
 from tools.lab.cluster.network import AWS_ADDRESS, AWS_INTERFACE, aws_mac
 from tools.lab.cluster.real import RealCluster
-from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.ways import LAYOUTS, Layout
-from tools.lab.emulator.world import World
-from tools.lab.site import (
+from tools.lab.deployment import (
     CLUSTER_ID,
     ROOT,
     START_TIMEOUT_SECONDS,
-    Site,
-    agent_settings,
+    Deployment,
+    build_agent_config,
 )
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.emulator.world import World
 
 RESOURCE_AGENT_PATH = "/usr/lib/ocf/resource.d/eip-arbiter/eip"
 _OCF = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "eip"}
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
-LINK_REST_SECONDS = 15.0
+LINK_SETTLE_SECONDS = 15.0
 """A knet link that came up less than this ago notices a cut a second later than an older one."""
 RESOURCE_DEFAULTS = {"migration-threshold": "1"}
-MARK = "/run/resource-agents/eip-arbiter-eip.state"
+STATE_FILE = "/run/resource-agents/eip-arbiter-eip.state"
 _PACKAGE = "/var/tmp/eip-agent.deb"  # noqa: S108 - on a node's own disk
 _FOLDERS = (
     "install -d -o eip-agent -g haclient -m 755 /run/eip-agent"
@@ -43,7 +43,7 @@ _FOLDERS = (
 
 
 @dataclass(frozen=True)
-class Place:
+class Environment:
     """A cluster, the AWS beside it, and what each node starts at boot (more may be added)."""
 
     cluster: RealCluster
@@ -62,7 +62,7 @@ def real_cluster(
     overlays: Mapping[str, str] | None = None,
     tables: int = 3,
     layout: Layout = LAYOUTS["classic"],
-) -> Iterator[Place]:
+) -> Iterator[Environment]:
     """A cluster with nothing in it but nodes with a metadata service, and AWS beside it.
 
     `quorum`: as in `RealCluster`. `overlays`, `tables`: as in `World`. `layout`: how the nodes
@@ -106,19 +106,19 @@ def real_cluster(
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.down)
             cluster.up()
-            yield Place(cluster, aws, worlds[0], at_boot)
+            yield Environment(cluster, aws, worlds[0], at_boot)
 
 
 @contextlib.contextmanager
-def real_site(
+def real_deployment(
     size: int = 2, *, token_ms: int = 1000, layout: Layout = LAYOUTS["classic"]
-) -> Iterator[Site]:
+) -> Iterator[Deployment]:
     """The same with the agent on every node, the resource, and a web page that it is for."""
     with real_cluster(size, token_ms=token_ms, layout=layout) as place:
         yield install(place)
 
 
-def install(place: Place, **more: str) -> Site:
+def install(place: Environment, **more: str) -> Deployment:
     """Installs the agents and creates a resource for each address; several make one group.
 
     An overlay address has a second resource after its own: the address on the node itself.
@@ -138,54 +138,54 @@ def install(place: Place, **more: str) -> Site:
         )
         if name in world.overlays:
             local = (f"ip={world.overlays[name].ip}", "cidr_netmask=32", f"nic={AWS_INTERFACE}")
-            create = ("resource", "create", local_of(name), "ocf:heartbeat:IPaddr2")
+            create = ("resource", "create", local_ip_resource(name), "ocf:heartbeat:IPaddr2")
             cluster.pcs(first, *create, *local, "meta", "multiple-active=stop_unexpected", *group)
-    return site_of(place)
+    return as_deployment(place)
 
 
-def local_of(resource: str) -> str:
+def local_ip_resource(resource: str) -> str:
     """The resource that is an overlay address on the node itself."""
     return f"{resource}-local"
 
 
-def install_agents(place: Place, **more: str) -> None:
+def install_agents(place: Environment, **more: str) -> None:
     """Installs the agent's package on running nodes and starts it; Pacemaker is not asked.
 
     `more` are settings of the agent.
     """
     cluster = place.cluster
-    cluster.install(_PACKAGE, built_package())
+    cluster.install(_PACKAGE, build_package())
     for name in cluster.nodes:
         cluster.run(name, ["dpkg", "--no-triggers", "--install", _PACKAGE])
-        settings = agent_settings(place.aws, name, **more)
+        settings = build_agent_config(place.aws, name, **more)
         cluster.node(name).install("/etc/eip-agent/eip-agent.conf", settings)
         boot_agent(cluster, name)
     place.at_boot.append(boot_agent)
 
 
-def site_of(place: Place) -> Site:
+def as_deployment(place: Environment) -> Deployment:
     """A place whose nodes have the agent, as a story sees it."""
     cluster = place.cluster
-    return Site(
+    return Deployment(
         aws=place.aws,
         world=place.world,
         cluster=cluster,
-        mark=lambda node: _file_of(cluster, node, MARK),
+        mark=lambda node: _file_of(cluster, node, STATE_FILE),
         agent_log=lambda node: cluster.node(node).home / "log" / "eip-agent.log",
         monitor=lambda node: (
             cluster.run(node, [RESOURCE_AGENT_PATH, "monitor"], env=_OCF, check=False).returncode
         ),
         page=lambda node: page.fetch(cluster.address(node), seconds=0.2),
-        rest_seconds=LINK_REST_SECONDS,
+        rest_seconds=LINK_SETTLE_SECONDS,
     )
 
 
 def boot_agent(
-    cluster: RealCluster, name: str, *, env: Mapping[str, str] | None = None, page_too: bool = True
+    cluster: RealCluster, name: str, *, env: Mapping[str, str] | None = None, with_page: bool = True
 ) -> None:
     """Starts on a node what systemd would: the agent as its own user, and the web page."""
     start_agent(cluster, name, env=env)
-    if page_too:
+    if with_page:
         page.serve(cluster, name)
 
 
@@ -203,7 +203,7 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
     cluster.wait_until(lambda: not agent.running or bool(node.pids("eip-agent")), "its agent", 60)
 
 
-def built_package() -> Path:
+def build_package() -> Path:
     """The Debian package of this checkout."""
     build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "deb"]
     folder = str(sandbox.STATE / "packages")

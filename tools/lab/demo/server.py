@@ -9,10 +9,10 @@ import threading
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import parse_qs, urlencode, urlsplit
 
-from tools.lab.demo_page import Visit, answer, dashboard, question
+from tools.lab.demo.fault_panel import FaultPanel
+from tools.lab.demo.pages import PageState, answer, render_confirmation, render_dashboard
+from tools.lab.demo.widget import Action, sanitize_widget
 from tools.lab.emulator.server import listening
-from tools.lab.playground import Playground
-from tools.lab.widget_page import Action, cleaned
 
 if TYPE_CHECKING:
     from tools.lab.cluster.protocol import Cluster
@@ -36,7 +36,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
             super().__init__((_LOOPBACK, port), _Handler)
         self.aws = aws
         self.token = secrets.token_urlsafe()
-        self.playground = Playground(cluster) if cluster else None
+        self.playground = FaultPanel(cluster) if cluster else None
         self._thread = threading.Thread(target=self.serve_forever, daemon=True)
 
     @property
@@ -57,15 +57,15 @@ class WidgetServer(http.server.ThreadingHTTPServer):
         if self.playground:
             self.playground.close()
 
-    def page(self, payload: dict[str, Any], visit: Visit, nonce: str) -> str:
+    def page(self, payload: dict[str, Any], visit: PageState, nonce: str) -> str:
         """The widget as it answers now, to a button of its own or to a refresh."""
         forms = _fields(visit.forms) if self.aws.guesses.widgets_carry_forms else {}
         context = {"theme": visit.theme, "forms": {"all": forms}, "params": {}}
         markup = self.aws.invoke("Dashboard", {**payload, "widgetContext": context}).result
-        widget = cleaned(str(markup))
-        visit = Visit(visit.token, visit.dark, json.dumps(widget.fields()))
+        widget = sanitize_widget(str(markup))
+        visit = PageState(visit.token, visit.dark, json.dumps(widget.fields()))
         arn = self.aws.functions.get("Dashboard").spec.arn
-        return dashboard(widget, arn, visit, self.playground, nonce)
+        return render_dashboard(widget, arn, visit, self.playground, nonce)
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
@@ -102,7 +102,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             fields.get("endpoint", ""), fields.get("payload", ""), fields.get("confirmation", "")
         )
         if self.path == "/confirm":
-            self._send(200, question(action, visit))
+            self._send(200, render_confirmation(action, visit))
         elif self.path == "/call":
             self._send(200, answer(self._call(action), visit))
         elif self.path == "/break" and self.server.playground:
@@ -115,9 +115,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         else:
             self._send(404, "no such page")
 
-    def _visit(self, fields: dict[str, str]) -> Visit:
+    def _visit(self, fields: dict[str, str]) -> PageState:
         dark = fields.get("theme") == "dark"
-        return Visit(self.server.token, dark, json.dumps(_fields(fields.get("forms", ""))))
+        return PageState(self.server.token, dark, json.dumps(_fields(fields.get("forms", ""))))
 
     def _call(self, action: Action) -> Any:
         return self.server.aws.functions.invoke(action.endpoint, action.payload.encode()).result

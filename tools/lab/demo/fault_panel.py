@@ -27,7 +27,7 @@ def _workers() -> ThreadPoolExecutor:
 
 
 @dataclass
-class Playground:
+class FaultPanel:
     """The switches of a cluster; `broken` are those that are off, `trouble` what did not work."""
 
     cluster: Cluster

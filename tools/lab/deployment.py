@@ -1,6 +1,6 @@
 """A place where a story happens: the embedded AWS, the environment in it, and a cluster of agents.
 
-`simulated_site` needs no root; `tools.lab.real_site` is the proof. Both run the same template, functions,
+`simulated_deployment` needs no root; `tools.lab.real_site` is the proof. Both run the same template, functions,
 agent, resource agent and metadata service.
 """
 
@@ -26,9 +26,9 @@ from tools.lab.simulated.cluster import SimulatedCluster
 
 ROOT = Path(__file__).parents[2]
 CLUSTER_ID = "web"
-VIP = "10.99.0.10"
+OVERLAY_IP = "10.99.0.10"
 """The overlay address of a cluster that has one."""
-ARBITERS = ("Arbitration", "ArbitrationUrgent")
+ARBITRATION_FUNCTIONS = ("Arbitration", "ArbitrationUrgent")
 """The functions that take reports in, by EventBridge and by the URL."""
 START_TIMEOUT_SECONDS = 60
 _STATUS_TRIES, _STATUS_PAUSE_SECONDS = 10, 0.5
@@ -40,7 +40,7 @@ RESOURCE_AGENT = ROOT / "node_agent" / "ocf" / "eip"
 
 
 @dataclass(frozen=True)
-class Site:
+class Deployment:
     """What a story works with.
 
     `mark(node)` is the resource agent's mark of a running resource, `monitor(node)` runs its
@@ -64,7 +64,7 @@ class Site:
         except OSError:
             return None
 
-    def who_answers(self) -> str | None:
+    def probe_client(self) -> str | None:
         """Who answers a client that calls the Elastic IP now; None while nobody does.
 
         The page is there on every node, as an nginx that is installed. It stands for a service that
@@ -80,7 +80,7 @@ class Site:
         return [node for node in self.cluster.nodes if self.running_since(node) is not None]
 
 
-def status_of(aws: AwsEmulator) -> dict[str, Any]:
+def get_status(aws: AwsEmulator) -> dict[str, Any]:
     """The operator's `status`; asked again, as a person would, where the table did not answer.
 
     Raises:
@@ -103,7 +103,7 @@ def fail_over(aws: AwsEmulator, target: str) -> str:
     return "" if answer.get("outcome") == "moved" else str(answer.get("message", answer))
 
 
-def agent_settings(aws: AwsEmulator, node: str, **more: str) -> str:
+def build_agent_config(aws: AwsEmulator, node: str, **more: str) -> str:
     """An agent's configuration file, as an operator would write it from the stack's outputs."""
     settings = {
         "cluster_id": CLUSTER_ID,
@@ -117,7 +117,7 @@ def agent_settings(aws: AwsEmulator, node: str, **more: str) -> str:
     return "[agent]\n" + "".join(f"{key} = {value}\n" for key, value in settings.items())
 
 
-def cut_by_faults(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], None]:
+def make_aws_blocker(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], None]:
     """How a simulated node loses AWS: the embedded AWS itself does not answer it."""
     faults: dict[str, Fault] = {}
 
@@ -132,7 +132,7 @@ def cut_by_faults(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], None
 
 
 def mute_by_faults(aws: AwsEmulator) -> Callable[[str, bool], None]:
-    """How a simulated node's way goes and comes with its addresses: as in `cut_by_faults`."""
+    """How a simulated node's way goes and comes with its addresses: as in `make_aws_blocker`."""
     faults: dict[str, Fault] = {}
 
     def change(node: str, works: bool) -> None:
@@ -145,14 +145,14 @@ def mute_by_faults(aws: AwsEmulator) -> Callable[[str, bool], None]:
 
 
 @contextlib.contextmanager
-def simulated_site(
+def simulated_deployment(
     folder: Path,
     *,
     token_ms: int = 1000,
     aws_port: int = 0,
     layout: Layout = LAYOUTS["classic"],
     overlay: bool = False,
-) -> Iterator[Site]:
+) -> Iterator[Deployment]:
     """A site on loopback, without root: the cluster is simulated, the rest is real.
 
     `overlay`: the resource has an overlay address in place of an Elastic IP.
@@ -167,16 +167,16 @@ def simulated_site(
             cluster_id=CLUSTER_ID,
             node_names=nodes,
             resources=() if overlay else ("eip",),
-            overlays={"eip": VIP} if overlay else None,
+            overlays={"eip": OVERLAY_IP} if overlay else None,
             layout=layout,
         )
         world.follow_ways(mute_by_faults(aws))
         pages = {node: _free_port() for node in nodes}
-        cluster = simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
+        cluster = build_simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.down)
             cluster.up()
-            yield Site(
+            yield Deployment(
                 aws=aws,
                 world=world,
                 cluster=cluster,
@@ -188,7 +188,7 @@ def simulated_site(
             )
 
 
-def simulated_cluster(
+def build_simulated_cluster(
     folder: Path,
     aws: AwsEmulator,
     world: World,
@@ -214,7 +214,7 @@ def simulated_cluster(
         bins = node.folder / "bin"
         config = node.folder / "eip-agent.conf"
         config.write_text(
-            agent_settings(
+            build_agent_config(
                 aws,
                 name,
                 cluster_id=cluster_id,
@@ -250,7 +250,7 @@ def simulated_cluster(
         folder / "nodes",
         resource_agent=[sys.executable, "-IS", str(RESOURCE_AGENT)],
         at_boot=boot,
-        cut=cut_by_faults(aws),
+        cut=make_aws_blocker(aws),
         resources=world.resources,
         token_ms=token_ms,
     )

@@ -108,7 +108,7 @@ class Widget:
         return {field["name"]: field.get("value", "") for field in found if "name" in field}
 
 
-def cleaned(markup: str) -> Widget:
+def sanitize_widget(markup: str) -> Widget:
     """The widget that is left of a function's answer."""
     reader = _Reader()
     reader.feed(markup)
@@ -139,13 +139,13 @@ def _clean(node: Node, removed: list[str]) -> None:
     node.children = kept
 
 
-def pressable(widget: Widget, widget_arn: str, *, further: dict[str, str]) -> str:
+def render_with_forms(widget: Widget, widget_arn: str, *, hidden_fields: dict[str, str]) -> str:
     """The widget's HTML with a form for each action, around the element right before it.
 
     Args:
         widget: after the cleaning.
         widget_arn: the function that may replace what the widget shows.
-        further: hidden fields of every form.
+        hidden_fields: hidden fields of every form.
     """
     root = copy.deepcopy(widget.root)
     for node in list(root.walk()):
@@ -154,7 +154,7 @@ def pressable(widget: Widget, widget_arn: str, *, further: dict[str, str]) -> st
             if child.tag != ACTION:
                 children.append(child)
             elif children and children[-1].tag:
-                children[-1] = _form(children[-1], child, widget_arn, further)
+                children[-1] = _form(children[-1], child, widget_arn, hidden_fields)
             else:
                 widget_has = child.content()[:40]
                 raise ValueError(f"no element stands right before the action {widget_has}")
@@ -162,7 +162,7 @@ def pressable(widget: Widget, widget_arn: str, *, further: dict[str, str]) -> st
     return str(root)
 
 
-def _form(before: Node, action: Node, widget_arn: str, further: dict[str, str]) -> Node:
+def _form(before: Node, action: Node, widget_arn: str, hidden_fields: dict[str, str]) -> Node:
     """What CloudWatch does when the element is clicked, as a form without a script."""
     given, payload = action.attributes, action.content()
     json.loads(payload)
@@ -170,11 +170,11 @@ def _form(before: Node, action: Node, widget_arn: str, further: dict[str, str]) 
     if given.get("display", "widget") == "widget":
         if endpoint != widget_arn:
             raise ValueError(f"{endpoint} would replace the widget, which it knows nothing of")
-        fields = {**further, "call": payload}
+        fields = {**hidden_fields, "call": payload}
         form = Node("form", {"method": "get", "action": "/"})
     else:
         asked = Action(endpoint, payload, given.get("confirmation", ""))
-        fields = {**further, **dataclasses.asdict(asked)}
+        fields = {**hidden_fields, **dataclasses.asdict(asked)}
         form = Node("form", {"method": "post", "action": "/confirm"})
     buttons = [node for node in before.walk() if node.tag == "button"]
     if not buttons:

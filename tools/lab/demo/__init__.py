@@ -1,0 +1,1 @@
+"""The demo: failovers on a simulated cluster, shown in a terminal or in a browser."""
