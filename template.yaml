@@ -646,7 +646,7 @@ Resources:
           ReconcilerMemory is too low for the number of clusters.
           Run: aws logs tail ${ReconcilerLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}the-per-minute-check-fails
+          Runbook: ${Runbook}reconcileralarm
         - &Runbook
           Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
       Namespace: !Sub EipArbiter/${AWS::StackName}
@@ -672,7 +672,7 @@ Resources:
           lists every move.
           Run: eip-arbiter list --stack ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}an-event-was-lost
+          Runbook: ${Runbook}eventslostalarm
         - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
       MetricName: EventsLost
@@ -699,7 +699,7 @@ Resources:
           for record.status = "timeout".
           Run: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}the-arbitration-function-fails
+          Runbook: ${Runbook}arbitrationerrorsalarm
         - *Runbook
       Metrics:
         - {Id: all, Label: Errors of both arbitration functions, Expression: reports + urgent}
@@ -741,7 +741,7 @@ Resources:
           not need to redrive node reports, because each report replaces the previous one.
           Run: aws sqs receive-message --queue-url ${DeadLetters} --max-number-of-messages 10 --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}an-event-is-in-the-dead-letter-queue
+          Runbook: ${Runbook}deadlettersalarm
         - *Runbook
       Namespace: AWS/SQS
       # The alarm counts new messages instead of the queue's depth, so that old messages that were not purged
@@ -770,7 +770,7 @@ Resources:
           function that is using the concurrency, and request a higher quota. New accounts have a quota of 10.
           Run: aws lambda get-account-settings --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}lambda-is-throttled
+          Runbook: ${Runbook}throttledalarm
         - *Runbook
       Metrics:
         - {Id: all, Label: Throttles of both arbitration functions, Expression: reports + urgent}
@@ -814,7 +814,7 @@ Resources:
           stack.
           Run: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}an-event-was-dropped
+          Runbook: ${Runbook}eventsdroppedalarm
         - *Runbook
       # The alarm sums the failures that only AWS can observe. Unlike the queue's metric, these metrics are
       # not delayed after inactivity. AsyncEventsDropped also counts events whose last attempt failed.
@@ -904,7 +904,7 @@ Resources:
           give the node and the reason. The dashboard also shows the reasons.
           Run: aws logs tail ${ArbitrationLogs} --since 15m --filter-pattern WARNING --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
-          Runbook: ${Runbook}a-nodes-reports-are-rejected
+          Runbook: ${Runbook}rejectedreportsalarm
         - *Runbook
       Namespace: !Sub EipArbiter/${AWS::StackName}
       MetricName: RejectedReports

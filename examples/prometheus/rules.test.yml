@@ -63,7 +63,7 @@ tests:
               description: >-
                 It has written no metrics for 30m 0s. The node is down, the agent is stopped, or nobody scrapes it. On
                 the node: systemctl status eip-agent. If you removed the node, silence this alert for 7 days.
-              runbook_url: docs/runbook.md#a-node-has-a-problem
+              runbook_url: docs/runbook.md#node
 
   - name: A standby dies in the evening. The alert is still there in the morning
     interval: 10m

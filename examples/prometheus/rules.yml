@@ -27,7 +27,7 @@ groups:
             It has written no metrics for {{ $value | humanizeDuration }}. The node is down, the agent is stopped, or
             nobody scrapes it. On the node: systemctl status eip-agent. If you removed the node, silence this alert for
             7 days.
-          runbook_url: docs/runbook.md#a-node-has-a-problem
+          runbook_url: docs/runbook.md#node
 
       - alert: EipNodeCannotReachAws
         # Reports have two paths, and one is enough. The state has one.
@@ -45,7 +45,7 @@ groups:
             The service and the address stay where they are, but this node can neither report nor take over. If it is
             the only one, check its route and its role: eip-agent doctor. If all nodes have this alert, AWS is
             unreachable.
-          runbook_url: docs/runbook.md#the-arbiter-is-unreachable
+          runbook_url: docs/runbook.md#arbiter-unreachable
 
       - alert: EipNodeNotRegistered
         expr: eip_agent_registered == 0 and node:eip_agent_export_age_seconds < 120
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: The control plane ignores {{ $labels.node_name }} ({{ $labels.cluster_id }})
           description: It does not know this instance. Check the instance's tag eip-arbiter:cluster.
-          runbook_url: docs/runbook.md#a-nodes-reports-are-rejected
+          runbook_url: docs/runbook.md#rejectedreportsalarm
 
       - alert: EipAddressNotAssociated
         expr: >-
@@ -83,7 +83,7 @@ groups:
           description: >-
             Clients reach a node that does not serve. pcs status and crm_resource --why --resource {{ $labels.resource }}
             say why Pacemaker does not start it.
-          runbook_url: docs/runbook.md#a-failover-would-not-work
+          runbook_url: docs/runbook.md#failover
 
       - alert: EipSplitView
         # Only a node whose agent is alive can be on the other side of a split. A dead node is no split-brain.
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: If the active node of {{ $labels.cluster_id }} fails now, Pacemaker starts {{ $labels.resource }} nowhere
           description: There is no standby that could run it. The command doctor and eip-agent status say why.
-          runbook_url: docs/runbook.md#a-failover-would-not-work
+          runbook_url: docs/runbook.md#failover
 
       - alert: EipReadinessUnknown
         expr: >-
@@ -125,4 +125,4 @@ groups:
           description: >-
             The agent cannot ask Pacemaker's scheduler on this node, or the node is not a member of the cluster. On the
             node: eip-agent doctor.
-          runbook_url: docs/runbook.md#a-failover-would-not-work
+          runbook_url: docs/runbook.md#failover

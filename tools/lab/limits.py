@@ -18,11 +18,8 @@ from enum import Enum, Flag, auto, unique
 from typing import Any
 
 TIMING = "docs/how-it-works.md"
-QUORUM_DEVICE = "docs/quorum-device.md"
-OVERLAY = "docs/overlay-ip.md"
-NODES = "docs/nodes.md"
 LAB_PAGE = "docs/internals/testing.md"
-"""Only for allowances that describe the test machine and say nothing about the product."""
+"""Only for allowances that describe the test machine and do not apply to the product."""
 
 ROUNDING_SECONDS = 0.05
 """The precision of the timestamps that checks compare, such as those in Pacemaker's log."""
@@ -55,43 +52,43 @@ class Limit(Enum):
 
     # The product's default settings.
     HEARTBEAT = 10, TIMING, "In steady state, a node reports every {} s"
-    FAST_REPORT = 1, TIMING, "A challenged active node reports every {} s"
-    CLAIM_REPORT = 0.25, TIMING, "A node whose start waits for the IP reports every {} s"
-    RESPONSE = 3, TIMING, "Why the active node has {} seconds to answer"
-    LONGEST_RESPONSE = 5, TIMING, "The times fit together with a response time of up to {} s"
+    FAST_REPORT = 1, TIMING, "every {} s while a peer is unreachable"
+    CLAIM_REPORT = 0.25, TIMING, "every {} s while waiting for the IP"
+    RESPONSE = 3, TIMING, "the active node does not report for {} s"
+    LONGEST_RESPONSE = 5, TIMING, "waiting up to {} s for the active node"
     MOVE_DEADLINE = 10, TIMING, "a move's deadline ({} s)"
     EC2_CALL = 7, TIMING, "one EC2 call ({} s)"
     CLAIM_MARGIN = 2, TIMING, "twice the report interval plus {} s"
     LATE_REPORT = 30, TIMING, "A report that EventBridge delays by more than {} s"
-    UNCONFIRMED_START = 5, TIMING, "A start counts as a claim for {} s even if"
+    UNCONFIRMED_START = 5, TIMING, "counts as a request for {} s"
     UNANSWERED_CLAIM = 9, TIMING, "whose reports have not been recorded for more than {} s"
-    START_RESERVE = 3, TIMING, "has waited until {} s before its timeout"
+    START_RESERVE = 3, TIMING, "at least {} s before the timeout"
     PATH_RECONNECT = 3, TIMING, "reaches AWS again within {} s after that path returns"
-    REPORT_DURING_MOVE = 3, TIMING, "A report from the first {} s after a grant"
+    REPORT_DURING_MOVE = 3, TIMING, "not counting those from the first {} s"
     FIRST_METADATA_READ = 1.5, TIMING, "A start needs up to {} s for its first read"
-    CLAIM_GAP = 5, TIMING, "After a gap of {} s between two reports"
-    PATH_CUT = 20, TIMING, "does not count as silent for {} s"
+    CLAIM_GAP = 5, TIMING, "counts as new after a gap of {} s"
+    PATH_CUT = 20, TIMING, "waits up to {} s for a report"
 
     # Availability.
     START = 5, TIMING, "one heartbeat plus {} s for a stop, a start and the move"
     SERVICE_DURING_FAULTS = 30, TIMING, "a node serves within {} s of the most recent fault"
     TAKEOVER = 14, TIMING, "the IP moves within {} s of the failure"
-    FAILOVER_REQUEST = 15, TIMING, "A failover request is served within {} s"
+    FAILOVER_REQUEST = 15, TIMING, "The target serves within {} s"
     PAUSED_START = 15, TIMING, "a start on a standby node fails within {} s"
-    LOST_IP_STOP = 60, TIMING, "A node that lost the IP stops the service within {} s"
-    MOVE_AFTER_GRANT = 22, TIMING, "EC2 moves the IP within {} s of the arbiter's decision"
-    ROUTES_AGREE = 10, TIMING, "point to the same node within {} s"
+    LOST_IP_STOP = 60, TIMING, "stops the service there within {} s"
+    MOVE_AFTER_GRANT = 22, TIMING, "EC2 moves the IP within {} s"
+    ROUTES_AGREE = 10, TIMING, "route tables agree within {} s"
     HEALTHY_IN_LAB = 120, TIMING, "is fully healthy within {} s after one or two faults"
     HEALTHY = 300, TIMING, "and within {} s after any sequence of faults"
     PREDICTED_FAILOVER = 45, TIMING, "another node serves within {} s of a failure"
-    VOTE_LEASE = 20, QUORUM_DEVICE, "a lease of {} s"
-    DUPLICATE_SERVICE = 6, QUORUM_DEVICE, "The losing node stops its services within {} s"
+    VOTE_LEASE = 20, TIMING, "valid for {} s"
+    DUPLICATE_SERVICE = 6, TIMING, "The losing node stops its services within {} s"
 
     # Bounds on what nodes and the arbiter keep doing.
     UNTAGGED_NODE = 120, TIMING, "whose cluster tag was removed more than {} s ago"
     STARTING = 90, TIMING, "reports a resource as starting for at most {} s"
-    URGENT_CLAIM = 60, TIMING, "four times a second for at most {} s"
-    CLAIM_BESIDE_ACTIVE_NODE = 40, TIMING, "a healthy active node that it can see for at most {} s"
+    URGENT_CLAIM = 60, TIMING, "(for at most {} s)"
+    CLAIM_BESIDE_ACTIVE_NODE = 40, TIMING, "a healthy, reachable peer's IP for at most {} s"
 
 
 @unique
@@ -146,7 +143,7 @@ class Allowance(Enum):
     PENDING_REQUEST = Terms(
         _SIM, 30,
         "a failover request is pending while the service is healthy on the old node",
-        "A failover request can stay pending for {} s",
+        "The request can stay pending for {} s",
     )
     REQUEST_BAN = Terms(
         _SIM, 10,
@@ -161,7 +158,7 @@ class Allowance(Enum):
     NEW_ACTIVE_NODE = Terms(
         _SIM, 12,
         "a start waits this long for a new active node that has not reported since its move",
-        "dies before its first report: {} s at most",
+        "The next failover waits {} s",
     )
     REFUSED_START = Terms(
         _SIM, 10,
@@ -171,18 +168,17 @@ class Allowance(Enum):
     DRIFT_REPAIR = Terms(
         _SIM, 15,
         "the metadata service lags, so a misplaced Elastic IP is noticed late",
-        "The arbiter needs {} s more to move an Elastic IP back",
+        "An Elastic IP returns after {} s",
     )
     ROUTE_REPAIR = Terms(
         _SIM, 60,
         "only the reconciler sees a wrong route; granted once, and again per overlay IP",
-        "{} s, plus another 60 s for each overlay IP of the cluster",
-        OVERLAY,
+        "{} s, plus 60 s for each overlay IP",
     )
     ROUTE_VISIBILITY = Terms(
         _SIM, 4,
         "the move of an overlay IP ends only when EC2 describes the new routes",
-        "The move of an overlay IP takes {} s more",
+        "EC2 needs {} s to show the new routes",
     )
     TAG_REFRESH = Terms(
         _SIM, 65,
@@ -196,7 +192,7 @@ class Allowance(Enum):
     )
     MOVE_CUTS_PATH = Terms(
         _SIM, 20,
-        "the failover's own move cut the new active node's only path to AWS",
+        "the failover's own move interrupted the new active node's only path to AWS",
         "the failover can take {} s longer",
     )
     NEW_PUBLIC_ADDRESS = Terms(
@@ -213,7 +209,6 @@ class Allowance(Enum):
         _LAB, 8,
         "Pacemaker waits 5 s after it gains quorum",
         "A node that gets the vote late needs {} s more to take over",
-        QUORUM_DEVICE,
     )
     REQUEST_DURING_FAULTS = Terms(
         _SIM, 30,
@@ -222,15 +217,15 @@ class Allowance(Enum):
     )
     REQUEST_AFTER_MOVE = Terms(
         _SIM, None,
-        "the requested move is done, but it may have cut the target's only path to AWS",
-        "if the IP has already moved and the service is still starting",
+        "the requested move is done, but it may interrupt the target's only path to AWS",
+        "the service is still starting",
     )
 
     # Checks that are suspended while a fault is in effect.
     AWS_FAULT = Terms(
         _BOTH, None,
         "an AWS service failed, or EC2 refused or throttled the move",
-        "while an AWS service fails, or while EC2 refuses or throttles the move",
+        "while an AWS service fails, or EC2 refuses or throttles the move",
     )
     NODE_UNREACHABLE = Terms(
         _BOTH, None,
@@ -255,12 +250,12 @@ class Allowance(Enum):
     RECONNECT = Terms(
         _LAB, 5,
         "calls that began during a fault must time out before the node reports again",
-        "An agent needs up to {} s to reconnect",
+        "needs {} s to reconnect",
     )
     RECENT_OUTAGE = Terms(
         _SIM, 10,
         "a node that could not reach AWS may not have read the table or reported a stop yet",
-        "and {} s to catch up with the table",
+        "and {} s to catch up",
     )
     AFTER_PARTITION = Terms(
         _LAB, 20,
@@ -277,7 +272,7 @@ class Allowance(Enum):
     CLOCK_ERROR = Terms(
         _SIM, None,
         "the clocks of Lambda's environments differ or were set",
-        "by the difference between the clocks of two Lambda environments",
+        "Clock skew in Lambda can shorten the wait",
     )
     EVENT_TIMESTAMP = Terms(
         _SIM, 1,
@@ -308,8 +303,8 @@ class Allowance(Enum):
     )
     MOVE_AFTER_PATH_CUT = Terms(
         _SIM, None,
-        "an earlier move cut a node's only path to AWS",
-        "an earlier move cut a node's only path to AWS",
+        "an earlier move interrupted a node's only path to AWS",
+        "an earlier move interrupted a node's only path to AWS",
     )
     DELAYED_CLAIM = Terms(
         _SIM, None,
@@ -319,7 +314,7 @@ class Allowance(Enum):
     COMPOUND_FAULT = Terms(
         _SIM, None,
         "the injected fault consists of several faults",
-        "the fault consists of several faults",
+        "the fault has several stages",
     )
     LATE_GRANT = Terms(
         _SIM, 3,
@@ -329,7 +324,7 @@ class Allowance(Enum):
     MOVE_IN_PROGRESS = Terms(
         _SIM, 2,
         "a start gave up while the move to its node was still in progress",
-        "A move itself takes up to {} s",
+        "A normal move takes up to {} s",
     )
     START_DURING_REJOIN = Terms(
         _LAB, 1,
@@ -351,7 +346,7 @@ class Allowance(Enum):
     METADATA_LAG = Terms(
         _BOTH, 10,
         "the metadata service still shows where the IP was before",
-        "The metadata service can lag behind EC2 by {} s",
+        "metadata lags by at most {} s",
     )
     IP_MOVED_EXTERNALLY = Terms(
         _SIM, 60,
@@ -373,17 +368,17 @@ class Allowance(Enum):
     LATE_ASSOCIATION = Terms(
         _SIM, 6,
         "EC2 took longer than this to apply an association, which undid a newer move",
-        "An association that EC2 applies more than {} s after the call",
+        "an association more than {} s late",
     )
     LATE_DISASSOCIATION = Terms(
         _SIM, 8,
         "EC2 took longer than this to apply a disassociation, which undid a newer move",
-        "a disassociation that EC2 applies more than {} s after the call",
+        "a disassociation more than {} s late",
     )
     REPLACED_TABLE_CALL = Terms(
         _SIM, None,
         "the EC2 call was in progress when the table was replaced",
-        "a call that was in progress when the table was replaced",
+        "a call from before the table was replaced",
     )
     STALE_DESCRIPTION = Terms(
         _SIM, 10,
@@ -415,32 +410,27 @@ class Allowance(Enum):
     CANNOT_STOP = Terms(
         _LAB, None,
         "a machine is frozen, or its Corosync or Pacemaker was killed",
-        "if Pacemaker or Corosync crashes, or a machine freezes, its service runs twice",
-        QUORUM_DEVICE,
+        "Pacemaker or Corosync crashes, or a node freezes",
     )
     NO_VOTE_RESPONSE = Terms(
         _LAB, None,
         "with no-quorum-policy=freeze, a node without a response keeps its services running",
-        "`freeze` leaves two copies running until the node hears the arbiter or its peer again",
-        QUORUM_DEVICE,
+        "With `no-quorum-policy=freeze`, its services keep running",
     )
     START_WAITS_FOR_AWS = Terms(
         _LAB, None,
         "after a crash, Pacemaker stops nothing while a start of the IP waits for AWS",
-        "Pacemaker does not stop the second instance while a start of the IP waits for AWS",
-        QUORUM_DEVICE,
+        "does not stop it while a start waits for AWS",
     )
     REJOIN = Terms(
         _LAB, 6,
         "Pacemaker finds the second instance only after the nodes have rejoined",
         "Pacemaker needs up to {} s to find the second instance",
-        QUORUM_DEVICE,
     )
     VOTE_AFTER_STOP_EVENT = Terms(
         Suite.VOTE_MODEL, 2,
         "EC2 reported the node with the vote as stopping, and that node has not read it yet",
         "both nodes can have quorum for up to {} s",
-        QUORUM_DEVICE,
     )
 
     # Predictions.
@@ -448,22 +438,19 @@ class Allowance(Enum):
         Suite.PREDICTIONS, 13,
         "an agent polls Pacemaker every 10 s, and then reports",
         "can be out of date for {} s after you change",
-        NODES,
     )
     SLOW_SCHEDULER = Terms(
         Suite.PREDICTIONS, 25,
         "Pacemaker's scheduler responds slowly on a busy node",
         "the scheduler can add up to {} s",
-        NODES,
     )
     STOPPED_AGENT = Terms(
         Suite.PREDICTIONS, 25,
         "the arbiter detects a stopped agent only by its missing reports",
         "can still count as ready for {} s",
-        NODES,
     )
 
-    # The test machine. These say nothing about the product.
+    # The test machine. These do not apply to the product.
     SLOW_DELIVERY = Terms(
         _LAB, 3,
         "the AWS emulator delivers events slowly on a busy machine",
@@ -565,7 +552,7 @@ def format_usage(
 ) -> Iterator[str]:
     """Yield the lines of a table of a suite's allowances, the most used first."""
     yield f"allowances (used: {meaning}):"
-    yield f"  {'name':<24}{'used':>6}{'limit':>8}  {'page':<20}reason"
+    yield f"  {'name':<24}{'used':>6}{'limit':>8}  {'page':<27}reason"
     for key, row in sorted(describe_usage(suite, used).items(), key=lambda item: -item[1]["used"]):
         limit = "-" if row["limit_seconds"] is None else f"{row['limit_seconds']:g} s"
-        yield f"  {key:<24}{row['used']:>6}{limit:>8}  {row['page']:<20}{row['reason']}"
+        yield f"  {key:<24}{row['used']:>6}{limit:>8}  {row['page']:<27}{row['reason']}"

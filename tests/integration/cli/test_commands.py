@@ -70,7 +70,7 @@ class TestQueries:
 
     @pytest.mark.parametrize(
         ("state", "command", "section"),
-        [("started", "doctor", "a-node-has-a-problem"), ("starting", "status", "down")],
+        [("started", "doctor", "node"), ("starting", "status", "down")],
     )
     def test_remediation_does_not_suggest_the_command_that_was_just_run(
         self, run: Run, web: Cluster, state: str, command: str, section: str

@@ -175,7 +175,7 @@ def test_dropped_events_alarm_names_most_common_cause_first(
     assert "fail" in row.split(" | ")[1].split(",")[0]
     section = runbook.partition("## An event was dropped\n")[2].partition("\n## ")[0]
     assert section.index("failed") < section.index("too old")
-    assert section.index("the-arbitration-function-fails") < section.index("role")
+    assert section.index("arbitrationerrorsalarm") < section.index("role")
 
 
 def test_documented_cost_counts_each_alarm_metric(

@@ -93,7 +93,7 @@ def build_move_notification(
         "duration_ms": confirmed_at_ms - address.changed_at_ms,
         "message": f"{state.cluster_id}: {address.ip} moved {direction} {holder.name}.",
         "details": f"Reason: {reason}.{flapping_note}",
-        "runbook": "an-address-moved",
+        "runbook": "address-moved",
     }
     is_quiet = is_flapping and failover_count not in EMAILED_FAILOVER_COUNTS
     return Notification(ADDRESS_MOVED, detail | ({"quiet": True} if is_quiet else {}))

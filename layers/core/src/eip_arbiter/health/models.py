@@ -30,17 +30,17 @@ SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok
 RUNBOOK_SECTIONS = {
     "down": "down",
     "split-brain": "split-brain",
-    "multiple-active": "the-service-is-active-on-multiple-nodes",
-    "quorum-device": "the-quorum-device-is-unavailable",
-    "node": "a-node-has-a-problem",
-    "failover": "a-failover-would-not-work",
-    "maintenance": "pacemaker-is-in-maintenance",
-    "failover-pending": "a-failover-request-is-pending",
-    "pause": "the-cluster-is-paused",
-    "unverified": "an-unverified-instance-has-the-tag",
-    "tags": "a-tag-is-wrong",
-    "metadata": "a-node-cannot-read-its-metadata",
-    "unreadable": "the-arbiter-is-unreachable",
+    "multiple-active": "multiple-active",
+    "quorum-device": "quorum-device",
+    "node": "node",
+    "failover": "failover",
+    "maintenance": "maintenance",
+    "failover-pending": "failover-pending",
+    "pause": "pause",
+    "unverified": "unverified",
+    "tags": "tags",
+    "metadata": "metadata",
+    "unreadable": "unreadable",
 }
 """The anchor of the section in docs/runbook.md for each kind of problem.
 
