@@ -28,8 +28,8 @@ from tests.support.fake_notifier import Silent
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import Local, client
 from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.assumptions import INSTANT
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.fidelity import INSTANT
 from tools.lab.emulator.world import World
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
         ROOT / "template.yaml",
         work_dir=work_dir,
         async_retry_seconds=(0.05, 0.05),
-        times=INSTANT,
+        latencies=INSTANT,
         minute_seconds=0,  # The reconciler runs only when a test invokes it.
     ) as aws:
         yield aws

@@ -31,9 +31,9 @@ from tests.support.invocations import Invocations
 from tests.support.local_arbiter import Local
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.demo.server import WidgetServer
-from tools.lab.emulator import other_readings
+from tools.lab.emulator import alternative_responses
+from tools.lab.emulator.assumptions import Assumptions
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.fidelity import Guesses
 
 LONG_DEADLINE_MS = 60_000
 """No agent repeats reports here, so the deadline must outlast a cold start on a busy machine."""
@@ -57,10 +57,10 @@ class Setup:
 
 
 @pytest.fixture
-def guesses(aws: AwsEmulator) -> Iterator[Guesses]:
-    yield aws.guesses
-    for name in Guesses.__slots__:
-        setattr(aws.guesses, name, getattr(Guesses(), name))
+def guesses(aws: AwsEmulator) -> Iterator[Assumptions]:
+    yield aws.assumptions
+    for name in Assumptions.__slots__:
+        setattr(aws.assumptions, name, getattr(Assumptions(), name))
 
 
 def assert_failover_works(cluster: Cluster) -> None:
@@ -145,7 +145,7 @@ def check_overlay_ip_move(setup: Setup) -> None:
     calls = [c for c in cluster.calls(since, "local") if c.operation == "ReplaceRoute"]
     assert len(calls) == len(cluster.world.overlays["eip"].tables)
     lag = cluster.world.moves("eip")[-1].at - max(call.at + call.seconds for call in calls)
-    assert (lag > other_readings.ROUTE_SECONDS / 2) == setup.assumption_holds
+    assert (lag > alternative_responses.ROUTE_SECONDS / 2) == setup.assumption_holds
 
 
 def check_node_reporting(setup: Setup) -> None:
@@ -194,22 +194,22 @@ def check_dashboard_refresh(setup: Setup) -> None:
 
 
 SCENARIOS: dict[str, Callable[[Setup], None]] = {
-    "dry_runs_look_up": check_standby_terminated_without_event,
-    "unknown_instances_are_left_out": check_report_from_unknown_instance,
+    "dry_runs_validate_target": check_standby_terminated_without_event,
+    "unknown_instances_are_omitted": check_report_from_unknown_instance,
     "terminated_instances_keep_addresses": check_active_node_terminated,
-    "gone_associations_are_no_error": check_stale_association_removed,
-    "routes_work_late": check_overlay_ip_move,
-    "credentials_name_their_instance": check_node_reporting,
-    "url_lets_nodes_in": build_function_url_check("the function URL does not accept reports"),
-    "url_names_the_instance": build_function_url_check("identity"),
-    "widgets_carry_forms": check_dashboard_refresh,
+    "disassociate_is_idempotent": check_stale_association_removed,
+    "route_changes_are_delayed": check_overlay_ip_move,
+    "credentials_identify_instance": check_node_reporting,
+    "url_authorizes_nodes": build_function_url_check("the function URL does not accept reports"),
+    "url_identifies_instance": build_function_url_check("identity"),
+    "widgets_receive_forms": check_dashboard_refresh,
 }
 
 
 @pytest.mark.parametrize("assumption_holds", [False, True])
 @pytest.mark.parametrize("guess", SCENARIOS)
 def test_behavior_is_as_documented_whether_or_not_assumption_holds(
-    new_cluster: NewCluster, local: Local, guesses: Guesses, guess: str, assumption_holds: bool
+    new_cluster: NewCluster, local: Local, guesses: Assumptions, guess: str, assumption_holds: bool
 ) -> None:
     cluster = new_cluster()
     cluster.settle_on_n1()
@@ -218,10 +218,10 @@ def test_behavior_is_as_documented_whether_or_not_assumption_holds(
 
 
 @pytest.mark.parametrize(
-    "guess", sorted({*Guesses.__slots__} - {"credentials_name_their_instance"})
+    "guess", sorted({*Assumptions.__slots__} - {"credentials_identify_instance"})
 )
 def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong(
-    cluster: Cluster, local: Local, guesses: Guesses, guess: str
+    cluster: Cluster, local: Local, guesses: Assumptions, guess: str
 ) -> None:
     setattr(guesses, guess, not getattr(guesses, guess))
     cluster.send(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))

@@ -228,7 +228,7 @@ def test_association_is_denied_when_any_one_resource_is_untagged(
 def test_address_of_another_stack_is_denied(aws: AwsEmulator) -> None:
     checks = [
         (policies(aws, function), Request(action, MOVE_RESOURCES[0], {**TAGGED, STACK_TAG: stack}))
-        for stack in (aws.site.name, "other")
+        for stack in (aws.context.name, "other")
         for function in ("Arbitration", "Reconciler", "Api")
         for action in ("ec2:AssociateAddress", "ec2:DisassociateAddress")
     ]
@@ -359,8 +359,8 @@ def test_operator_may_read_only_own_stack_and_dashboard(aws: AwsEmulator) -> Non
     stack = f"arn:aws:cloudformation:{here}:stack"
     dashboard = f"arn:aws:cloudwatch::{aws.account_id}:dashboard"
     allowed = [
-        Request("cloudformation:DescribeStacks", f"{stack}/{aws.site.name}/local"),
-        Request("cloudwatch:GetDashboard", f"{dashboard}/{aws.site.name}-{aws.region}"),
+        Request("cloudformation:DescribeStacks", f"{stack}/{aws.context.name}/local"),
+        Request("cloudwatch:GetDashboard", f"{dashboard}/{aws.context.name}-{aws.region}"),
         Request("logs:GetQueryResults", "*"),
     ]
     denied = [

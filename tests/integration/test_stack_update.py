@@ -31,7 +31,7 @@ def update(aws: AwsEmulator) -> Iterator[Update]:
 
     def apply(**parameters: str) -> Stack:
         translation = translate(ROOT / "template.yaml", parameters)
-        updated = Stack(translation, aws.site, former=aws.stack)
+        updated = Stack(translation, aws.context, former=aws.stack)
         updated.deploy()
         aws.stack = updated
         return updated

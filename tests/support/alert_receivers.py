@@ -10,7 +10,7 @@ import jsonschema
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
 from tools.lab.emulator import patterns
-from tools.lab.emulator.eventbridge import _payload
+from tools.lab.emulator.eventbridge import build_target_input
 from tools.lab.emulator.intrinsics import Resolver
 
 ROOT = Path(__file__).parents[2]
@@ -79,7 +79,9 @@ def delivered(sample: str, event: dict[str, Any], **given: str) -> list[dict[str
         rule = resource["Properties"]
         if "EventPattern" in rule and patterns.matches(rule["EventPattern"], event):
             (target,) = rule["Targets"]
-            payloads.append(json.loads(_payload(_resolve_target(sample, target, given), event)))
+            payloads.append(
+                json.loads(build_target_input(_resolve_target(sample, target, given), event))
+            )
             if "InputTransformer" in target:
                 jsonschema.validate(payloads[-1], PAGER if sample == "pager" else CHAT)
     return payloads

@@ -21,8 +21,8 @@ from tools.lab.contest.outage import OUTAGES, replay
 from tools.lab.contest.outage import render as render_outage
 from tools.lab.demo.server import WidgetServer
 from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, simulated_deployment
+from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.emulator.server import PortError
-from tools.lab.emulator.ways import LAYOUTS, Layout
 from tools.lab.environment import real_deployment
 from tools.lab.scenes import Scenes
 from tools.lab.stage import Outcome
@@ -119,7 +119,7 @@ def _serve(site: Deployment, port: int) -> int:
             "AWS_DEFAULT_REGION": site.aws.region,
             "AWS_ACCESS_KEY_ID": key,
             "AWS_SECRET_ACCESS_KEY": secret,
-            "EIP_ARBITER_STACK": site.aws.site.name,
+            "EIP_ARBITER_STACK": site.aws.context.name,
         }
         print(
             f"the command `eip-arbiter` comes with: pipx install {shlex.quote(str(ROOT / 'cli'))}"
@@ -243,7 +243,7 @@ def main() -> int:
         command.add_argument("--quiet", action="store_true", help="no timeline, only the table")
         command.add_argument("--scenes", nargs="+", choices=scenes, help="only these scenes")
         ways = "how the nodes reach AWS; `classic` has IPv6 beside its public addresses"
-        command.add_argument("--layout", choices=LAYOUTS, default="classic", help=ways)
+        command.add_argument("--layout", choices=LAYOUTS, default="dual-stack", help=ways)
         again = "after so long EC2 gives a node that lost the address another public one"
         command.add_argument("--new-address-seconds", type=float, default=180.0, help=again)
         command.set_defaults(run=run)

@@ -19,8 +19,8 @@ from typing import Any
 from tools.lab.cluster import page
 from tools.lab.cluster.protocol import AwsBlockMode, Cluster, ClusterError
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.emulator.faults import Fault, Mode
-from tools.lab.emulator.ways import LAYOUTS, Layout
 from tools.lab.emulator.world import World
 from tools.lab.simulated.cluster import SimulatedCluster
 
@@ -150,7 +150,7 @@ def simulated_deployment(
     *,
     token_ms: int = 1000,
     aws_port: int = 0,
-    layout: Layout = LAYOUTS["classic"],
+    layout: Layout = LAYOUTS["dual-stack"],
     overlay: bool = False,
 ) -> Iterator[Deployment]:
     """A site on loopback, without root: the cluster is simulated, the rest is real.
@@ -170,7 +170,7 @@ def simulated_deployment(
             overlays={"eip": OVERLAY_IP} if overlay else None,
             layout=layout,
         )
-        world.follow_ways(mute_by_faults(aws))
+        world.subscribe_to_connectivity(mute_by_faults(aws))
         pages = {node: _free_port() for node in nodes}
         cluster = build_simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
         with contextlib.ExitStack() as stack:

@@ -25,7 +25,7 @@ from tools.lab.deployment import (
     build_agent_config,
 )
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.emulator.world import World
 
 RESOURCE_AGENT_PATH = "/usr/lib/ocf/resource.d/eip-arbiter/eip"
@@ -61,7 +61,7 @@ def real_cluster(
     resources: Sequence[str] | None = None,
     overlays: Mapping[str, str] | None = None,
     tables: int = 3,
-    layout: Layout = LAYOUTS["classic"],
+    layout: Layout = LAYOUTS["dual-stack"],
 ) -> Iterator[Environment]:
     """A cluster with nothing in it but nodes with a metadata service, and AWS beside it.
 
@@ -102,7 +102,9 @@ def real_cluster(
                 layout=layout,
             )
         )
-        worlds[0].follow_ways(lambda node, works: cluster.set_internet_access(node, enabled=works))
+        worlds[0].subscribe_to_connectivity(
+            lambda node, works: cluster.set_internet_access(node, enabled=works)
+        )
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.down)
             cluster.up()
@@ -111,7 +113,7 @@ def real_cluster(
 
 @contextlib.contextmanager
 def real_deployment(
-    size: int = 2, *, token_ms: int = 1000, layout: Layout = LAYOUTS["classic"]
+    size: int = 2, *, token_ms: int = 1000, layout: Layout = LAYOUTS["dual-stack"]
 ) -> Iterator[Deployment]:
     """The same with the agent on every node, the resource, and a web page that it is for."""
     with real_cluster(size, token_ms=token_ms, layout=layout) as place:

@@ -70,9 +70,9 @@ class Stage:
         A node that has just lost the address may have to wait for a public one of its own first.
         """
         self.cluster.wait_until(
-            lambda: not self.world.own.mute(),
+            lambda: not self.world.auto_ips.offline_nodes(),
             "every node has a way to AWS",
-            self.world.own.patience_seconds + 15,
+            self.world.auto_ips.max_offline_seconds + 15,
         )
         self.cluster.wait_until(
             lambda: (

@@ -139,7 +139,9 @@ class Migration:
         (cluster.stop if how == "stop" else cluster.power_off)(active)
         cluster.wait_until(lambda: cluster.started_on("app") == (standby,), "it fails over", 200)
         for name in resources:
-            leads = world.leads_to(name).values() if name in world.overlays else [world.holder()]
+            leads = (
+                world.route_targets(name).values() if name in world.overlays else [world.holder()]
+            )
             assert set(leads) == {standby}
         (cluster.start if how == "stop" else cluster.power_on)(active)
         cluster.wait_until(

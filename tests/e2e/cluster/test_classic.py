@@ -26,7 +26,7 @@ from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import ARBITRATION_FUNCTIONS, ROOT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered
-from tools.lab.emulator.stack import deploy_beside
+from tools.lab.emulator.stack import deploy_stack
 from tools.lab.emulator.world import StackWorld
 from tools.lab.environment import boot_agent, build_package
 
@@ -110,7 +110,7 @@ def classic(bare: RealCluster, package: tuple[str, str]) -> Iterator[Classic]:
     template = ROOT / "examples/cluster/template.yaml"
     with AwsEmulator(ROOT / "template.yaml", work_dir=work, bind=network.AWS_ADDRESS) as aws:
         with not_offered("t4g.micro", f"{aws.region}a"):
-            stack = deploy_beside(aws.site, template, "classic", parameters)
+            stack = deploy_stack(aws.context, template, "classic", parameters)
         instances = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
         world = StackWorld(aws, work / "metadata", "web", instances)
         with ThreadPoolExecutor(2) as pool:

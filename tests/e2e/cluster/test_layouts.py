@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tools.lab.emulator.ways import LAYOUTS
+from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.environment import real_cluster
 from tools.lab.layouts.steps import Year
 from tools.lab.solutions import EipArbiter

@@ -24,7 +24,7 @@ def dead(service: str, operation: str = "*", code: str = "InternalError") -> Kil
 
 
 def queue(place: Environment, _standby: str) -> None:
-    place.aws.functions.queue_stands = True
+    place.aws.functions.async_queue_stalled = True
 
 
 def metadata(place: Environment, standby: str) -> None:
@@ -65,7 +65,7 @@ def test_the_service_runs_on_the_survivor(
         cluster.wait_until(lambda: place.world.holder() == standby, "while that is dead", 30)
     since = site.running_since(standby)
     place.aws.faults.clear()
-    place.aws.functions.queue_stands = False
+    place.aws.functions.async_queue_stalled = False
     if kill is metadata:
         network.unblock_input(cluster.node(standby).pid, network.METADATA_TRAFFIC, "DROP")
     cluster.wait_until(lambda: place.world.holder() == standby, "the address follows", 60)

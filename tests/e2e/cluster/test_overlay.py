@@ -72,7 +72,7 @@ class Overlaid:
             return settled and self.answered() == {node}
 
         self.cluster.wait_until(so, f"all clients reach {node}, and the arbiter says so", seconds)
-        assert set(self.world.leads_to("vip").values()) == {node}
+        assert set(self.world.route_targets("vip").values()) == {node}
 
     def calls_that_moved(self, since: float) -> Counter[str]:
         """How often the route of each table was led elsewhere."""
@@ -201,7 +201,10 @@ def test_a_table_that_is_refused_is_the_only_one_that_is_tried_again(
     )
     with without_power(overlaid, active):
         overlaid.cluster.wait_until(lambda: fault.hits >= 3, "it is tried again and again")
-        assert overlaid.world.leads_to("vip") == {refused: active, **dict.fromkeys(others, standby)}
+        assert overlaid.world.route_targets("vip") == {
+            refused: active,
+            **dict.fromkeys(others, standby),
+        }
         assert overlaid.address()["phase"] == "moving", "while one table leads elsewhere"
         fault.clear()
         overlaid.serves(standby)
@@ -215,7 +218,7 @@ def test_an_api_that_refuses_all_moves_nothing_until_it_is_back(
     fault = overlaid.aws.faults.set("error", service="ec2", operation="ReplaceRoute", **DENIED)
     with without_power(overlaid, active):
         overlaid.cluster.wait_until(lambda: fault.hits > len(overlaid.tables), "it is tried again")
-        assert set(overlaid.world.leads_to("vip").values()) == {active}
+        assert set(overlaid.world.route_targets("vip").values()) == {active}
         assert overlaid.address()["phase"] == "moving"
         fault.clear()
         overlaid.serves(standby)
@@ -238,7 +241,7 @@ def test_a_route_that_a_person_changed_is_put_back_by_the_watch(
 
     def watched() -> bool:
         overlaid.aws.invoke("Reconciler", {})
-        return set(overlaid.world.leads_to("vip").values()) == {active}
+        return set(overlaid.world.route_targets("vip").values()) == {active}
 
     overlaid.cluster.wait_until(watched, "the reconciler puts it back")
     overlaid.serves(active)

@@ -27,7 +27,7 @@ def test_an_address_follows_a_primitive_and_a_promoted_copy() -> None:
             options = "--shell", shell, "--with", service, "--option", "nic=aws0"
             it.run_documented_setup("migration.md", "on the active node", *options)
             active = it.nodes[0]
-            assert set(place.world.leads_to("vip").values()) == {active}
+            assert set(place.world.route_targets("vip").values()) == {active}
             assert cluster.started_on("vip-local") == (active,)
             it.run_documented_setup("leave.md", "to nothing", "--shell", shell)
             start_agent(cluster, active)

@@ -32,7 +32,7 @@ def place(runs: str) -> Iterator[Environment]:
     routes = {"resources": (), "overlays": {RESOURCE: "10.99.0.10"}}
     with real_cluster(**routes if runs == "aws-vpc-move-ip" else {}) as made:  # type: ignore[arg-type]
         cluster, create = made.cluster, ("n1", "resource", "create")
-        made.world.strip()
+        made.world.make_unmanaged()
         if runs != "nothing":
             given = (Awseip() if runs == "awseip" else AwsVpcMoveIp()).prepare(made)
             options = [f"{name}={value}" for name, value in given.items()]

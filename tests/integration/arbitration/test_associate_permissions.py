@@ -18,15 +18,17 @@ from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_arbiter.ports import UNAUTHORIZED, Ec2Error
 
 from tests.support.cluster_driver import Cluster
+from tools.lab.emulator.assumptions import INSTANT, Latencies
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.fidelity import INSTANT, Times
 
 
 @pytest.fixture(autouse=True)
 def _reset_emulator_guesses(aws: AwsEmulator) -> Iterator[None]:
     yield
-    aws.times, aws.guesses.dry_runs_are_slow = INSTANT, False
-    aws.guesses.by_instance_checks_interface = aws.guesses.by_interface_checks_instance = False
+    aws.latencies, aws.assumptions.dry_runs_are_slow = INSTANT, False
+    aws.assumptions.by_instance_checks_interface = aws.assumptions.by_interface_checks_instance = (
+        False
+    )
 
 
 def untag(cluster: Cluster, *kinds: str) -> None:
@@ -50,7 +52,7 @@ def predict_and_move(cluster: Cluster) -> tuple[bool, bool]:
 def test_doctor_predicts_that_one_tag_suffices_unless_ec2_checks_both_resources(
     cluster: Cluster, untagged: tuple[str, ...], *, checks_both: bool
 ) -> None:
-    guesses = cluster.aws.guesses
+    guesses = cluster.aws.assumptions
     guesses.by_instance_checks_interface = guesses.by_interface_checks_instance = checks_both
     cluster.settle_on_n1()
     untag(cluster, *untagged)
@@ -84,7 +86,7 @@ def test_address_of_another_stack_is_not_moved_by_instance_id_or_interface_id(
 
 def test_doctor_waits_as_long_for_a_dry_run_as_for_a_move(cluster: Cluster) -> None:
     cluster.settle_on_n1()
-    cluster.aws.times, cluster.aws.guesses.dry_runs_are_slow = Times((2.5,)), True
+    cluster.aws.latencies, cluster.aws.assumptions.dry_runs_are_slow = Latencies((2.5,)), True
     checks = cluster.call_api("doctor")["checks"]
     assert [check for check in checks if check["check"] == "ec2" and not check["ok"]] == []
 

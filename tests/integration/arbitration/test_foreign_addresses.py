@@ -171,7 +171,7 @@ class TestTwoStacks:
         self, cluster: Cluster, local: Local
     ) -> None:
         local.settle_on_n1(cluster)
-        stack = cluster.aws.site.name
+        stack = cluster.aws.context.name
         command = f"--resources {allocation_id(cluster)} --tags Key={TAG_STACK},Value={stack}"
         before = local.query("doctor", cluster)
         tag(local, allocation_id(cluster), TAG_STACK, stack)
@@ -190,11 +190,11 @@ class TestTwoStacks:
         cluster = new_cluster(resources=(), overlays={"eip": "10.99.0.10"})
         routing.deliver(cluster.stands_by("n2"))
         routing.deliver(cluster.claims("n1", lost=()))
-        for table in cluster.world.leads_to("eip"):
+        for table in cluster.world.route_targets("eip"):
             tag(routing, table, "eip-arbiter:route:10.99.0.10/32", f"{cluster.id} stack=new")
         routing.deliver(cluster.stands_by("n1"))
         report_start(cluster)
-        assert set(cluster.world.leads_to("eip").values()) == {"n1"}
+        assert set(cluster.world.route_targets("eip").values()) == {"n1"}
         moving_routes(cluster.aws, routing, STACK_NAME="new")
         report_start(cluster, seconds=11)
-        assert set(cluster.world.leads_to("eip").values()) == {"n2"}
+        assert set(cluster.world.route_targets("eip").values()) == {"n2"}

@@ -68,7 +68,7 @@ def test_debug_log_of_join_has_no_credentials_or_presigned_url(
     shell.setenv("AWS_SESSION_TOKEN", TOKEN)
     shell.setattr("eip_arbiter_cli.installer.POLL_INTERVAL_SECONDS", 0.01)
     shell.setitem(cluster.aws.ssm.shells, cluster.instance("n1"), record_script)
-    cluster.world.strip(f"role-of-{cluster.id}")
+    cluster.world.make_unmanaged(f"role-of-{cluster.id}")
     arguments = ["--address", cluster.public_ip, "--node", cluster.instance("n1")]
     result = run("join", cluster.id, *arguments, "--yes", "--debug")
     assert result.status == ExitCode.OK, result.err

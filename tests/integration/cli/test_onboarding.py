@@ -26,8 +26,8 @@ from tests.integration.cli.conftest import Run
 from tests.integration.conftest import NewCluster, moving_routes
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
-from tools.lab.emulator.buckets import Bucket
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.s3 import Bucket
 from tools.release import deploy
 
 LOADER = functools.cache(create_loader)
@@ -62,11 +62,11 @@ def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: AwsEmulator) -> None:
     monkeypatch.setitem(aws.stack.parameters, "EnableOverlayIps", "true")
     monkeypatch.setattr("botocore.session.create_loader", LOADER)
     aws.s3.buckets.clear()
-    aws.s3.ahead_seconds = 0
+    aws.s3.clock_offset_seconds = 0
 
 
 def reset_setup(cluster: Cluster, role: str = "") -> Cluster:
-    cluster.world.strip(role or f"role-of-{cluster.id}")
+    cluster.world.make_unmanaged(role or f"role-of-{cluster.id}")
     return cluster
 
 
@@ -419,9 +419,9 @@ def test_install_command_verifies_the_download_cleans_up_and_expires(
     assert (mode, Path(path).parent.exists()) == ("700", False)
     assert f"('cluster_id', '{web.id}')" in settings
     assert run_on_node(f"id() {{ echo 1000; }}\n{line}").stdout.startswith("by sudo\n/")
-    web.aws.s3.ahead_seconds = 3601
+    web.aws.s3.clock_offset_seconds = 3601
     assert "403" in run_on_node(line).stderr
-    web.aws.s3.ahead_seconds, objects = 0, web.aws.s3.buckets[BUCKET].objects
+    web.aws.s3.clock_offset_seconds, objects = 0, web.aws.s3.buckets[BUCKET].objects
     objects.update(dict.fromkeys(objects, b"echo planted"))
     process = run_on_node(line)
     assert process.returncode != 0

@@ -16,7 +16,7 @@ from eip_contract.report import DETAIL_TYPE
 
 from tests.support.builders import node_report
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.stack import Stack, deploy_beside
+from tools.lab.emulator.stack import Stack, deploy_stack
 from tools.lab.emulator.world import StackWorld
 
 ROOT = Path(__file__).parents[3]
@@ -50,7 +50,7 @@ class Classic:
 
 def deployed(aws: AwsEmulator, folder: Path, **parameters: str) -> Classic:
     """The environment with these parameters, its nodes by their names."""
-    stack = deploy_beside(aws.site, TEMPLATE, "classic", {**PARAMETERS, **parameters})
+    stack = deploy_stack(aws.context, TEMPLATE, "classic", {**PARAMETERS, **parameters})
     nodes = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
     return Classic(aws, stack, StackWorld(aws, folder / "metadata", "web", nodes))
 

@@ -20,8 +20,8 @@ def test_the_address_follows_the_active_node_in_a_region_with_a_poor_zone(
     tmp_path: Path, tagged: bool, checked: bool
 ) -> None:
     with AwsEmulator(ROOT / "template.yaml", work_dir=tmp_path, minute_seconds=0) as aws:
-        aws.guesses.launch_template_tags_interfaces = tagged
-        aws.guesses.by_instance_checks_interface = checked
+        aws.assumptions.launch_template_tags_interfaces = tagged
+        aws.assumptions.by_instance_checks_interface = checked
         with not_offered("t4g.micro", "eu-central-1b"):
             classic = deployed(aws, tmp_path)
         ids = [node.interface_id for node in classic.world.nodes.values()]

@@ -19,7 +19,7 @@ from tests.integration.example_cluster.stacks import (
 )
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
-from tools.lab.emulator.stack import deploy_beside
+from tools.lab.emulator.stack import deploy_stack
 
 VIP = "10.99.0.10"
 TABLES = ("Routes", "FirstClientRoutes", "SecondClientRoutes")
@@ -83,4 +83,6 @@ def test_the_nodes_know_the_address(classic: Classic) -> None:
 
 def test_an_address_in_the_vpc_is_refused(classic: Classic) -> None:
     with pytest.raises(TemplateError, match="OverlayIp"):
-        deploy_beside(classic.aws.site, TEMPLATE, "wrong", {**PARAMETERS, "OverlayIp": "10.0.5.5"})
+        deploy_stack(
+            classic.aws.context, TEMPLATE, "wrong", {**PARAMETERS, "OverlayIp": "10.0.5.5"}
+        )

@@ -24,7 +24,7 @@ from tests.integration.example_cluster.stacks import (
 )
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
-from tools.lab.emulator.stack import deploy_beside
+from tools.lab.emulator.stack import deploy_stack
 
 
 @pytest.fixture(scope="module")
@@ -166,13 +166,13 @@ def test_a_wrong_parameter_is_refused_by_its_name(
     classic: Classic, name: str, value: str, message: str
 ) -> None:
     with pytest.raises(TemplateError, match=message):
-        deploy_beside(classic.aws.site, TEMPLATE, "wrong", {**PARAMETERS, name: value})
+        deploy_stack(classic.aws.context, TEMPLATE, "wrong", {**PARAMETERS, name: value})
 
 
 def test_private_endpoints_are_made_where_they_are_asked_for(classic: Classic) -> None:
     assert not any("Endpoint" in made.type for made in classic.stack.resources.values())
-    other = deploy_beside(
-        classic.aws.site,
+    other = deploy_stack(
+        classic.aws.context,
         TEMPLATE,
         "private",
         {**PARAMETERS, "ClusterId": "private", "PrivateEndpoints": "yes"},
@@ -190,8 +190,8 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     assert managed not in classic.stack.resources["NodeRole"].properties["ManagedPolicyArns"]
     without = user_data(classic)
     assert "ssm" not in without
-    other = deploy_beside(
-        classic.aws.site,
+    other = deploy_stack(
+        classic.aws.context,
         TEMPLATE,
         "commands",
         {**PARAMETERS, "ClusterId": "commands", "SystemsManager": "yes"},

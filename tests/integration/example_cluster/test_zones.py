@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from tests.integration.example_cluster.stacks import PARAMETERS, ROOT, TEMPLATE
-from tools.lab.emulator import custom
+from tools.lab.emulator import custom_resources
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.offerings import not_offered
-from tools.lab.emulator.stack import Stack, deploy_beside
+from tools.lab.emulator.stack import Stack, deploy_stack
 
 TYPE = "t4g.micro"
 A, B, C = (f"eu-central-1{letter}" for letter in "abc")
@@ -31,7 +31,7 @@ def usual(aws: AwsEmulator) -> Stack:
 
 
 def deploy(aws: AwsEmulator, name: str, **parameters: str) -> Stack:
-    return deploy_beside(aws.site, TEMPLATE, name, {**PARAMETERS, **parameters})
+    return deploy_stack(aws.context, TEMPLATE, name, {**PARAMETERS, **parameters})
 
 
 def zones(stack: Stack, kind: str = "") -> list[str]:
@@ -40,7 +40,9 @@ def zones(stack: Stack, kind: str = "") -> list[str]:
 
 
 def ask(aws: AwsEmulator, stack: Stack, kind: str, **more: Any) -> dict[str, Any]:
-    return custom.ask(aws.site, "Zones", kind, stack.resources["Zones"].properties, **more)
+    return custom_resources.send_request(
+        aws.context, "Zones", kind, stack.resources["Zones"].properties, **more
+    )
 
 
 @pytest.mark.parametrize(("lacking", "taken"), [(A, [B, C]), (B, [A, C])])

@@ -26,8 +26,8 @@ def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: 
     routing.deliver(cluster.claims("n2", lost=()))
     address = cluster.address
     assert (address.holder, address.phase) == (cluster.instance("n2"), Phase.SETTLED)
-    assert set(cluster.world.leads_to("eip").values()) == {"n2"}
-    assert len(cluster.world.leads_to("eip")) == 3
+    assert set(cluster.world.route_targets("eip").values()) == {"n2"}
+    assert len(cluster.world.route_targets("eip")) == 3
 
 
 def test_stale_describe_results_neither_delay_nor_skip_a_move(
@@ -39,7 +39,7 @@ def test_stale_describe_results_neither_delay_nor_skip_a_move(
     for target, other in (("n2", "n1"), ("n1", "n2")):
         routing.deliver(cluster.stands_by(other), after_seconds=5)
         routing.deliver(cluster.claims(target, lost=()))
-        assert set(cluster.world.leads_to("eip").values()) == {target}
+        assert set(cluster.world.route_targets("eip").values()) == {target}
         assert cluster.address.phase is Phase.SETTLED
 
 
@@ -59,7 +59,7 @@ def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
         aws.faults.describe_as_of = aws.faults.describe_as_of or aws.journal.now()
     routing.deliver(cluster.stands_by("n1"), after_seconds=5)
     routing.deliver(cluster.claims("n2", lost=()))
-    assert set(cluster.world.leads_to("eip").values()) == {"n2"}
+    assert set(cluster.world.route_targets("eip").values()) == {"n2"}
     assert cluster.address.phase is Phase.SETTLED
 
 

@@ -45,7 +45,7 @@ def settle(routing: Local, cluster: Cluster) -> tuple[str, ...]:
     """Move the overlay IP to n1, and return the IDs of its route tables."""
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))
-    assert set(cluster.world.leads_to("eip").values()) == {"n1"}
+    assert set(cluster.world.route_targets("eip").values()) == {"n1"}
     return cluster.world.overlays["eip"].tables
 
 
@@ -90,7 +90,7 @@ def test_route_is_not_created_when_the_tags_cannot_be_read(
     ec2.delete_route(RouteTableId=untagged_table, DestinationCidrBlock=f"{VIP}/32")
     aws.faults.set("slow", service="ec2", operation="DescribeRouteTables", seconds=0.7)
     fail_over(routing, overlay_cluster)
-    assert overlay_cluster.world.leads_to("eip") == {
+    assert overlay_cluster.world.route_targets("eip") == {
         untagged_table: "",
         **dict.fromkeys(others, "n2"),
     }
@@ -102,7 +102,7 @@ def test_throttled_describe_does_not_block_a_move(
     settle(routing, overlay_cluster)
     aws.faults.set("throttle", service="ec2", operation="DescribeRouteTables")
     fail_over(routing, overlay_cluster)
-    assert set(overlay_cluster.world.leads_to("eip").values()) == {"n2"}
+    assert set(overlay_cluster.world.route_targets("eip").values()) == {"n2"}
 
 
 def move_routes_as_old_agent(ec2: Any, cluster: Cluster, node: str) -> None:
@@ -132,7 +132,7 @@ def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
     move_routes_as_old_agent(ec2, overlay_cluster, "n2")
     routing.wait(8)
     build_reconciler(overlay_cluster, routing).run()
-    assert set(overlay_cluster.world.leads_to("eip").values()) == {expected_node}
+    assert set(overlay_cluster.world.route_targets("eip").values()) == {expected_node}
 
 
 def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
@@ -148,7 +148,7 @@ def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
     move_routes_as_old_agent(ec2, overlay_cluster, "n1")
     routing.wait(3600)
     build_reconciler(overlay_cluster, routing).run()
-    assert set(overlay_cluster.world.leads_to("eip").values()) == {"n1"}
+    assert set(overlay_cluster.world.route_targets("eip").values()) == {"n1"}
 
 
 def test_overlay_ip_is_removed_when_it_is_tagged_for_another_cluster(
@@ -193,7 +193,7 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
 
     routing.deliver(with_both_resources(cluster.stands_by("n2")))
     routing.deliver(with_both_resources(cluster.claims("n1", lost=())))
-    assert set(cluster.world.leads_to("vip").values()) == {"n1"}
+    assert set(cluster.world.route_targets("vip").values()) == {"n1"}
     moving_routes(aws, routing, ROUTES="false")
     routing.deliver(with_both_resources(cluster.stands_by("n1")), after_seconds=20)
     routing.deliver(with_both_resources(cluster.claims("n2", lost=())))
@@ -257,7 +257,7 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
     routing.deliver(with_all_resources(running_report))
     build_reconciler(cluster, routing).run()
     for name in vips:
-        assert set(cluster.world.leads_to(name).values()) == {"n1"}, name
+        assert set(cluster.world.route_targets(name).values()) == {"n1"}, name
 
 
 def test_dry_run_covers_each_table_and_raises_on_throttling(
@@ -287,7 +287,7 @@ def test_deleted_route_is_not_created_when_no_time_is_left(
         lambda *_: next(time_checks, False),
     )
     fail_over(routing, overlay_cluster)
-    assert overlay_cluster.world.leads_to("eip") == {
+    assert overlay_cluster.world.route_targets("eip") == {
         table_without_route: "",
         **dict.fromkeys(others, "n2"),
     }

@@ -90,7 +90,7 @@ def test_no_route_changes_when_tables_are_untagged_or_tagged_for_another_cluster
     with pytest.raises(Ec2Error, match=f"is missing .* on {first}, {second}$") as refused:
         routes.associate(address.allocation_id, interface(cluster, "n2"), "")
     assert refused.value.is_definite
-    assert set(cluster.world.leads_to("eip").values()) == {"n1"}
+    assert set(cluster.world.route_targets("eip").values()) == {"n1"}
 
 
 def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(
@@ -99,12 +99,12 @@ def test_disassociate_keeps_routes_and_associate_recreates_deleted_routes(
     address = tagged_addresses(routes, cluster)[VIP]
     association = routes.associate(address.allocation_id, interface(cluster, "n2"), "")
     routes.disassociate(association)
-    assert set(cluster.world.leads_to("eip").values()) == {"n2"}
+    assert set(cluster.world.route_targets("eip").values()) == {"n2"}
     for table in tables(cluster):
         ec2.delete_route(RouteTableId=table, DestinationCidrBlock=f"{VIP}/32")
     assert routes.locate(address.allocation_id) is None
     routes.associate(address.allocation_id, interface(cluster, "n1"), "")
-    assert set(cluster.world.leads_to("eip").values()) == {"n1"}, "a tagged route is recreated"
+    assert set(cluster.world.route_targets("eip").values()) == {"n1"}, "a tagged route is recreated"
 
 
 def test_prefix_list_moves_with_one_call_per_table(

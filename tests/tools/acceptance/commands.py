@@ -21,7 +21,7 @@ from typing import Any
 from tests.tools.acceptance.answered import RefusedError
 from tools.acceptance.on_node.commands import POWER_LOSS, SOON_SECONDS
 from tools.lab.deployment import AGENT_PATH
-from tools.lab.emulator.later import Later
+from tools.lab.emulator.scheduler import Scheduler
 from tools.lab.simulated.cluster import SimulatedCluster
 
 BOOT_SECONDS = 4.0
@@ -61,7 +61,7 @@ class SimulatedCommands:
         cluster: SimulatedCluster,
         names: Mapping[str, str],
         is_cut: Callable[[str], bool],
-        later: Later,
+        later: Scheduler,
     ) -> None:
         self._cluster, self._names, self._is_cut = cluster, dict(names), is_cut
         self._later = later

@@ -31,16 +31,16 @@ from tools.acceptance.waiting import Pace
 from tools.acceptance.whole import make
 from tools.lab.deployment import build_simulated_cluster, make_aws_blocker
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.stack import Stack, deploy_beside
+from tools.lab.emulator.connectivity import Layout
+from tools.lab.emulator.stack import Stack, deploy_stack
 from tools.lab.emulator.translate import translate
-from tools.lab.emulator.ways import Layout
 from tools.lab.emulator.world import StackWorld
 from tools.lab.simulated.cluster import SimulatedCluster
 
 EMPTY = ROOT / "tests/tools/acceptance/empty.yaml"
 LAYOUT = Layout(
     "public, quick",
-    assigns=True,
+    assigns_public_ip=True,
     mapping_seconds=1.0,
     new_address_seconds=4.0,
     metadata_lag_seconds=0.5,
@@ -219,8 +219,8 @@ class EmbeddedAccount:
             case "DeleteStack":
                 self._delete(stack)
                 del self.stacks[name]
-                for export in [e for e in self.aws.site.exports if e.startswith(f"{name}-")]:
-                    del self.aws.site.exports[export]
+                for export in [e for e in self.aws.context.exports if e.startswith(f"{name}-")]:
+                    del self.aws.context.exports[export]
                 return {}
         # A stand-in never pretends: a call that it does not know fails by its name.
         raise NotImplementedError(operation)
@@ -253,13 +253,13 @@ class EmbeddedAccount:
         for code in ("functions", "layers"):
             (folder / code).symlink_to(ROOT / code)
         (folder / "template.yaml").write_bytes(self._body(asked))
-        site = self.aws.site
+        site = self.aws.context
         # CloudFormation shows the defaults too; this is the one that a run looks at.
         has_nodes = "AdminCidr" in parameters
         self._parameters[name] = (
             {"PrivateEndpoints": "no"} | parameters if has_nodes else parameters
         )
-        stack = deploy_beside(site, folder / "template.yaml", name, parameters)
+        stack = deploy_stack(site, folder / "template.yaml", name, parameters)
         self.stacks[name] = stack, asked["Tags"]
         for made in stack.resources.values():
             if made.type == "AWS::DynamoDB::Table":
@@ -285,7 +285,7 @@ class EmbeddedAccount:
         self.internet.admitted = self._parameters[name]["AdminCidr"]
         path = self._folder / name / "template.yaml"
         translation = translate(path, self._parameters[name], self.aws.region)
-        updated = Stack(translation, dataclasses.replace(self.aws.site, name=name), former)
+        updated = Stack(translation, dataclasses.replace(self.aws.context, name=name), former)
         updated.deploy()
         return updated
 
@@ -302,7 +302,7 @@ class EmbeddedAccount:
         self.world = StackWorld(self.aws, metadata, CLUSTER, instances, self.layout)
         cut = make_aws_blocker(self.aws)
 
-        def way_changed(node: str, works: bool) -> None:
+        def on_connectivity_change(node: str, works: bool) -> None:
             # There is one endpoint here for both families. Only a probe insists on IPv4.
             ran = (
                 [text for on, text in self.commands.carried_out if on == node]
@@ -316,7 +316,7 @@ class EmbeddedAccount:
             cut(node, None if works else "unreachable")
             self.aws.faults.break_connections(node)
 
-        self.world.own.way_changed = way_changed
+        self.world.auto_ips.on_connectivity_change = on_connectivity_change
         pages = {node: _free_port() for node in instances}
         self.internet.serve({instances[node]: port for node, port in pages.items()}, self.layout)
         self.cluster = build_simulated_cluster(
@@ -324,7 +324,7 @@ class EmbeddedAccount:
         )
         names = {instance: node for node, instance in instances.items()}
         self.commands = SimulatedCommands(
-            self.cluster, names, self._cut.__contains__, self.aws.later
+            self.cluster, names, self._cut.__contains__, self.aws.scheduler
         )
         self.cluster.up()
         self.after_boot()
@@ -354,7 +354,7 @@ class EmbeddedAccount:
         if kind == "AWS::Events::EventBus":
             self.aws.client("events", "cloudformation").delete_event_bus(Name=name)
         if kind == "AWS::Lambda::Url":
-            self.aws.functions.with_url = None
+            self.aws.functions.url_function_arn = None
         if kind == "AWS::SNS::Topic":
             sns = self.aws.client("sns", "cloudformation")
             for found in sns.list_subscriptions_by_topic(TopicArn=name)["Subscriptions"]:

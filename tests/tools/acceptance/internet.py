@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 from tools.acceptance.outside import PATIENCE_SECONDS, Outside
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.connectivity import Layout
 from tools.lab.emulator.journal import Entry, Move
-from tools.lab.emulator.ways import Layout
 
 CLIENT = "198.51.100.77"
 

@@ -27,7 +27,7 @@ class FakeRoles:
 
     def iam(self, operation: str, asked: dict[str, Any]) -> dict[str, Any]:
         """One call of IAM."""
-        name, policies = asked["RoleName"], self._aws.site.policies
+        name, policies = asked["RoleName"], self._aws.context.policies
         arn = f"arn:aws:iam::{self._aws.account_id}:role/{name}"
         if operation == "CreateRole":
             if name in self.made:
@@ -64,7 +64,7 @@ class FakeRoles:
         was_known, self._is_known = self._is_known, True
         if not was_known:
             raise RefusedError("AccessDenied", "As at AWS, a new role is not known at once", 403)
-        self._aws.site.role_of[PRINCIPAL] = asked["RoleArn"]
+        self._aws.context.function_roles[PRINCIPAL] = asked["RoleArn"]
         key, secret = self._aws.credentials(PRINCIPAL)
         keys = {"AccessKeyId": key, "SecretAccessKey": secret, "SessionToken": PRINCIPAL}
         return {"Credentials": {**keys, "Expiration": datetime.now(UTC)}}

@@ -33,7 +33,7 @@ Turn = Callable[[EmbeddedAccount], object]
 
 def guess(name: str) -> Turn:
     return lambda account: setattr(
-        account.aws.guesses, name, not getattr(account.aws.guesses, name)
+        account.aws.assumptions, name, not getattr(account.aws.assumptions, name)
     )
 
 
@@ -42,7 +42,7 @@ def layout(**changes: Any) -> Turn:
 
 
 def no_way_back(account: EmbeddedAccount) -> None:
-    account.layout, account.has_ipv6 = replace(account.layout, assigns_again=False), False
+    account.layout, account.has_ipv6 = replace(account.layout, reassigns_public_ip=False), False
 
 
 def no_zones(account: EmbeddedAccount) -> None:
@@ -50,7 +50,7 @@ def no_zones(account: EmbeddedAccount) -> None:
 
 
 def slow_moves(account: EmbeddedAccount) -> None:
-    account.aws.times = replace(account.aws.times, associate_seconds=(5.5,))
+    account.aws.latencies = replace(account.aws.latencies, associate_seconds=(5.5,))
 
 
 def dry_runs_act(account: EmbeddedAccount) -> None:
@@ -99,13 +99,13 @@ CASES: dict[str, tuple[Turn, str]] = {
     "CloudFormation leaves the interfaces untagged": (
         guess("launch_template_tags_interfaces"), "No row asks for anything"),
     "A dry run is quick": (guess("dry_runs_are_slow"), "No row asks for anything"),
-    "A dry run checks only permissions": (guess("dry_runs_look_up"), "No row asks for anything"),
+    "A dry run checks only permissions": (guess("dry_runs_validate_target"), "No row asks for anything"),
     "A dry run changes no route": (dry_runs_act, "EnableOverlayIps=false"),
-    "An unknown instance is an error": (guess("unknown_instances_are_left_out"), "do nothing"),
+    "An unknown instance is an error": (guess("unknown_instances_are_omitted"), "do nothing"),
     "A terminated instance loses its address": (
         guess("terminated_instances_keep_addresses"), "The next failover takes"),
     "Removing an association that is gone is an error": (
-        guess("gone_associations_are_no_error"), "No row asks for anything"),
+        guess("disassociate_is_idempotent"), "No row asks for anything"),
     "AssociateAddress answers within 5 s": (slow_moves, "EC2_READ_SECONDS"),
     "Descriptions lag by less than a minute": (layout(describe_lag_seconds=70.0), "Wait a minute"),
     "The metadata service lags by less than 45 s": (
@@ -115,9 +115,9 @@ CASES: dict[str, tuple[Turn, str]] = {
     "The old node gets a new public address, or has IPv6": (
         no_way_back, "PrivateEndpoints=yes"),
     "IAM knows the instance of a node's credentials": (
-        guess("credentials_name_their_instance"), "without the condition on ec2:SourceInstanceARN"),
-    "The nodes' policy opens the function URL": (guess("url_lets_nodes_in"), NO_URL),
-    "The function URL names the instance": (guess("url_names_the_instance"), NO_URL),
+        guess("credentials_identify_instance"), "without the condition on ec2:SourceInstanceARN"),
+    "The nodes' policy opens the function URL": (guess("url_authorizes_nodes"), NO_URL),
+    "The function URL names the instance": (guess("url_identifies_instance"), NO_URL),
     "The classic stack finds its zones": (no_zones, "FirstZone=eu-central-1a"),
     "The region has function URLs": (no_urls, NO_URL),
     "The account lets the functions move addresses": (denied_moves, "service control policy"),

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tools.lab.emulator.assumptions import INSTANT
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.fidelity import INSTANT
 from tools.lab.emulator.world import World
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
         stack_name="example",
         parameters=parameters,
         async_retry_seconds=(0.05, 0.05),
-        times=INSTANT,
+        latencies=INSTANT,
     ) as aws:
         yield aws
 

@@ -144,8 +144,8 @@ def test_a_metric_is_taken_from_a_printed_line_with_its_own_time() -> None:
         "Stack": "s",
         "Level": [1.0],
     }
-    account.metrics.take_in(line)
-    account.metrics.take_in({"message": "no metric"})
+    account.metrics.put_embedded(line)
+    account.metrics.put_embedded({"message": "no metric"})
     account.alarms.evaluate(BEGIN + MINUTE)
     assert account.alarms.by_name["level"].state is RED
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.tools.emulator.helpers import eventually
-from tools.lab.emulator.ways import AT_ONCE
+from tools.lab.emulator.connectivity import NO_LAG
 from tools.lab.emulator.world import World
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ def test_it_follows_the_address(world: World, imds: Imds) -> None:
 
 
 def test_it_can_lag_as_the_real_one_does(aws: AwsEmulator, tmp_path: Path) -> None:
-    world = World(aws, tmp_path, layout=dataclasses.replace(AT_ONCE, metadata_lag_seconds=0.3))
+    world = World(aws, tmp_path, layout=dataclasses.replace(NO_LAG, metadata_lag_seconds=0.3))
 
     def public_ips(node: str) -> dict[str, str]:
         found: dict[str, str] = json.loads(world.nodes[node].metadata_file.read_text())[

@@ -65,7 +65,7 @@ def test_an_address_is_nowhere_while_its_tables_differ(aws: AwsEmulator, world: 
     since = aws.journal.now()
     first, *others = tables_of(world)
     lead(aws, world, first, "n2")
-    assert world.leads_to("vip") == {first: "n2", **dict.fromkeys(others, "n1")}
+    assert world.route_targets("vip") == {first: "n2", **dict.fromkeys(others, "n1")}
     assert world.holder("vip") is None
     for table in others:
         lead(aws, world, table, "n2")
@@ -88,13 +88,13 @@ def test_a_route_is_created_once_and_replaced_where_it_is(aws: AwsEmulator, worl
     target = {"NetworkInterfaceId": world.nodes["n2"].interface_id}
     with pytest.raises(ClientError, match="RouteAlreadyExists"):
         ec2.create_route(**named, **target)
-    assert world.leads_to("vip")[table] == "n1"
+    assert world.route_targets("vip")[table] == "n1"
     ec2.delete_route(**named)
-    assert world.leads_to("vip")[table] == ""
+    assert world.route_targets("vip")[table] == ""
     with pytest.raises(ClientError, match="There is no route defined"):
         ec2.replace_route(**named, **target)
     ec2.create_route(**named, **target)
-    assert world.leads_to("vip")[table] == "n2"
+    assert world.route_targets("vip")[table] == "n2"
 
 
 def test_a_prefix_list_is_a_destination_of_its_own(aws: AwsEmulator, world: World) -> None:
@@ -123,7 +123,7 @@ def test_descriptions_may_lag_behind_a_change(aws: AwsEmulator, world: World) ->
     n1, n2 = (world.nodes[name].interface_id for name in ("n1", "n2"))
     assert [route(aws, table).get("NetworkInterfaceId") for table in (changed, deleted)] == [n1, n1]
     assert route(aws, created, "10.99.0.11/32") == {}
-    assert world.leads_to("vip")[changed] == "n2", "what is in force is not late"
+    assert world.route_targets("vip")[changed] == "n2", "what is in force is not late"
     aws.faults.clear()
     assert route(aws, changed)["NetworkInterfaceId"] == n2
     assert route(aws, deleted) == {}
@@ -153,7 +153,7 @@ def test_changes_of_one_table_fail_and_those_of_the_others_do_not(
     with pytest.raises(ClientError, match=code):
         lead(aws, world, refused, "n2")
     lead(aws, world, other, "n2")
-    assert (world.leads_to("vip")[refused], world.leads_to("vip")[other]) == ("n1", "n2")
+    assert (world.route_targets("vip")[refused], world.route_targets("vip")[other]) == ("n1", "n2")
 
 
 def test_a_change_of_one_table_is_answered_late(aws: AwsEmulator, world: World) -> None:
@@ -164,4 +164,4 @@ def test_a_change_of_one_table_is_answered_late(aws: AwsEmulator, world: World) 
     began = time.monotonic()
     lead(aws, world, late, "n2")
     assert time.monotonic() - began >= 0.2
-    assert world.leads_to("vip")[late] == "n2"
+    assert world.route_targets("vip")[late] == "n2"

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 def deploy(aws: AwsEmulator, path: Path) -> Stack:
     """Deploy a second stack beside the first."""
     functions = Functions(
-        aws.later, lambda _arn, _body, _attributes: None, (0.0,), lambda *_what, **_of: None
+        aws.scheduler, lambda _arn, _body, _attributes: None, (0.0,), lambda *_what, **_of: None
     )
-    site = dataclasses.replace(aws.site, name=path.parent.name, functions=functions)
+    site = dataclasses.replace(aws.context, name=path.parent.name, functions=functions)
     stack = Stack(translate(path), site)
     stack.deploy()
     return stack

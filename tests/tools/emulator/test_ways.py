@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tools.lab.emulator.ways import LAYOUTS, Layout, OwnAddresses
+from tools.lab.emulator.connectivity import LAYOUTS, AutoAssignedIps, Layout
 
 
-class Later:
+class Scheduler:
     """What is due later, run by hand."""
 
     def __init__(self) -> None:
@@ -30,11 +30,11 @@ class Ways:
     """One cluster's own addresses and what was told of them."""
 
     def __init__(self, layout: Layout) -> None:
-        self.later, self.rewritten = Later(), 0
+        self.later, self.rewritten = Scheduler(), 0
         self.told: list[tuple[str, bool]] = []
         later: Any = self.later
-        self.own = OwnAddresses(layout, later, self._rewrite)
-        self.own.way_changed = lambda node, works: self.told.append((node, works))
+        self.own = AutoAssignedIps(layout, later, self._rewrite)
+        self.own.on_connectivity_change = lambda node, works: self.told.append((node, works))
         self.own.begin(["n1", "n2"])
 
     def _rewrite(self) -> None:
@@ -46,15 +46,15 @@ def test_the_old_address_is_gone_at_once_and_the_elastic_ip_works_after_its_mapp
     ways.own.gained("n1")
     assert ways.own.of("n1") is None
     assert ways.told == [("n1", False)]
-    assert ways.own.mute() == {"n1"}
-    (going_on,) = ways.own.mute_times(0.0)
+    assert ways.own.offline_nodes() == {"n1"}
+    (going_on,) = ways.own.offline_periods(0.0)
     assert (going_on.node, going_on.until) == ("n1", math.inf)
     ways.later.pass_by(6.0)
     assert ways.told[1:] == [("n1", True)]
-    assert ways.own.mute() == frozenset()
-    (ended,) = ways.own.mute_times(0.0)
+    assert ways.own.offline_nodes() == frozenset()
+    (ended,) = ways.own.offline_periods(0.0)
     assert ended.since == going_on.since <= ended.until
-    assert ways.own.mute_times(ended.until + 1.0) == ()
+    assert ways.own.offline_periods(ended.until + 1.0) == ()
 
 
 def test_who_lost_the_elastic_ip_has_no_way_until_ec2_assigns_another_address() -> None:
@@ -63,9 +63,9 @@ def test_who_lost_the_elastic_ip_has_no_way_until_ec2_assigns_another_address() 
     ways.own.gained("n1")
     ways.own.lost("n1")
     ways.later.pass_by(6.0)
-    assert ways.own.mute() == {"n1"}, "the mapping of what it lost helps nobody"
+    assert ways.own.offline_nodes() == {"n1"}, "the mapping of what it lost helps nobody"
     ways.later.pass_by(180.0)
-    assert ways.own.mute() == frozenset()
+    assert ways.own.offline_nodes() == frozenset()
     assert ways.own.of("n1") not in (None, before)
     assert ways.rewritten == 1, "its metadata service tells of the new one"
 
@@ -76,7 +76,7 @@ def test_who_gets_the_elastic_ip_again_meanwhile_is_assigned_none() -> None:
     ways.own.gained("n1")
     ways.later.pass_by(180.0)
     assert ways.own.of("n1") is None
-    assert ways.own.mute() == frozenset()
+    assert ways.own.offline_nodes() == frozenset()
 
 
 @pytest.mark.parametrize("name", [name for name, layout in LAYOUTS.items() if layout.independent])
@@ -86,7 +86,7 @@ def test_an_independent_way_is_never_cut(name: str) -> None:
     ways.own.lost("n1")
     ways.later.pass_by(180.0)
     assert ways.told == []
-    assert ways.own.patience_seconds == 0
+    assert ways.own.max_offline_seconds == 0
 
 
 def test_ec2_assigns_no_address_to_a_node_with_two_interfaces() -> None:

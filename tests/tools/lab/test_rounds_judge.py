@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.support.prerequisites import require
-from tools.lab.emulator.ways import Mute
+from tools.lab.emulator.connectivity import OfflinePeriod
 from tools.lab.limits import AllowanceLedger
 from tools.lab.random_faults import report as show
 from tools.lab.random_faults.analysis import Story
@@ -269,7 +269,10 @@ BAD = {
         takeover(
             put("partition", "n2", 0, 20),
             at=15.0,
-            mute=(Mute("n1", BEGAN, BEGAN + 6.0), Mute("n2", BEGAN, BEGAN + 30.0)),
+            mute=(
+                OfflinePeriod("n1", BEGAN, BEGAN + 6.0),
+                OfflinePeriod("n2", BEGAN, BEGAN + 30.0),
+            ),
         ),
     ),
     "a move off a holder before it could have answered": (
@@ -458,7 +461,7 @@ def test_grant_is_attributed_by_its_node_field_and_not_by_its_message() -> None:
 
 def test_who_lost_its_way_to_aws_by_a_move_is_excused_for_as_long_as_it_was_gone() -> None:
     cut = put("partition", "n2", 0, 20)
-    story = Story(takeover(cut, mute=(Mute("n1", BEGAN + 1.0, BEGAN + 7.0),)))
+    story = Story(takeover(cut, mute=(OfflinePeriod("n1", BEGAN + 1.0, BEGAN + 7.0),)))
     excused = [story.excuse("n1", BEGAN + at) for at in (2.0, 5.0, 11.0, 13.0)]
     assert [bool(excuse) for excuse in excused] == [False, True, True, False]
 

@@ -13,7 +13,7 @@ import pytest
 
 from tools.lab.__main__ import tell
 from tools.lab.deployment import simulated_deployment
-from tools.lab.emulator.fidelity import SCATTERED, Times
+from tools.lab.emulator.assumptions import VARIABLE, Latencies
 
 SCENES = ["planned_stop", "power_loss", "forced_failover"]
 
@@ -24,7 +24,7 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
     seconds: float, tmp_path: Path
 ) -> None:
     with simulated_deployment(tmp_path) as site:
-        site.aws.times = Times((seconds,))
+        site.aws.latencies = Latencies((seconds,))
         outcomes = tell(site, SCENES, outage_seconds=0, quiet=True)
         logs = "".join(site.agent_log(node).read_text() for node in site.cluster.nodes)
         function_timeout = site.aws.functions.get("Arbitration").spec.timeout_seconds
@@ -45,7 +45,7 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
 @pytest.mark.timeout(300)
 def test_calls_of_5_and_10_s_among_the_others_end_in_service_too(tmp_path: Path) -> None:
     with simulated_deployment(tmp_path) as site:
-        site.aws.times = SCATTERED
+        site.aws.latencies = VARIABLE
         outcomes = tell(site, SCENES[:2], outage_seconds=0, quiet=True)
         calls = site.aws.journal.calls(principal="Arbitration*")
         assert max(call.seconds for call in calls) >= 5

@@ -73,12 +73,12 @@ def _no_moves(place: Environment, _holder: str) -> None:
 
 
 def _queue_stands(place: Environment, _holder: str) -> None:
-    place.aws.functions.queue_stands = True
+    place.aws.functions.async_queue_stalled = True
 
 
 def _well(place: Environment, _holder: str) -> None:
     place.aws.faults.clear()
-    place.aws.functions.queue_stands = False
+    place.aws.functions.async_queue_stalled = False
 
 
 def _power_off(place: Environment, holder: str) -> None:

@@ -49,7 +49,7 @@ class OverlayTrials(Trials):
         ]
 
         def others_lead() -> bool:
-            leads = self._world.leads_to(RESOURCE)
+            leads = self._world.route_targets(RESOURCE)
             return all(leads[table] == peer for table in tables[count:])
 
         began = time.monotonic()
@@ -81,7 +81,9 @@ class OverlayTrials(Trials):
         began = time.monotonic()
         lead(peer)
         seconds = self._seconds_until(
-            lambda: set(self._world.leads_to(RESOURCE).values()) == {holder}, began, _DRIFT_SECONDS
+            lambda: set(self._world.route_targets(RESOURCE).values()) == {holder},
+            began,
+            _DRIFT_SECONDS,
         )
         lead(holder)
         return seconds

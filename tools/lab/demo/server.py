@@ -12,7 +12,7 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.pages import PageState, answer, render_confirmation, render_dashboard
 from tools.lab.demo.widget import Action, sanitize_widget
-from tools.lab.emulator.server import listening
+from tools.lab.emulator.server import explain_bind_errors
 
 if TYPE_CHECKING:
     from tools.lab.cluster.protocol import Cluster
@@ -32,7 +32,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, aws: AwsEmulator, port: int = 0, cluster: Cluster | None = None) -> None:
-        with listening(_LOOPBACK, port):
+        with explain_bind_errors(_LOOPBACK, port):
             super().__init__((_LOOPBACK, port), _Handler)
         self.aws = aws
         self.token = secrets.token_urlsafe()
@@ -59,7 +59,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
 
     def page(self, payload: dict[str, Any], visit: PageState, nonce: str) -> str:
         """The widget as it answers now, to a button of its own or to a refresh."""
-        forms = _fields(visit.forms) if self.aws.guesses.widgets_carry_forms else {}
+        forms = _fields(visit.forms) if self.aws.assumptions.widgets_receive_forms else {}
         context = {"theme": visit.theme, "forms": {"all": forms}, "params": {}}
         markup = self.aws.invoke("Dashboard", {**payload, "widgetContext": context}).result
         widget = sanitize_widget(str(markup))

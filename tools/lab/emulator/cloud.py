@@ -18,23 +18,23 @@ from botocore.config import Config
 from moto.ec2.models import ec2_backends
 
 from tools.lab.emulator import (
+    alternative_responses,
     cloudformation,
-    corrections,
+    ec2_corrections,
     function_url,
-    other_readings,
+    moto_services,
     route_tables,
-    simulated,
 )
 from tools.lab.emulator.alarms import MINUTE, Alarms, Change
-from tools.lab.emulator.buckets import FakeS3
+from tools.lab.emulator.assumptions import PUBLISHED, Assumptions, Latencies, corrects
+from tools.lab.emulator.deployment import Site
 from tools.lab.emulator.eventbridge import EventBridge
 from tools.lab.emulator.faults import FaultSwitch
-from tools.lab.emulator.fidelity import PUBLISHED, Guesses, Times, corrects
 from tools.lab.emulator.functions import Functions
 from tools.lab.emulator.journal import Journal, Move, Reroute
-from tools.lab.emulator.later import Later
-from tools.lab.emulator.making import Site
 from tools.lab.emulator.metrics import Metric, Metrics
+from tools.lab.emulator.s3 import FakeS3
+from tools.lab.emulator.scheduler import Scheduler
 from tools.lab.emulator.server import Server
 from tools.lab.emulator.stack import Stack
 from tools.lab.emulator.systems_manager import FakeSystemsManager
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from tools.lab.emulator.corrections import Place
+    from tools.lab.emulator.ec2_corrections import Place
     from tools.lab.emulator.runtime import FunctionSpec, Invocation
 
 REGION = "eu-central-1"
@@ -69,7 +69,7 @@ class AwsEmulator:
             waits one minute and then two; shorter waits keep a demonstration short.
         minute_seconds: How long a minute of a schedule takes; at 0 nothing comes by schedule, and
             no alarm is evaluated but by `alarms.evaluate`.
-        times: How long AWS takes. Tests of what does not depend on it take `INSTANT`.
+        latencies: How long AWS takes. Tests of what does not depend on it take `INSTANT`.
     """
 
     region = REGION
@@ -87,7 +87,7 @@ class AwsEmulator:
         stack_name: str = "eip-arbiter",
         async_retry_seconds: Sequence[float] = (60.0, 120.0),
         minute_seconds: float = 60.0,
-        times: Times = PUBLISHED,
+        latencies: Latencies = PUBLISHED,
     ) -> None:
         self.template = template
         self.work_dir = work_dir
@@ -97,28 +97,28 @@ class AwsEmulator:
         work_dir.mkdir(parents=True, exist_ok=True)
         self.journal = Journal(work_dir / "journal.jsonl")
         self.faults = FaultSwitch()
-        self.guesses = Guesses()
+        self.assumptions = Assumptions()
         self.s3, self.ssm = FakeS3(self.account_id), FakeSystemsManager()
-        self.times, self._associations = times, itertools.count()
+        self.latencies, self._associations = latencies, itertools.count()
         self._url_subscribers: list[Callable[[bytes], None]] = []
-        self.later = Later()
+        self.scheduler = Scheduler()
         self.metrics = Metrics()
         self.alarms = Alarms(self.metrics, self._publish, self._note_alarm)
         self._alarms_by_themselves = minute_seconds > 0
         self.functions = Functions(
-            self.later, self._send_to_queue, async_retry_seconds, self._measure
+            self.scheduler, self._send_to_queue, async_retry_seconds, self._measure
         )
         self.events = EventBridge(
             self.account_id,
             self.region,
             self.functions,
-            self.later,
+            self.scheduler,
             send_to_queue=self._send_to_queue,
             publish=lambda arn, message: self._publish(arn, "", message),
             measure=self._measure,
             minute_seconds=minute_seconds,
         )
-        self.events.delivery_seconds = lambda: self.times.delivery_seconds
+        self.events.delivery_seconds = lambda: self.latencies.delivery_seconds
         self.stack: Stack
         self.deploy_seconds = 0.0
         self._clients: dict[tuple[str, str], Any] = {}
@@ -139,15 +139,15 @@ class AwsEmulator:
         translation = translate(self.template, self._parameters, self.region)
         if AwsEmulator._running:
             raise RuntimeError("one embedded AWS at a time in a process: moto's state is global")
-        simulated.reset()
-        corrections.install(self)
+        moto_services.reset()
+        ec2_corrections.install(self)
         route_tables.install(self.route_changed, lambda: self.describe_lag_seconds)
         self._server = Server(*self._address, self._dispatch, self.journal, self.faults)
         self.endpoint_url = self._server.url
         self._server.start()
         AwsEmulator._running = True
         try:
-            self.site = Site(
+            self.context = Site(
                 name=self._stack_name,
                 account_id=self.account_id,
                 region=self.region,
@@ -157,26 +157,26 @@ class AwsEmulator:
                 alarms=self.alarms,
                 variables=self.variables,
                 say=_LOG.info,
-                guesses=self.guesses,
+                assumptions=self.assumptions,
             )
-            self.stack = Stack(translation, self.site)
+            self.stack = Stack(translation, self.context)
             self.stack.deploy()
         except BaseException:
             self.__exit__()
             raise
         if self._alarms_by_themselves:
-            self.later.run(MINUTE, self._evaluate_alarms)
+            self.scheduler.run(MINUTE, self._evaluate_alarms)
         self.outputs: Mapping[str, str] = self.stack.outputs
         self.deploy_seconds = time.monotonic() - began
         return self
 
     def __exit__(self, *_exc: object) -> None:
         """Stop serving and end every process that was started."""
-        self.later.close()
+        self.scheduler.close()
         self.faults.clear()
         self.functions.kill()
         self._server.close()
-        corrections.install(None)
+        ec2_corrections.install(None)
         route_tables.install(lambda *_: None, lambda: 0.0)
         self.journal.close()
         self._function_log.close()
@@ -233,7 +233,7 @@ class AwsEmulator:
         the instance is in a transitional state already.
         """
         backend: Any = ec2_backends[self.account_id][self.region]
-        with simulated.lock_of("ec2"):
+        with moto_services.lock_of("ec2"):
             instance = backend.get_instance(instance_id)
             transitional = instance.state in _STATE_CODES and instance.state != "running"
             if state in _STATE_CODES and state != "running":
@@ -265,7 +265,7 @@ class AwsEmulator:
             Move(
                 at=time.monotonic(),
                 wall=time.time(),
-                principal=simulated.current_principal(),
+                principal=moto_services.current_principal(),
                 operation=operation,
                 allocation_id=allocation_id,
                 public_ip=public_ip,
@@ -282,7 +282,7 @@ class AwsEmulator:
         self, operation: str, table_id: str, destination: str, was: str, now: str
     ) -> None:
         """Note in the journal what EC2 changed (called by EC2's stand-in)."""
-        principal = simulated.current_principal()
+        principal = moto_services.current_principal()
 
         def works() -> None:
             at, wall = time.monotonic(), time.time()
@@ -291,8 +291,8 @@ class AwsEmulator:
             )
 
         # The lab's packets follow the journal.
-        if self.guesses.routes_work_late and operation == "ReplaceRoute":
-            self.later.run(other_readings.ROUTE_SECONDS, works)
+        if self.assumptions.route_changes_are_delayed and operation == "ReplaceRoute":
+            self.scheduler.run(alternative_responses.ROUTE_SECONDS, works)
         else:
             works()
 
@@ -311,11 +311,11 @@ class AwsEmulator:
         if request.region != self.region and request.service != "iam":
             raise WireError("InvalidRegion", f"only {self.region} is here, not {request.region}")
         if request.principal in self.sessions:
-            other_readings.refuse_a_node(self.guesses, request)
+            alternative_responses.refuse_a_node(self.assumptions, request)
         if request.operation == function_url.OPERATION:
             for callback in self._url_subscribers:
                 callback(request.body)
-            signer = other_readings.signer(self.guesses, self.arn_of(request.principal))
+            signer = alternative_responses.signer(self.assumptions, self.arn_of(request.principal))
             return function_url.answer(self.functions, request, self.account_id, signer)
         fakes = {"lambda": self.functions.api, "s3": self.s3.api, "ssm": self.ssm.api}
         if request.service in fakes:
@@ -326,8 +326,8 @@ class AwsEmulator:
             return reply
         if request.service == "ec2":
             return self._ec2(request)
-        if request.service in simulated.SERVICES:
-            return simulated.call(request, self.account_id)
+        if request.service in moto_services.SERVICES:
+            return moto_services.call(request, self.account_id)
         raise WireError(
             "NotImplemented",
             f"{request.service}:{request.operation} is not supported by the embedded AWS",
@@ -335,20 +335,20 @@ class AwsEmulator:
         )
 
     def _ec2(self, request: Request) -> Reply:
-        authorize(request, self.site)
+        authorize(request, self.context)
         time.sleep(self._seconds_of(request))
         ec2 = ec2_backends[self.account_id][self.region]
-        other = other_readings.of_ec2(self.guesses, request, ec2)
-        return other or simulated.call(request, self.account_id)
+        other = alternative_responses.of_ec2(self.assumptions, request, ec2)
+        return other or moto_services.call(request, self.account_id)
 
-    @corrects("published-times")
+    @corrects("published-latencies")
     def _seconds_of(self, request: Request) -> float:
         """How long EC2 takes before it acts. What the lab sets up happened long ago."""
-        is_dry = b"DryRun=true" in request.body and not self.guesses.dry_runs_are_slow
+        is_dry = b"DryRun=true" in request.body and not self.assumptions.dry_runs_are_slow
         is_at_once = is_dry or request.is_delayed or request.principal == "lab"
         if request.operation != "AssociateAddress" or is_at_once:
             return 0.0
-        figures = self.times.associate_seconds
+        figures = self.latencies.associate_seconds
         return figures[next(self._associations) % len(figures)]
 
     @corrects("variables-of-a-function")
@@ -400,7 +400,7 @@ class AwsEmulator:
 
     def _evaluate_alarms(self) -> None:
         self.alarms.evaluate(time.time())
-        self.later.run(MINUTE, self._evaluate_alarms)
+        self.scheduler.run(MINUTE, self._evaluate_alarms)
 
     def _note_alarm(self, change: Change) -> None:
         """Let the API tell an alarm's state."""
@@ -411,7 +411,7 @@ class AwsEmulator:
     def _write_invocation(self, invocation: Invocation) -> None:
         for line in invocation.logs:
             if line.data is not None:
-                self.metrics.take_in(line.data)
+                self.metrics.put_embedded(line.data)
             record = {
                 "function": line.function,
                 "request_id": line.request_id,

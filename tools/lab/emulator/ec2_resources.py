@@ -9,8 +9,8 @@ import base64
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tools.lab.emulator.fidelity import corrects
-from tools.lab.emulator.making import Order, Result
+from tools.lab.emulator.assumptions import corrects
+from tools.lab.emulator.deployment import Order, Result
 
 PUBLIC_PARAMETERS: Mapping[str, str] = {
     f"/aws/service/debian/release/{release}/latest/{architecture}": image
@@ -200,7 +200,7 @@ def _instance(order: Order) -> Result:
     )["Instances"][0]
     for specification in specifications:
         is_interface = specification["ResourceType"] == "network-interface"
-        if is_interface and order.site.guesses.launch_template_tags_interfaces:
+        if is_interface and order.site.assumptions.launch_template_tags_interfaces:
             interface = made["NetworkInterfaces"][0]["NetworkInterfaceId"]
             order.call("ec2", "create_tags", Resources=[interface], Tags=specification["Tags"])
     if "SourceDestCheck" in own:

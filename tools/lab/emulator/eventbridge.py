@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any
 
 from moto.events.models import events_backends
 
-from tools.lab.emulator import patterns, simulated
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator import moto_services, patterns
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.schedules import Schedules, minutes_of
 from tools.lab.emulator.tampering import Tampering
 from tools.lab.emulator.wire import Reply, Request, WireError
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from tools.lab.emulator.functions import Functions, Measure, SendToQueue
-    from tools.lab.emulator.later import Later
+    from tools.lab.emulator.scheduler import Scheduler
 
     Event = dict[str, Any]
 
@@ -45,7 +45,7 @@ class EventBridge:
         account_id: str,
         region: str,
         functions: Functions,
-        later: Later,
+        later: Scheduler,
         *,
         send_to_queue: SendToQueue,
         publish: Callable[[str, str], None],
@@ -181,7 +181,7 @@ class EventBridge:
     def _accept(self, bus: str, event: Event) -> None:
         for subscriber in list(self._subscribers):
             subscriber(bus, event)
-        with simulated.lock_of("events"):
+        with moto_services.lock_of("events"):
             found = [
                 (rule.arn, dict(target))
                 for rule in self._backend().event_buses[bus].rules.values()
@@ -196,7 +196,7 @@ class EventBridge:
 
     def _due(self, name: str, expression: str) -> bool:
         """Deliver what a schedule owes; False where the rule has another schedule, or is gone."""
-        with simulated.lock_of("events"):
+        with moto_services.lock_of("events"):
             rule = self._backend().event_buses["default"].rules.get(name)
             if rule is None or rule.scheduled_expression != expression:
                 return False
@@ -220,7 +220,7 @@ class EventBridge:
     def _deliver(self, rule_arn: str, target: Mapping[str, Any], event: Event) -> None:
         arn = target["Arn"]
         try:
-            payload = _payload(target, event)
+            payload = build_target_input(target, event)
         except ValueError:
             # What EventBridge does with it is not documented. Of the two choices, a crooked text
             # and none, this is the unkinder one: the target gets nothing.
@@ -255,7 +255,7 @@ class EventBridge:
 
 
 @corrects("templates-escape-nothing")
-def _payload(target: Mapping[str, Any], event: Event) -> str:
+def build_target_input(target: Mapping[str, Any], event: Event) -> str:
     """What the target gets: the event, or what the target's own input makes of it.
 
     Raises:

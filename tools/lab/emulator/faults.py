@@ -11,7 +11,7 @@ import time
 from fnmatch import fnmatchcase
 from typing import Literal
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 
 Mode = Literal["refuse", "blackhole", "error", "throttle", "slow", "lost_reply"]
 
@@ -66,7 +66,7 @@ class FaultSwitch:
         self.describe_as_of: float | None = None
         """How far EC2's descriptions of associations are behind what is in force."""
 
-    def describe_late(self, seconds: float) -> None:
+    def set_default_describe_lag(self, seconds: float) -> None:
         """EC2's descriptions are so far behind when there is no fault at all."""
         self._usual_describe_lag_seconds = self.describe_lag_seconds = seconds
 

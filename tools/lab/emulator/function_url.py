@@ -12,7 +12,7 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
@@ -34,10 +34,10 @@ def answer(functions: Functions, request: Request, account: str, signer_arn: str
     Raises:
         WireError: no function has a URL, or it is throttled.
     """
-    if functions.with_url is None:
+    if functions.url_function_arn is None:
         raise WireError("ResourceNotFoundException", "No function has a URL.", 404)
     event = _event(request, account, signer_arn)
-    invocation = functions.invoke(functions.with_url, json.dumps(event).encode())
+    invocation = functions.invoke(functions.url_function_arn, json.dumps(event).encode())
     if invocation.error is not None:
         return Reply(502, {"Content-Type": "application/json"}, b"Internal Server Error")
     result = invocation.result

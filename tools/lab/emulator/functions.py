@@ -8,15 +8,15 @@ import time
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.pool import Function, ThrottledError
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from tools.lab.emulator.later import Later
     from tools.lab.emulator.runtime import FunctionSpec, Invocation
+    from tools.lab.emulator.scheduler import Scheduler
 
     SendToQueue = Callable[[str, str, Mapping[str, str]], None]
     Measure = Callable[..., None]
@@ -41,16 +41,16 @@ class Functions:
 
     def __init__(
         self,
-        later: Later,
+        later: Scheduler,
         send_to_queue: SendToQueue,
         retry_seconds: Sequence[float],
         measure: Measure,
     ) -> None:
         self.by_name: dict[str, Function] = {}
-        self.with_url: str | None = None
+        self.url_function_arn: str | None = None
         """The function that has a URL."""
         self.invocations: list[Invocation] = []
-        self.queue_stands = False
+        self.async_queue_stalled = False
         """Asynchronous events wait, as on 20 October 2025; what waits for its answer goes on."""
         self._later = later
         self._send_to_queue = send_to_queue
@@ -110,7 +110,7 @@ class Functions:
     def _attempt(
         self, function: Function, payload: bytes, since: float, failures: int, throttles: int
     ) -> None:
-        if self.queue_stands:
+        if self.async_queue_stalled:
             later = lambda: self._attempt(function, payload, since, failures, throttles)  # noqa: E731
             self._later.run(_LOOK_SECONDS, later)
             return

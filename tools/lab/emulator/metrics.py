@@ -11,7 +11,7 @@ import statistics
 import threading
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -68,7 +68,7 @@ class Metrics:
             self._points[metric].append(point)
 
     @corrects("printed-metrics")
-    def take_in(self, line: Mapping[str, Any], at: float | None = None) -> None:
+    def put_embedded(self, line: Mapping[str, Any], at: float | None = None) -> None:
         """Keep the metrics that a printed line has embedded, as of its own time or of `at`."""
         embedded = line.get("_aws", {})
         if at is None:

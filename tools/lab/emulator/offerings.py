@@ -9,7 +9,7 @@ from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models.instance_types import INSTANCE_TYPE_OFFERINGS
 from moto.ec2.models.instances import InstanceBackend
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,7 +7,7 @@ import os
 import threading
 from typing import TYPE_CHECKING
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.runtime import Environment, FunctionSpec, Invocation
 from tools.lab.emulator.wire import WireError
 

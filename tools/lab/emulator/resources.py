@@ -8,12 +8,12 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from tools.lab.emulator import custom
+from tools.lab.emulator import custom_resources
 from tools.lab.emulator.alarms import UnsupportedAlarmError
+from tools.lab.emulator.assumptions import corrects
+from tools.lab.emulator.deployment import Order, Result
 from tools.lab.emulator.ec2_resources import EC2_MAKERS
-from tools.lab.emulator.fidelity import corrects
 from tools.lab.emulator.intrinsics import TemplateError
-from tools.lab.emulator.making import Order, Result
 from tools.lab.emulator.pool import AsyncPolicy, Function
 from tools.lab.emulator.runtime import FunctionSpec
 
@@ -82,7 +82,7 @@ def _table(order: Order) -> Result:
 def _event_bus(order: Order) -> Result:
     name = order.name("Name")
     wanted = {**order.properties, "Name": name}
-    wanted.pop("Policy", None)  # IAM is not simulated
+    wanted.pop("Policy", None)  # IAM is not moto_services
     made = order.call("events", "create_event_bus", **wanted)
     return name, {"Arn": made["EventBusArn"], "Name": name}
 
@@ -191,7 +191,7 @@ def _specification(order: Order) -> FunctionSpec:
     )  # fmt: skip
     wanted, name = order.properties, order.name("FunctionName")
     code, layers = order.code_of(wanted)
-    order.site.role_of[name] = wanted["Role"]
+    order.site.function_roles[name] = wanted["Role"]
     reserved, logging = wanted.get("ReservedConcurrentExecutions"), wanted.get("LoggingConfig", {})
     variables = wanted.get("Environment", {}).get("Variables", {})
     return FunctionSpec(
@@ -225,11 +225,14 @@ def _url(order: Order) -> Result:
     wanted, functions = order.properties, order.site.functions
     if wanted["AuthType"] != "AWS_IAM" or wanted.get("InvokeMode", "BUFFERED") != "BUFFERED":
         raise TemplateError(f"{order.logical_id}: only AWS_IAM and BUFFERED are supported")
-    if functions.with_url is not None:
+    if functions.url_function_arn is not None:
         raise TemplateError(f"{order.logical_id}: the embedded AWS has one function's URL only")
-    functions.with_url = functions.get(wanted["TargetFunctionArn"]).spec.arn
+    functions.url_function_arn = functions.get(wanted["TargetFunctionArn"]).spec.arn
     url = f"{order.site.endpoint_url}/"
-    return functions.with_url, {"FunctionUrl": url, "FunctionArn": functions.with_url}
+    return functions.url_function_arn, {
+        "FunctionUrl": url,
+        "FunctionArn": functions.url_function_arn,
+    }
 
 
 def _event_invoke_config(order: Order) -> Result:
@@ -252,7 +255,7 @@ def _event_invoke_config(order: Order) -> Result:
 
 MAKERS: dict[str, Callable[[Order], Result]] = {
     **EC2_MAKERS,
-    custom.TYPE: custom.make,
+    custom_resources.TYPE: custom_resources.make,
     "AWS::CloudWatch::Alarm": _alarm,
     "AWS::CloudWatch::Dashboard": _dashboard,
     "AWS::DynamoDB::Table": _table,

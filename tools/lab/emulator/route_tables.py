@@ -16,7 +16,7 @@ from moto.ec2.models.route_tables import Route, RouteBackend, RouteTable
 from moto.ec2.responses.route_tables import RouteTables
 from moto.ec2.utils import generate_route_id
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 
 Told = Callable[[str, str, str, str, str], None]
 """Takes the operation, the table, the destination, and the interfaces before and after."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tools.lab.emulator.later import Later
+    from tools.lab.emulator.scheduler import Scheduler
 
 _RATE = re.compile(r"rate\((?P<number>[1-9][0-9]*) (?P<unit>minute|hour|day)s?\)")
 _MINUTES = {"minute": 1, "hour": 60, "day": 1440}
@@ -34,7 +34,7 @@ class Schedules:
     """
 
     def __init__(
-        self, later: Later, minute_seconds: float, due: Callable[[str, str], bool]
+        self, later: Scheduler, minute_seconds: float, due: Callable[[str, str], bool]
     ) -> None:
         self._later = later
         self._minute_seconds = minute_seconds

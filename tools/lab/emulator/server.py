@@ -46,7 +46,7 @@ class PortError(Exception):
 
 
 @contextlib.contextmanager
-def listening(bind: str, port: int) -> Iterator[None]:
+def explain_bind_errors(bind: str, port: int) -> Iterator[None]:
     """Says in one line why it cannot be listened there."""
     try:
         yield
@@ -66,7 +66,7 @@ class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
     def __init__(
         self, bind: str, port: int, dispatch: Dispatch, journal: Journal, faults: FaultSwitch
     ) -> None:
-        with listening(bind, port):
+        with explain_bind_errors(bind, port):
             super().__init__((bind, port), _Handler)
         self.dispatch = dispatch
         self.journal = journal

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import ClientError, ParamValidationError
 
+from tools.lab.emulator.deployment import Made, Order, Site
 from tools.lab.emulator.ec2_resources import ipv6_blocks
 from tools.lab.emulator.intrinsics import NO_VALUE, Resolver, TemplateError
-from tools.lab.emulator.making import Made, Order, Site
 from tools.lab.emulator.resources import MAKERS, RECORDED_ONLY, UPDATERS, record
 from tools.lab.emulator.translate import translate
 
@@ -193,7 +193,7 @@ def _make(order: Order) -> Made:
     return Made(order.type, ref, attributes, order.properties)
 
 
-def deploy_beside(
+def deploy_stack(
     site: Site, template: Path, name: str, parameters: Mapping[str, str] | None = None
 ) -> Stack:
     """Deploy one more stack in the account of another one, whose exports it may import.

@@ -1,7 +1,7 @@
 """The one part of IAM that is simulated: which addresses a function may move, and where to.
 
 The statements are those of the function's role in the template. AWS does not say which resources of
-a call EC2 asks IAM about, so `Guesses` does.
+a call EC2 asks IAM about, so `Assumptions` does.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from urllib.parse import parse_qsl
 from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models import ec2_backends
 
-from tools.lab.emulator import simulated
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator import moto_services
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tools.lab.emulator.fidelity import Guesses
-    from tools.lab.emulator.making import Site
+    from tools.lab.emulator.assumptions import Assumptions
+    from tools.lab.emulator.deployment import Site
     from tools.lab.emulator.wire import Request
 
 _TAG = "aws:ResourceTag/"
@@ -34,15 +34,17 @@ def authorize(request: Request, site: Site) -> None:
     Raises:
         WireError: `UnauthorizedOperation`.
     """
-    role = site.role_of.get(request.headers.get("x-amz-security-token", ""))
+    role = site.function_roles.get(request.headers.get("x-amz-security-token", ""))
     if role is None or request.operation not in {"AssociateAddress", "DisassociateAddress"}:
         return
     policies = site.policies[role]
     statements = [each for policy in policies for each in policy["PolicyDocument"]["Statement"]]
     backend: Any = ec2_backends[site.account_id][site.region]
-    with simulated.lock_of("ec2"):
+    with moto_services.lock_of("ec2"):
         try:
-            resources = _resources(backend, dict(parse_qsl(request.body.decode())), site.guesses)
+            resources = _resources(
+                backend, dict(parse_qsl(request.body.decode())), site.assumptions
+            )
         except EC2ClientError:
             return  # The call itself says what does not exist.
         for resource in resources:
@@ -54,7 +56,7 @@ def authorize(request: Request, site: Site) -> None:
                 raise WireError("UnauthorizedOperation", text, 403)
 
 
-def _resources(backend: Any, given: Mapping[str, str], guesses: Guesses) -> list[str]:
+def _resources(backend: Any, given: Mapping[str, str], assumptions: Assumptions) -> list[str]:
     if "AssociationId" in given:
         address = backend.address_by_association([given["AssociationId"]])[0]
         return [f"elastic-ip/{address.allocation_id}", f"network-interface/{address.eni.id}"]
@@ -63,12 +65,12 @@ def _resources(backend: Any, given: Mapping[str, str], guesses: Guesses) -> list
     if "InstanceId" in given:
         instance = backend.get_instance(given["InstanceId"])
         found.append(f"instance/{instance.id}")
-        if guesses.by_instance_checks_interface:
+        if assumptions.by_instance_checks_interface:
             found.append(f"network-interface/{instance.nics[0].id}")
         return found
     interface = backend.get_network_interface(given["NetworkInterfaceId"])
     found.append(f"network-interface/{interface.id}")
-    if guesses.by_interface_checks_instance and interface.instance:
+    if assumptions.by_interface_checks_instance and interface.instance:
         found.append(f"instance/{interface.instance.id}")
     return found
 

@@ -14,10 +14,10 @@ from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
 from tools.lab.emulator import overlays as routes
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
+from tools.lab.emulator.connectivity import NO_LAG, AutoAssignedIps, Layout
 from tools.lab.emulator.journal import Entry, Move, Reroute
 from tools.lab.emulator.overlays import Overlay
-from tools.lab.emulator.ways import AT_ONCE, Layout, OwnAddresses
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -97,7 +97,7 @@ class World:
         tables: int = 3,
         instance_tags: Mapping[str, Mapping[str, str]] | None = None,
         macs: Mapping[str, str] | None = None,
-        layout: Layout = AT_ONCE,
+        layout: Layout = NO_LAG,
     ) -> None:
         self._begin(aws, metadata_dir, cluster_id, layout)
         self._macs = macs or {}
@@ -130,11 +130,11 @@ class World:
         aws: AwsEmulator,
         metadata_dir: Path,
         cluster_id: str,
-        layout: Layout = AT_ONCE,
+        layout: Layout = NO_LAG,
     ) -> None:
         self.cluster_id = cluster_id
         self.metadata_lag_seconds = layout.metadata_lag_seconds
-        aws.faults.describe_late(layout.describe_lag_seconds)
+        aws.faults.set_default_describe_lag(layout.describe_lag_seconds)
         self.nodes = {}
         self.addresses = {}
         self.overlays = {}
@@ -147,17 +147,17 @@ class World:
         self._versions = itertools.count(1)
         self._written = 0
         self._places: dict[str, tuple[str, str, str]] = {}
-        self.own = OwnAddresses(layout, aws.later, self._rewrite)
+        self.auto_ips = AutoAssignedIps(layout, aws.scheduler, self._rewrite)
         self._metadata_dir = metadata_dir
         metadata_dir.mkdir(parents=True, exist_ok=True)
 
     def _watch(self) -> None:
         """From now on every node's metadata file follows what EC2 does."""
-        self.own.begin(self.nodes)
+        self.auto_ips.begin(self.nodes)
         self._aws.journal.subscribe(self._note)
         self._write(self._next_version(), dict(self._places))
 
-    def follow_ways(self, change: Callable[[str, bool], None]) -> None:
+    def subscribe_to_connectivity(self, change: Callable[[str, bool], None]) -> None:
         """Whenever a node's way to AWS is gone, its connections are dead, and `change` is told.
 
         Args:
@@ -169,7 +169,7 @@ class World:
                 self._aws.faults.break_connections(self.nodes[node].principal)
             change(node, works)
 
-        self.own.way_changed = changed
+        self.auto_ips.on_connectivity_change = changed
 
     def replace(self, name: str) -> Node:
         """Terminate a node's instance and make another one under its name, as a repair would.
@@ -249,7 +249,7 @@ class World:
         """What there is an address for, of either kind."""
         return (*self.addresses, *self.overlays)
 
-    def leads_to(self, resource: str) -> dict[str, str]:
+    def route_targets(self, resource: str) -> dict[str, str]:
         """By route table, the node to which an overlay address leads by it, "" for none of ours."""
         overlay = self.overlays[resource]
         names = {node.interface_id: node.name for node in self.nodes.values()}
@@ -278,7 +278,7 @@ class World:
         else:
             self._ec2.create_tags(Resources=ids, Tags=[{"Key": name, "Value": value}])
 
-    def strip(self, role: str = NODE_ROLE) -> None:
+    def make_unmanaged(self, role: str = NODE_ROLE) -> None:
         """Makes it a cluster that has not joined: no tag of ours, and a role without our policy."""
         iam, policy = self._aws.client("iam", "lab"), self._aws.outputs["NodePolicyArn"]
         # IAM judges nothing here, so what the documents say does not matter.
@@ -322,7 +322,7 @@ class World:
         An overlay address is on a node where all of its tables lead there.
         """
         if resource in self.overlays:
-            led = set(self.leads_to(resource).values())
+            led = set(self.route_targets(resource).values())
             return led.pop() or None if len(led) == 1 else None
         with self._lock:
             place = self._places.get(self.addresses[resource].allocation_id)
@@ -347,7 +347,7 @@ class World:
             version, places = self._next_version(), dict(self._places)
         self._note_ways(before, (entry.to_interface, entry.to_private_ip))
         if self.metadata_lag_seconds:
-            self._aws.later.run(self.metadata_lag_seconds, lambda: self._write(version, places))
+            self._aws.scheduler.run(self.metadata_lag_seconds, lambda: self._write(version, places))
         else:
             self._write(version, places)
 
@@ -359,9 +359,9 @@ class World:
         for node in self.nodes.values():
             primary = (node.interface_id, node.private_ip)
             if primary == was:
-                self.own.lost(node.name)
+                self.auto_ips.lost(node.name)
             if primary == after:
-                self.own.gained(node.name)
+                self.auto_ips.gained(node.name)
 
     def _rewrite(self) -> None:
         with self._lock:
@@ -381,7 +381,7 @@ class World:
                 key, secret = self._aws.credentials(node.principal)
                 mine = [place for place in places.values() if place[0] == node.interface_id]
                 public = {private: public for _, private, public in mine}
-                own = self.own.of(node.name)
+                own = self.auto_ips.of(node.name)
                 if own and node.private_ip not in public:
                     public[node.private_ip] = own
                 facts = {
@@ -417,7 +417,7 @@ class StackWorld(World):
         metadata_dir: Path,
         cluster_id: str,
         instances: Mapping[str, str],
-        layout: Layout = AT_ONCE,
+        layout: Layout = NO_LAG,
     ) -> None:
         self._begin(aws, metadata_dir, cluster_id, layout)
         found = self._ec2.describe_instances(InstanceIds=list(instances.values()))

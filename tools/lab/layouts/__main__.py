@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tools.lab.cluster import sandbox
-from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.environment import real_cluster
 from tools.lab.layouts.steps import Step, Year
 from tools.lab.solutions import Awseip, EipArbiter, Solution

@@ -19,7 +19,7 @@ from tools.lab.environment import LINK_SETTLE_SECONDS
 from tools.lab.solutions import RESOURCE, EipArbiter
 
 if TYPE_CHECKING:
-    from tools.lab.emulator.ways import Layout
+    from tools.lab.emulator.connectivity import Layout
     from tools.lab.environment import Environment
     from tools.lab.solutions import Solution
 
@@ -56,7 +56,7 @@ class Year:
         self._cluster, self._world = place.cluster, place.world
         self._resources = list(self._world.addresses) if _is_ours(contender) else [RESOURCE]
         self.patience_seconds = (
-            place.world.own.patience_seconds + START_TIMEOUT_SECONDS + SLACK_SECONDS
+            place.world.auto_ips.max_offline_seconds + START_TIMEOUT_SECONDS + SLACK_SECONDS
         )
 
     def all(self) -> Iterator[Step]:
@@ -170,7 +170,7 @@ class Year:
         return (
             len(serving) == 1
             and all(self._cluster.started_on(resource) == serving for resource in self._resources)
-            and not self._world.own.mute()
+            and not self._world.auto_ips.offline_nodes()
             and not self._failures()
             and self._contender.is_steady(self._place)
         )

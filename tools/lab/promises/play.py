@@ -15,7 +15,7 @@ from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import CLUSTER_ID, OVERLAY_IP, START_TIMEOUT_SECONDS
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.ways import AT_ONCE
+from tools.lab.emulator.connectivity import NO_LAG
 from tools.lab.emulator.world import World
 from tools.lab.environment import ALERT_AGENT, Environment, install_agents, real_cluster
 from tools.lab.limits import Allowance, Limit
@@ -91,7 +91,7 @@ def lab_of(kind: Kind) -> Iterator[Lab]:
         quorum=kind.quorum,
         resources=() if kind.overlay else (kind.resource,),
         overlays={kind.resource: OVERLAY_IP} if kind.overlay else None,
-        layout=AT_ONCE,
+        layout=NO_LAG,
     )
     with made as place:
         install_agents(place, resources=kind.resource)

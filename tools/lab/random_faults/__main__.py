@@ -18,7 +18,7 @@ from pathlib import Path
 from tools.lab.cluster import sandbox
 from tools.lab.cluster.config import TWO_NODES
 from tools.lab.cluster.workers import WorkerError, run_workers
-from tools.lab.emulator.ways import LAYOUTS
+from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.limits import Suite, describe_usage, format_usage
 from tools.lab.promises.rounds import run as run_promises
 from tools.lab.random_faults import report as show
@@ -137,7 +137,7 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=1, help="the number of the first one")
     parser.add_argument("--nodes", type=int, choices=(2, 3), help="only clusters of this size")
     parser.add_argument("--kind", choices=KINDS, help="only rounds with this kind of fault")
-    parser.add_argument("--layout", choices=LAYOUTS, default="classic", help="of the way to AWS")
+    parser.add_argument("--layout", choices=LAYOUTS, default="dual-stack", help="of the way to AWS")
     again = "after so long EC2 gives a node that lost the address another public one"
     parser.add_argument("--new-address-seconds", type=float, default=20.0, help=again)
     overlay = "an overlay address beside the Elastic IP, and faults of its route tables"

@@ -35,7 +35,7 @@ def execute_plan(lab: Lab, recorder: Recorder, plan: Plan) -> RunRecord:
         NotCalmError: it was not whole to begin with.
     """
     look = Look(lab)
-    whole_seconds = Limit.HEALTHY_IN_LAB.seconds + lab.world.own.patience_seconds
+    whole_seconds = Limit.HEALTHY_IN_LAB.seconds + lab.world.auto_ips.max_offline_seconds
     if look.wait(whole_seconds):
         raise NotCalmError(look.trouble)
     first, *others = lab.world.resources
@@ -82,7 +82,7 @@ def execute_plan(lab: Lab, recorder: Recorder, plan: Plan) -> RunRecord:
             dead_letters=recorder.dead_letters() - dead_letters,
         ),
         export=recorder.export(),
-        mute=lab.world.own.mute_times(began_at),
+        mute=lab.world.auto_ips.offline_periods(began_at),
         stalls=recorder.stalls.since(began_at),
         resource=first,
         voting=third_vote.voting(lab, began_at, puts) if lab.third_vote else None,
@@ -193,7 +193,7 @@ class Look:
 
     def _arbiter(self, dead: frozenset[str]) -> str:
         """What the control plane says, and whether EC2 agrees."""
-        mute = self._lab.world.own.mute() - dead
+        mute = self._lab.world.auto_ips.offline_nodes() - dead
         if mute:
             return f"{' and '.join(sorted(mute))} has no way to AWS yet"
         status = get_status(self._lab.aws)

@@ -56,7 +56,7 @@ def outcome_of(
     facts: RunRecord,
     violations: tuple[str, ...],
     seconds: float,
-    layout: str = "classic",
+    layout: str = "dual-stack",
     allowances_used: Mapping[str, int] | None = None,
 ) -> Outcome:
     """Sums a round up."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from tools.lab.emulator.ways import Mute
+from tools.lab.emulator.connectivity import OfflinePeriod
 from tools.lab.random_faults.plan import KINDS, Kind, Plan
 
 
@@ -152,7 +152,7 @@ class RunRecord:
     mark_after: float | None
     end: End
     export: str = ""
-    mute: tuple[Mute, ...] = ()
+    mute: tuple[OfflinePeriod, ...] = ()
     stalls: tuple[tuple[float, float], ...] = ()
     resource: str = "eip"
     turn: int = 0

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import OVERLAY_IP
-from tools.lab.emulator.ways import LAYOUTS, Layout
+from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.environment import install, real_cluster
 from tools.lab.faults.base import Lab
 from tools.lab.limits import AllowanceLedger
@@ -36,7 +36,11 @@ _MOST_CLUSTERS = 4
 
 @contextlib.contextmanager
 def start_lab(
-    size: int, layout: Layout = LAYOUTS["classic"], *, overlay: bool = False, third_vote: str = ""
+    size: int,
+    layout: Layout = LAYOUTS["dual-stack"],
+    *,
+    overlay: bool = False,
+    third_vote: str = "",
 ) -> Iterator[tuple[Lab, Recorder]]:
     """A fresh cluster with the product installed, and what records it.
 

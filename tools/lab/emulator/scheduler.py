@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-class Later:
+class Scheduler:
     """Runs things on threads of its own, at once or after a delay, until it is closed."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, urlsplit
 from xml.etree import ElementTree as ET
 from xml.sax.saxutils import escape
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 _LONGEST_LINK_SECONDS = 7 * 86_400
@@ -26,12 +26,12 @@ class Bucket:
 
 
 class FakeS3:
-    """`ahead_seconds` sets its clock ahead, so that a link ends."""
+    """`clock_offset_seconds` sets its clock ahead, so that a link ends."""
 
     def __init__(self, account_id: str) -> None:
         self._account_id = account_id
         self.buckets: dict[str, Bucket] = {}
-        self.ahead_seconds = 0.0
+        self.clock_offset_seconds = 0.0
 
     @corrects("buckets-and-links")
     def api(self, request: Request) -> Reply:
@@ -83,7 +83,9 @@ class FakeS3:
         if "X-Amz-Date" not in link:
             return False
         age = time.time() - datetime.fromisoformat(link["X-Amz-Date"]).timestamp()
-        return age + self.ahead_seconds > min(int(link["X-Amz-Expires"]), _LONGEST_LINK_SECONDS)
+        return age + self.clock_offset_seconds > min(
+            int(link["X-Amz-Expires"]), _LONGEST_LINK_SECONDS
+        )
 
 
 def _answer_configuration_call(bucket: Bucket, request: Request) -> bytes:

@@ -8,11 +8,11 @@ import threading
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.intrinsics import TemplateError
 
 if TYPE_CHECKING:
-    from tools.lab.emulator.making import Order, Result, Site
+    from tools.lab.emulator.deployment import Order, Result, Site
 
 TYPE = "AWS::CloudFormation::CustomResource"
 _ECHOED = ("StackId", "RequestId", "LogicalResourceId")
@@ -20,14 +20,16 @@ _ECHOED = ("StackId", "RequestId", "LogicalResourceId")
 
 def make(order: Order) -> Result:
     """Create one; its `Data` are its attributes."""
-    answer = ask(order.site, order.logical_id, "Create", order.properties)
+    answer = send_request(order.site, order.logical_id, "Create", order.properties)
     if answer["Status"] != "SUCCESS":
         raise TemplateError(f"{order.logical_id}: {answer['Reason']}")
     return answer["PhysicalResourceId"], answer.get("Data", {})
 
 
 @corrects("custom-resources-answer")
-def ask(site: Site, logical_id: str, kind: str, properties: Any, **more: Any) -> dict[str, Any]:
+def send_request(
+    site: Site, logical_id: str, kind: str, properties: Any, **more: Any
+) -> dict[str, Any]:
     """Send one request (`Create`, `Update` or `Delete`) and return the answer.
 
     Raises:

@@ -7,7 +7,7 @@ import hashlib
 from typing import TYPE_CHECKING, Any
 
 from tools.lab.emulator.alarms import Alarms
-from tools.lab.emulator.fidelity import Guesses
+from tools.lab.emulator.assumptions import Assumptions
 from tools.lab.emulator.functions import Functions
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.runtime import FunctionSpec
@@ -40,10 +40,10 @@ class Site:
     alarms: Alarms
     variables: Callable[[FunctionSpec], Mapping[str, str]]
     say: Callable[[str], None]
-    guesses: Guesses
+    assumptions: Assumptions
     exports: dict[str, str] = dataclasses.field(default_factory=dict)
     """Exported name -> value, of all stacks of the account."""
-    role_of: dict[str, str] = dataclasses.field(default_factory=dict)
+    function_roles: dict[str, str] = dataclasses.field(default_factory=dict)
     """A function's name -> the ARN of its role."""
     policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
     """A role's ARN -> its inline policies."""

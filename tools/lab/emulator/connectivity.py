@@ -16,12 +16,12 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-from tools.lab.emulator.fidelity import corrects
+from tools.lab.emulator.assumptions import corrects
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from tools.lab.emulator.later import Later
+    from tools.lab.emulator.scheduler import Scheduler
 
 MAPPING_SECONDS = 6.0
 """Five to six seconds were measured by others, and 20 were feared."""
@@ -38,16 +38,16 @@ class Layout:
     """How the nodes of a cluster reach AWS.
 
     `assigns`: EC2 assigned each a public IPv4 address. `independent`: each also has a way that no
-    Elastic IP touches: IPv6, a NAT gateway or endpoints. `assigns_again`: whether a node gets
+    Elastic IP touches: IPv6, a NAT gateway or endpoints. `reassigns_public_ip`: whether a node gets
     another address once its Elastic IP has gone. `resources`: what there is an Elastic IP for; all
     but the first are for a secondary private address. `metadata_lag_seconds` and
     `describe_lag_seconds`: how late the metadata service and EC2's descriptions are.
     """
 
     name: str
-    assigns: bool = False
+    assigns_public_ip: bool = False
     independent: bool = False
-    assigns_again: bool = True
+    reassigns_public_ip: bool = True
     mapping_seconds: float = MAPPING_SECONDS
     new_address_seconds: float = NEW_ADDRESS_SECONDS
     resources: tuple[str, ...] = ("eip",)
@@ -59,36 +59,38 @@ LAYOUTS = {
     layout.name: layout
     for layout in (
         # What examples/cluster makes: assigned addresses, and IPv6 beside them.
-        Layout("classic", assigns=True, independent=True),
+        Layout("dual-stack", assigns_public_ip=True, independent=True),
         Layout("private", independent=True),
         # What people made by hand: the assigned address is the only way.
-        Layout("public", assigns=True),
+        Layout("public", assigns_public_ip=True),
         Layout(
             "public-slow",
-            assigns=True,
+            assigns_public_ip=True,
             mapping_seconds=20.0,
             metadata_lag_seconds=30.0,
             describe_lag_seconds=10.0,
         ),
         # EC2 assigns none to an instance with a second interface: only with a way beside it.
-        Layout("two-interfaces", assigns=True, independent=True, assigns_again=False),
+        Layout(
+            "two-interfaces", assigns_public_ip=True, independent=True, reassigns_public_ip=False
+        ),
         # Nor to one with an Elastic IP on another private address of its interface.
         Layout(
             "two-addresses",
-            assigns=True,
+            assigns_public_ip=True,
             independent=True,
-            assigns_again=False,
+            reassigns_public_ip=False,
             resources=("eip", "eip2"),
         ),
     )
 }
 
-AT_ONCE = Layout("at-once", independent=True, metadata_lag_seconds=0.0, describe_lag_seconds=0.0)
+NO_LAG = Layout("at-once", independent=True, metadata_lag_seconds=0.0, describe_lag_seconds=0.0)
 """No layout of EC2's: for tests of other things than its delays."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Mute:
+class OfflinePeriod:
     """A time, by the monotonic clock, in which a node had no way to AWS; `until` may be to come."""
 
     node: str
@@ -96,7 +98,7 @@ class Mute:
     until: float
 
 
-class OwnAddresses:
+class AutoAssignedIps:
     """The assigned addresses of one cluster's nodes; every method may be called from any thread.
 
     Args:
@@ -105,15 +107,15 @@ class OwnAddresses:
         told: Is told when an assigned address comes or goes.
     """
 
-    def __init__(self, layout: Layout, later: Later, told: Callable[[], None]) -> None:
+    def __init__(self, layout: Layout, later: Scheduler, told: Callable[[], None]) -> None:
         self._layout, self._later, self._told = layout, later, told
         self._lock = threading.Lock()
         self._numbers = itertools.count(1)
         self._own: dict[str, str] = {}
         self._changes: dict[str, int] = {}
         self._mute: dict[str, float] = {}
-        self._were_mute: list[Mute] = []
-        self.way_changed: Callable[[str, bool], None] = lambda _node, _works: None
+        self._were_mute: list[OfflinePeriod] = []
+        self.on_connectivity_change: Callable[[str, bool], None] = lambda _node, _works: None
         """Is told of a node that its way to AWS is gone, or works again."""
 
     def begin(self, nodes: Iterable[str]) -> None:
@@ -126,19 +128,19 @@ class OwnAddresses:
         with self._lock:
             return self._own.get(node)
 
-    def mute(self) -> frozenset[str]:
+    def offline_nodes(self) -> frozenset[str]:
         """The nodes that have no way to AWS now."""
         with self._lock:
             return frozenset(self._mute)
 
-    def mute_times(self, since: float) -> tuple[Mute, ...]:
+    def offline_periods(self, since: float) -> tuple[OfflinePeriod, ...]:
         """The times without a way of all nodes, those that ended before `since` left out."""
         with self._lock:
-            going_on = [Mute(node, began, math.inf) for node, began in self._mute.items()]
+            going_on = [OfflinePeriod(node, began, math.inf) for node, began in self._mute.items()]
             return tuple(mute for mute in (*self._were_mute, *going_on) if mute.until >= since)
 
     @property
-    def patience_seconds(self) -> float:
+    def max_offline_seconds(self) -> float:
         """How long it may take until a node that lost its way has one again."""
         if self._layout.independent:
             return 0.0
@@ -154,7 +156,7 @@ class OwnAddresses:
     def lost(self, node: str) -> None:
         """The Elastic IP left it."""
         change = self._released(node)
-        if self._layout.assigns_again:
+        if self._layout.reassigns_public_ip:
 
             def assign() -> None:
                 if self._is_last(node, change):
@@ -165,7 +167,7 @@ class OwnAddresses:
             self._later.run(self._layout.new_address_seconds, assign)
 
     def _assign(self, node: str) -> None:
-        if self._layout.assigns:
+        if self._layout.assigns_public_ip:
             with self._lock:
                 self._own[node] = f"192.0.2.{next(self._numbers) % 254 + 1}"
 
@@ -173,18 +175,24 @@ class OwnAddresses:
         with self._lock:
             self._own.pop(node, None)
             change = self._changes[node] = self._changes.get(node, 0) + 1
-        if self._layout.assigns and not self._layout.independent:
+        if self._layout.assigns_public_ip and not self._layout.independent:
             with self._lock:
                 self._mute.setdefault(node, time.monotonic())
-            self.way_changed(node, False)
+            self.on_connectivity_change(node, False)
         return change
 
     def _works(self, node: str, change: int) -> None:
-        if self._is_last(node, change) and self._layout.assigns and not self._layout.independent:
+        if (
+            self._is_last(node, change)
+            and self._layout.assigns_public_ip
+            and not self._layout.independent
+        ):
             with self._lock:
                 if node in self._mute:
-                    self._were_mute.append(Mute(node, self._mute.pop(node), time.monotonic()))
-            self.way_changed(node, True)
+                    self._were_mute.append(
+                        OfflinePeriod(node, self._mute.pop(node), time.monotonic())
+                    )
+            self.on_connectivity_change(node, True)
 
     def _is_last(self, node: str, change: int) -> bool:
         with self._lock:

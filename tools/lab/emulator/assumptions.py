@@ -36,7 +36,7 @@ def corrects(*names: str) -> Callable[[T], T]:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Times:
+class Latencies:
     """How long AWS takes, in seconds, where somebody has published it (`docs/how-it-works.md`)."""
 
     associate_seconds: tuple[float, ...] = (1.0,)
@@ -45,17 +45,17 @@ class Times:
     """From `PutEvents` to a target."""
 
 
-PUBLISHED = Times()
-SCATTERED = Times(associate_seconds=(1, 10, 0, 5, 1, 2, 1, 0, 1, 0, 1, 2, 1, 0, 1, 0, 1))
+PUBLISHED = Latencies()
+VARIABLE = Latencies(associate_seconds=(1, 10, 0, 5, 1, 2, 1, 0, 1, 0, 1, 2, 1, 0, 1, 0, 1))
 """All 17 public figures, whose median is the default."""
-INSTANT = Times((0.0,), 0.0)
+INSTANT = Latencies((0.0,), 0.0)
 
 
 @dataclasses.dataclass(slots=True)
-class Guesses:
+class Assumptions:
     """What AWS's documentation leaves open or says in two ways. Tests run each of them both ways.
 
-    Set them on `AwsEmulator.guesses`, at any time; `docs/internals/aws-assumptions.md` has a row for each.
+    Set them on `AwsEmulator.assumptions`, at any time; `docs/internals/aws-assumptions.md` has a row for each.
     """
 
     launch_template_tags_interfaces: bool = False
@@ -66,21 +66,21 @@ class Guesses:
     """`AssociateAddress` by interface id needs the permission for its instance too."""
     dry_runs_are_slow: bool = False
     """A dry run of `AssociateAddress` takes as long as the call."""
-    dry_runs_look_up: bool = False
+    dry_runs_validate_target: bool = False
     """A dry run of EC2 notices that its interface or instance does not exist."""
-    unknown_instances_are_left_out: bool = False
+    unknown_instances_are_omitted: bool = False
     """`DescribeInstances` answers an unknown id with an empty list, not with an error."""
     terminated_instances_keep_addresses: bool = False
     """A terminated instance is still described with its interface and its Elastic IP."""
-    gone_associations_are_no_error: bool = False
+    disassociate_is_idempotent: bool = False
     """`DisassociateAddress` of an association that is gone succeeds, as its page says."""
-    routes_work_late: bool = False
-    """Packets follow a changed route only `other_readings.ROUTE_SECONDS` after the call."""
-    credentials_name_their_instance: bool = True
+    route_changes_are_delayed: bool = False
+    """Packets follow a changed route only `alternative_responses.ROUTE_SECONDS` after the call."""
+    credentials_identify_instance: bool = True
     """IAM has `ec2:SourceInstanceARN` for a node's calls. Without it, no node may report."""
-    url_lets_nodes_in: bool = True
+    url_authorizes_nodes: bool = True
     """The two permissions of the nodes' policy are enough to call the function's URL."""
-    url_names_the_instance: bool = True
+    url_identifies_instance: bool = True
     """The `userArn` of a request to the URL ends in the id of the instance that signed it."""
-    widgets_carry_forms: bool = True
+    widgets_receive_forms: bool = True
     """A dashboard's request has the hidden fields of the page that the widget shows."""

@@ -20,8 +20,8 @@ from moto.ec2.responses.elastic_ip_addresses import ElasticIPAddresses
 from moto.ec2.utils import random_eip_association_id
 
 from tools.lab.emulator import offerings
-from tools.lab.emulator.fidelity import Guesses, corrects
-from tools.lab.emulator.late_word import LateWord
+from tools.lab.emulator.address_history import LateWord
+from tools.lab.emulator.assumptions import Assumptions, corrects
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Place:
 class Listener(Protocol):
     """Is told what EC2 changed, while the change is still under EC2's lock."""
 
-    guesses: Guesses
+    assumptions: Assumptions
 
     @property
     def describe_lag_seconds(self) -> float:
@@ -54,7 +54,7 @@ class Listener(Protocol):
 
 class _Silent:
     describe_lag_seconds = 0.0
-    guesses = Guesses()
+    assumptions = Assumptions()
 
     def address_moved(
         self, operation: str, allocation_id: str, public_ip: str, was: Place, now: Place
@@ -278,7 +278,9 @@ def _private_ips(eni: Any) -> list[dict[str, Any]]:
 @corrects("terminated-without-interfaces")
 def _interfaces(instance: Any) -> list[Any]:
     """Moto shows the interfaces of a terminated instance for ever; EC2 has deleted them."""
-    kept = instance.state != "terminated" or _listener.guesses.terminated_instances_keep_addresses
+    kept = (
+        instance.state != "terminated" or _listener.assumptions.terminated_instances_keep_addresses
+    )
     return list(instance.nics.values()) if kept else []
 
 
@@ -299,7 +301,10 @@ def _state_change(original: Any, states: tuple[str, ...]) -> Any:
     @corrects("state-change-events", "terminated-without-address")
     def changed(self: Any, instance_ids: list[str]) -> Any:
         before = {i: self.get_instance(i).state for i in instance_ids}
-        if states[-1] == "terminated" and not _listener.guesses.terminated_instances_keep_addresses:
+        if (
+            states[-1] == "terminated"
+            and not _listener.assumptions.terminated_instances_keep_addresses
+        ):
             for eip in list(self.addresses):
                 if place_of(eip).instance_id in instance_ids:
                     _take_off(eip, "TerminateInstances")

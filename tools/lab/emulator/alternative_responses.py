@@ -1,4 +1,4 @@
-"""Answers as AWS would give them if one of `fidelity.Guesses` were the other way round.
+"""Answers as AWS would give them if one of `fidelity.Assumptions` were the other way round.
 
 Only what can be decided by a request alone is here. Moto's types are internal, so its EC2 is `Any`.
 """
@@ -8,51 +8,53 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
-from tools.lab.emulator import function_url, simulated
+from tools.lab.emulator import function_url, moto_services
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
-    from tools.lab.emulator.fidelity import Guesses
+    from tools.lab.emulator.assumptions import Assumptions
 
 ROUTE_SECONDS = 3.0
 """How late a changed route works where it works late. No figure is published."""
 
 
-def refuse_a_node(guesses: Guesses, request: Request) -> None:
+def refuse_a_node(assumptions: Assumptions, request: Request) -> None:
     """Refuses what the nodes' policy would not allow after all.
 
     Raises:
         WireError: It is refused.
     """
     by_url = request.operation == function_url.OPERATION
-    if by_url and not (guesses.url_lets_nodes_in and guesses.credentials_name_their_instance):
+    if by_url and not (
+        assumptions.url_authorizes_nodes and assumptions.credentials_identify_instance
+    ):
         raise WireError("AccessDeniedException", "Forbidden", 403)
-    if request.operation == "PutEvents" and not guesses.credentials_name_their_instance:
+    if request.operation == "PutEvents" and not assumptions.credentials_identify_instance:
         raise WireError("AccessDeniedException", "No policy allows the events:PutEvents action.")
 
 
-def signer(guesses: Guesses, arn: str) -> str:
+def signer(assumptions: Assumptions, arn: str) -> str:
     """Who signed a request to a URL, as the function reads it."""
-    if guesses.url_names_the_instance or ":assumed-role/" not in arn:
+    if assumptions.url_identifies_instance or ":assumed-role/" not in arn:
         return arn
     return f"{arn.rpartition('/')[0]}/some-session"
 
 
-def of_ec2(guesses: Guesses, request: Request, ec2: Any) -> Reply | None:
+def of_ec2(assumptions: Assumptions, request: Request, ec2: Any) -> Reply | None:
     """EC2's other answer; None leaves the call to moto.
 
     Raises:
         WireError: A dry run has looked its target up, and it is not there.
     """
     asked = dict(parse_qsl(request.body.decode()))
-    with simulated.lock_of("ec2"):
-        if guesses.dry_runs_look_up and asked.get("DryRun") == "true":
+    with moto_services.lock_of("ec2"):
+        if assumptions.dry_runs_validate_target and asked.get("DryRun") == "true":
             _look_up(ec2, asked)
-        if guesses.unknown_instances_are_left_out and request.operation == "DescribeInstances":
+        if assumptions.unknown_instances_are_omitted and request.operation == "DescribeInstances":
             wanted = {v for k, v in asked.items() if k.startswith("InstanceId.")}
             if wanted and wanted.isdisjoint(instance.id for instance in ec2.all_instances()):
                 return _answer(request, "<reservationSet/>")
-        if guesses.gone_associations_are_no_error and request.operation == "DisassociateAddress":
+        if assumptions.disassociate_is_idempotent and request.operation == "DisassociateAddress":
             there = {address.association_id for address in ec2.addresses}
             if "AssociationId" in asked and asked["AssociationId"] not in there:
                 return _answer(request, "<return>true</return>")
