@@ -89,7 +89,7 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.decision.quorum_device import VoteDecision
 from eip_arbiter.decision.transition import InvariantViolatedError
-from eip_arbiter.health.models import RUNBOOK_SECTIONS, SEVERITIES, CheckResult, ProbeResult
+from eip_arbiter.health.models import PROBLEM_KINDS, SEVERITIES, CheckResult, ProbeResult
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import (
     ALREADY_ASSOCIATED,
@@ -141,7 +141,7 @@ def describe_notification(notification: Notification) -> dict[str, str | int]:
     detail = notification.detail
     fields: dict[str, str | int] = {"type": _EVENT_TYPES[notification.detail_type]}
     if notification.detail_type in (PROBLEM_OPENED, PROBLEM_RESOLVED):
-        fields["problem"] = list(RUNBOOK_SECTIONS).index(detail["kind"])
+        fields["problem"] = PROBLEM_KINDS.index(detail["kind"])
         fields["severity"] = SEVERITIES.index(detail["severity"])
     return fields
 

@@ -54,7 +54,7 @@ METRICS = {
     "address_term": "A number that increases each time the arbiter grants the address to a node.",
     "address_pending": "Whether the resource runs or starts here and waits for its address.",
 }
-"""Help text by metric name, without the prefix. Keep the table in docs/monitoring.md in sync."""
+"""Help text by metric name, without the prefix. Run `make docs` after a change."""
 
 MAX_STATUS_AGE_SECONDS = 60.0
 """How long the arbiter's last known status is still exported while reads fail."""

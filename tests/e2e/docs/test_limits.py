@@ -7,13 +7,8 @@ import pytest
 from tests import ROOT
 from tools.lab.limits import Allowance, Limit, RateLimit
 
-USER_PAGES = {
-    "docs/how-it-works.md",
-    "docs/nodes.md",
-    "docs/overlay-ip.md",
-    "docs/quorum-device.md",
-}
-ABOUT_THE_TEST_MACHINE = {Allowance.SLOW_DELIVERY, Allowance.INJECTED_DELAY, Allowance.LAB_STALL}
+USER_PAGE = "docs/how-it-works.md"
+LAB_TOLERANCES = {Allowance.SLOW_DELIVERY, Allowance.INJECTED_DELAY, Allowance.LAB_STALL}
 
 
 def assert_page_states(page: str, phrase: str, number: float | None) -> None:
@@ -28,18 +23,18 @@ def assert_page_states(page: str, phrase: str, number: float | None) -> None:
 
 @pytest.mark.parametrize("limit", Limit, ids=lambda limit: limit.name)
 def test_limit_is_stated_on_a_user_page(limit: Limit) -> None:
-    assert limit.page in USER_PAGES
+    assert limit.page == USER_PAGE
     assert_page_states(limit.page, limit.phrase, limit.seconds)
 
 
 @pytest.mark.parametrize("limit", RateLimit, ids=lambda limit: limit.name)
 def test_rate_limit_is_stated_on_a_user_page(limit: RateLimit) -> None:
-    assert limit.page in USER_PAGES
+    assert limit.page == USER_PAGE
     assert_page_states(limit.page, limit.phrase, limit.per_minute)
 
 
 @pytest.mark.parametrize("allowance", Allowance, ids=lambda allowance: allowance.name)
 def test_allowance_is_stated_on_a_user_page(allowance: Allowance) -> None:
     terms = allowance.value
-    assert terms.page in USER_PAGES or allowance in ABOUT_THE_TEST_MACHINE
+    assert terms.page == USER_PAGE or allowance in LAB_TOLERANCES
     assert_page_states(terms.page, terms.phrase, terms.seconds)

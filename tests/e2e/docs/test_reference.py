@@ -1,39 +1,49 @@
-"""docs/reference/configuration.md is what the template and the code say, and leaves nothing out."""
+"""Tests that the generated reference pages are current and complete."""
 
 from __future__ import annotations
 
 import dataclasses
 import re
+from types import ModuleType
 
+import pytest
 from eip_agent.config import Settings
-from eip_arbiter.aws import tags
+from eip_arbiter.aws import routes, tags
 
-from tools.docs import configuration as reference
-
-
-def test_the_page_is_up_to_date() -> None:
-    written = reference.PAGE.read_text(encoding="utf-8")
-    assert written == reference.page(), (
-        "docs/reference/configuration.md is out of date: run `make docs`"
-    )
+from tools.docs import api, configuration
+from tools.docs.__main__ import REFERENCES
 
 
-def test_every_setting_of_the_agent_is_in_the_sample_and_so_on_the_page() -> None:
-    (table,) = re.findall(r"## Agent settings\n(.*?)\n## ", reference.page(), re.DOTALL)
-    named = {name for row in table.splitlines() for name in re.findall(r"`(\w+)`", row[:300])}
-    assert {field.name for field in dataclasses.fields(Settings)} <= named
+def list_documented_names(page: str, heading: str) -> set[str]:
+    """Return the names in the first column of the table under a heading."""
+    section = page.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    first_column = " ".join(re.findall(r"(?m)^\| (.+?) \|", section))
+    return set(re.findall(r"`(.+?)`", first_column))
 
 
-def test_every_tag_is_on_the_page() -> None:
-    known = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
-    assert known == reference.TAGS.keys()
+@pytest.mark.parametrize("reference", REFERENCES, ids=lambda reference: reference.PAGE.name)
+def test_generated_page_is_current(reference: ModuleType) -> None:
+    committed = reference.PAGE.read_text(encoding="utf-8")
+    assert committed == reference.render_page(), "Run: python -m tools.docs"
 
 
-def test_every_metric_that_an_alarm_watches_is_on_the_page() -> None:
-    alarms = [
-        resource["Properties"]
-        for resource in reference.TEMPLATE["Resources"].values()
-        if resource["Type"] == "AWS::CloudWatch::Alarm"
-    ]
-    own = {a["MetricName"] for a in alarms if "Fn::Sub" in str(a.get("Namespace"))}
-    assert own == reference.METRICS.keys() - {"Down", "AtRisk"}, "those two are for graphs"
+def test_every_agent_setting_is_documented() -> None:
+    documented = list_documented_names(configuration.render_page(), "Agent settings")
+    assert documented == {field.name for field in dataclasses.fields(Settings)}
+
+
+def test_every_tag_is_documented() -> None:
+    expected = {value for name, value in vars(tags).items() if name.startswith("TAG_")}
+    expected |= {routes.TAG_ROUTES, f"{routes.ROUTE_TAG_PREFIX}10.99.0.10/32"}
+    assert list_documented_names(configuration.render_page(), "Tags") == expected
+
+
+def test_every_custom_metric_with_an_alarm_is_documented() -> None:
+    with_alarm = {
+        alarm["MetricName"]
+        for alarm in api.ALARMS.values()
+        if "EipArbiter/" in str(alarm.get("Namespace"))
+    }
+    without_alarm = {"Down", "AtRisk", "Moves", "MoveFailed", "MoveTime", "SplitBrain"}
+    documented = list_documented_names(api.render_page(), "CloudWatch metrics")
+    assert documented == with_alarm | without_alarm

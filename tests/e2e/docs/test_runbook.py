@@ -1,37 +1,67 @@
-"""The pages for whoever is on call: their words are the alerts', and their commands exist."""
+"""Tests that the runbook and the monitoring page match the alerts and alarms."""
 
 from __future__ import annotations
 
 import re
 
 import pytest
+from eip_arbiter.health.models import PROBLEM_KINDS
 
 from tests import ROOT
 from tests.support.alert_receivers import SAMPLES
+from tools.docs.api import ALARMS
 
 RUNBOOK = (ROOT / "docs/runbook.md").read_text()
-FOLDERS = "layers/core/src/eip_arbiter/health", "layers/core/src/eip_arbiter/decision"
-SAYS = "".join(
-    path.read_text()
-    for folder in (*FOLDERS, "node_agent/src/eip_agent/pacemaker")
-    for path in (ROOT / folder).glob("*.py")
+ALERT_SECTIONS, ALARM_SECTIONS = RUNBOOK.split("\n## CloudWatch alarms\n")
+PARTS = ["Meaning", "Impact", "Diagnosis", "Mitigation"]
+MESSAGE_SOURCES = (
+    "layers/core/src/eip_arbiter/health",
+    "layers/core/src/eip_arbiter/decision",
+    "node_agent/src/eip_agent/pacemaker",
 )
 
 
-def test_what_the_page_quotes_of_an_alert_is_said_by_somebody() -> None:
-    tables = re.findall(r"\| the alert says \|.*?\n\n", RUNBOOK, flags=re.DOTALL)
-    firsts = [row.split(" | ")[0] for table in tables for row in table.splitlines()]
-    quoted = [words for first in firsts for words in re.findall(r"`([a-zA-Z][^`-]+)`", first)]
-    assert len(quoted) > 20
-    assert [words for words in quoted if words not in SAYS] == []
+def parse_sections(text: str) -> list[tuple[str, list[str]]]:
+    """Return the anchor of each section and the labels of its parts, sorted by anchor."""
+    sections = (section.partition("\n") for section in re.split(r"\n##+ ", text)[1:])
+    return sorted(
+        (title.lower().replace(" ", "-"), re.findall(r"(?m)^\*\*(\w+)\.\*\*", body))
+        for title, _, body in sections
+    )
+
+
+def test_each_alert_kind_has_exactly_one_complete_section() -> None:
+    # A move and an outage of the arbiter also notify operators, but are not cluster problems.
+    kinds = sorted([*PROBLEM_KINDS, "address-moved", "arbiter-unreachable"])
+    assert parse_sections(ALERT_SECTIONS) == [(kind, [*PARTS, "Verification"]) for kind in kinds]
+
+
+def test_each_alarm_has_exactly_one_complete_section() -> None:
+    assert parse_sections(ALARM_SECTIONS) == sorted((name.lower(), PARTS) for name in ALARMS)
+
+
+@pytest.mark.parametrize("name", ALARMS)
+def test_alarm_links_to_its_own_section(name: str) -> None:
+    description, _ = ALARMS[name]["AlarmDescription"]["Fn::Sub"]
+    assert description.endswith("${Runbook}" + name.lower())
+
+
+def test_quoted_alert_text_appears_in_the_source_code() -> None:
+    source = "".join(
+        path.read_text() for folder in MESSAGE_SOURCES for path in (ROOT / folder).glob("*.py")
+    )
+    tables = re.findall(r"\| Alert text \|.*?\n\n", RUNBOOK, flags=re.DOTALL)
+    cells = [row.split(" | ")[0] for table in tables for row in table.splitlines()]
+    quotes = [quote for cell in cells for quote in re.findall(r"`([a-zA-Z][^`-]+)`", cell)]
+    assert len(quotes) > 20
+    assert [quote for quote in quotes if quote not in source] == []
 
 
 @pytest.mark.parametrize("sample", SAMPLES)
-def test_the_command_that_deploys_a_sample_gives_each_parameter_without_default(
-    sample: str,
-) -> None:
+def test_documented_deploy_command_sets_every_required_parameter(sample: str) -> None:
     page = (ROOT / "docs/monitoring.md").read_text()
     command = page.partition(f"--template-file examples/alerts/{sample}.yaml")[2].split("```")[0]
-    needed = {name for name, p in SAMPLES[sample]["Parameters"].items() if "Default" not in p}
-    assert set(re.findall(r"(\w+)=", command)) == needed
+    parameters = SAMPLES[sample]["Parameters"]
+    required = {name for name, parameter in parameters.items() if "Default" not in parameter}
+    assert set(re.findall(r"(\w+)=", command)) == required
     assert "CAPABILITY_IAM" in command

@@ -122,7 +122,8 @@ def test_the_dashboard_asks_for_the_clusters_by_a_metric_that_there_is() -> None
 
 def test_the_page_has_every_metric_and_every_alert(tmp_path: Path) -> None:
     labels = {name: set(found) - {"cluster_id", "node_name"} for name, found in exported(tmp_path)}
-    rows = re.findall(rf"^\| `({PREFIX}\w+)` \| (.*?) ?\| (.+) \|$", PAGE, re.MULTILINE)
+    reference = (ROOT / "docs/reference/api-and-metrics.md").read_text()
+    rows = re.findall(rf"^\| `({PREFIX}\w+)` \| (.*?) ?\| (.+) \|$", reference, re.MULTILINE)
     assert {name: said for name, _, said in rows} == {
         f"{PREFIX}{name}": said for name, said in METRICS.items()
     }

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from eip_arbiter.aws.notifier import format_email
 from eip_arbiter.config import read_settings
-from eip_arbiter.health.models import RUNBOOK_SECTIONS
+from eip_arbiter.health.models import PROBLEM_KINDS
 
 from tests.integration.template.translated import EVENTS, SECTIONS
 from tests.support.alert_receivers import ROOT, SAMPLES, delivered
@@ -49,7 +49,7 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
     for path in (EVENTS / "notifications").glob("[ap]*.json"):
         event = json.loads(path.read_text())
         is_move = event["detail-type"] == "Address Moved"
-        for section in [event["detail"]["runbook"]] if is_move else RUNBOOK_SECTIONS.values():
+        for section in [event["detail"]["runbook"]] if is_move else PROBLEM_KINDS:
             event["detail"]["runbook"] = section
             texts.append(format_email(event["detail-type"], event["detail"], settings))
             for sample in SAMPLES:

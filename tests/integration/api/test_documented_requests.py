@@ -1,15 +1,15 @@
-"""Tests that the requests in docs/reference/api-and-metrics.md, sent in order, get the documented responses."""
+"""Tests that the requests in the API reference, sent in order, get the documented responses."""
 
 from __future__ import annotations
 
 import json
 import re
-from pathlib import Path
 from typing import Any
 
+from tests import ROOT
 from tests.support.cluster_driver import Cluster
 
-PAGE = Path(__file__).parents[3] / "docs" / "operate.md"
+PAGE = ROOT / "docs/reference/api-and-metrics.md"
 
 
 def normalize(value: Any, name: str = "") -> Any:

@@ -1,4 +1,4 @@
-"""Tests for interactive and scripted use of the CLI. docs/operations.md lists the exit codes."""
+"""Tests for interactive and scripted use of the CLI. docs/reference/cli.md lists the exit codes."""
 
 from __future__ import annotations
 

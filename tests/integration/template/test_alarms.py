@@ -171,9 +171,7 @@ def test_dropped_events_alarm_names_most_common_cause_first(
     assert "fail" in first
     assert "ArbitrationErrorsAlarm" in second
     runbook = (ROOT / "docs/runbook.md").read_text()
-    (row,) = [line for line in runbook.splitlines() if line.startswith("| `EventsDroppedAlarm`")]
-    assert "fail" in row.split(" | ")[1].split(",")[0]
-    section = runbook.partition("## An event was dropped\n")[2].partition("\n## ")[0]
+    section = runbook.partition("### EventsDroppedAlarm\n")[2].partition("\n### ")[0]
     assert section.index("failed") < section.index("too old")
     assert section.index("arbitrationerrorsalarm") < section.index("role")
 

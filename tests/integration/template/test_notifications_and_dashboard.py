@@ -12,9 +12,8 @@ from eip_arbiter.arbitration.notifications import build_move_notification
 from eip_arbiter.aws.telemetry import PowertoolsTelemetry
 from eip_arbiter.decision.models import Grant
 from eip_arbiter.decision.transition import apply_change
-from eip_arbiter.health.models import RUNBOOK_SECTIONS
 
-from tests.integration.template.translated import EVENTS, SECTIONS, properties, rule_for, sample
+from tests.integration.template.translated import EVENTS, properties, rule_for, sample
 from tests.support.builders import (
     N1,
     NOW,
@@ -56,10 +55,6 @@ def test_day_of_alternating_failures_moves_ip_each_time_and_sends_six_notificati
             notifications.append(detail["details"])
     assert len(notifications) == 6
     assert re.findall(r"moved (\d+) times", " ".join(notifications)) == ["3", "10", "100", "1000"]
-
-
-def test_alerts_link_to_existing_runbook_sections() -> None:
-    assert set(RUNBOOK_SECTIONS.values()) <= SECTIONS
 
 
 def test_dashboard_searches_only_for_emitted_metrics(

@@ -29,7 +29,7 @@ from eip_arbiter.aws.codec import Changes, Codec, Key, decode_state, strip_rule_
 from eip_arbiter.aws.dynamodb import Table, decode_item, translate_errors
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.models import (
-    RUNBOOK_SECTIONS,
+    PROBLEM_KINDS,
     SEVERITIES,
     AlertState,
     CheckResult,
@@ -100,7 +100,7 @@ _PROBLEM = Codec(
     Problem,
     cluster="cluster",
     subject="subject",
-    kind=Key("kind", _build_choice_decoder(RUNBOOK_SECTIONS)),
+    kind=Key("kind", _build_choice_decoder(PROBLEM_KINDS)),
     severity=Key("severity", _build_choice_decoder(SEVERITIES), always=True),
     message=Key("message", always=True),
     details=Key("details", always=True),

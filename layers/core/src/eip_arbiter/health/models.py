@@ -27,22 +27,22 @@ CRITICAL, WARNING, INFO = SEVERITIES = ("critical", "warning", "info")
 """
 SEVERITY_LABELS = {CRITICAL: "DOWN", WARNING: "at risk", INFO: "info", None: "ok"}
 """The label to display for a cluster's severity. The key None is for a cluster without problems."""
-RUNBOOK_SECTIONS = {
-    "down": "down",
-    "split-brain": "split-brain",
-    "multiple-active": "multiple-active",
-    "quorum-device": "quorum-device",
-    "node": "node",
-    "failover": "failover",
-    "maintenance": "maintenance",
-    "failover-pending": "failover-pending",
-    "pause": "pause",
-    "unverified": "unverified",
-    "tags": "tags",
-    "metadata": "metadata",
-    "unreadable": "unreadable",
-}
-"""The anchor of the section in docs/runbook.md for each kind of problem.
+PROBLEM_KINDS = (
+    "down",
+    "split-brain",
+    "multiple-active",
+    "quorum-device",
+    "node",
+    "failover",
+    "maintenance",
+    "failover-pending",
+    "pause",
+    "unverified",
+    "tags",
+    "metadata",
+    "unreadable",
+)
+"""The kinds of problems. Each kind is also the anchor of its section in docs/runbook.md.
 
 The order matters, because problems of equal severity are listed in this order.
 """
@@ -57,7 +57,7 @@ class Problem:
     Attributes:
         cluster: The cluster ID.
         subject: The affected resource name or instance ID, or "" for the whole cluster.
-        kind: The kind of problem, which is a key of `RUNBOOK_SECTIONS`.
+        kind: The kind of problem, which is one of `PROBLEM_KINDS`.
         severity: One of `SEVERITIES`.
         message: A summary of the problem. Apart from names, it contains no untrusted text.
         details: Sentences that explain the problem. Untrusted text in them is sanitized or quoted.
@@ -114,7 +114,7 @@ class Problem:
             "command": self.command,
             "since_ms": self.since_ms,
             "action": self.remediation["action"],
-            "runbook": RUNBOOK_SECTIONS[self.kind],
+            "runbook": self.kind,
             "cause": self.cause or None,
             "silenced_until_ms": self.silenced_until_ms or None,
         }

@@ -40,7 +40,7 @@ from eip_arbiter.health import readiness
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
-    RUNBOOK_SECTIONS,
+    PROBLEM_KINDS,
     SEVERITIES,
     WARNING,
     CheckResult,
@@ -376,7 +376,7 @@ def find_problems(
 
 def _get_rank(problem: Problem) -> tuple[int, int, str]:
     """Return a key that sorts problems by severity (worst first), then by kind and subject."""
-    kind_rank = list(RUNBOOK_SECTIONS).index(problem.kind)
+    kind_rank = PROBLEM_KINDS.index(problem.kind)
     return SEVERITIES.index(problem.severity), kind_rank, problem.subject
 
 
@@ -677,7 +677,7 @@ class _ProblemFinder:
         """Build a problem from sentence fragments.
 
         Args:
-            kind: The kind of problem, which is a key of `RUNBOOK_SECTIONS`.
+            kind: The kind of problem, which is one of `PROBLEM_KINDS`.
             subject: The affected resource name or instance ID, or "" for the whole cluster.
             message: The summary, without a period. The cluster's name is added as a prefix,
                 unless the severity is critical.
