@@ -6,13 +6,11 @@ Run `python -m tools.docs`. A test fails if the page is out of date.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
-
-ROOT = Path(__file__).parents[2]
 
 from eip_arbiter.decision.rules import RULES
 
 from tests.unit.rules.reading import Scenario, corpus
+from tools.docs import ROOT
 
 PAGE = ROOT / "docs/internals/rules.md"
 HEAD = """# Rules

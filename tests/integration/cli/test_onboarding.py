@@ -519,9 +519,8 @@ def test_documented_s3_permissions_match_the_calls_of_join(run: Run, web: Cluste
     # IAM omits "Bucket" from the lifecycle actions, and tagging on creation needs TagResource.
     used = {c.operation.replace("BucketLifecycle", "Lifecycle") for c in calls if c.service == "s3"}
     docs = Path(__file__).parents[3] / "docs"
-    for page, pattern in (("command.md", r"(?m)^\| `s3`.*"), ("getting-started.md", r"`s3:\w+`")):
-        text = " ".join(re.findall(pattern, (docs / page).read_text()))
-        assert set(re.findall(r"([A-Z]\w+)`", text)) == used | {"TagResource"}
+    documented = re.findall(r"`s3:(\w+)`", (docs / "deploy.md").read_text())
+    assert set(documented) == used | {"TagResource"}
 
 
 def test_join_installs_via_systems_manager_on_managed_nodes(
