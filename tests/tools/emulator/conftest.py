@@ -1,4 +1,4 @@
-"""One embedded AWS for each module, because only one at a time can run in a process."""
+"""Fixtures that share an emulator within each module, because a process can run only one."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def example() -> Path:
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
-    work_dir = tmp_path_factory.mktemp("embedded")
+def emulator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
+    work_dir = tmp_path_factory.mktemp("emulator")
     parameters = {"Retries": "1", "ListenerTimeout": "1"}
     with AwsEmulator(
         EXAMPLE,
@@ -38,9 +38,9 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
 
 
 @pytest.fixture
-def aws(running: AwsEmulator) -> Iterator[AwsEmulator]:
-    yield running
-    running.faults.clear()
+def aws(emulator: AwsEmulator) -> Iterator[AwsEmulator]:
+    yield emulator
+    emulator.faults.clear()
 
 
 @pytest.fixture

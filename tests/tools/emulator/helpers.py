@@ -1,4 +1,4 @@
-"""What several test modules of this folder need: waiting, and templates with a mistake in them."""
+"""Helpers for waiting and for modifying the example template."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def eventually(look: Callable[[], Any], seconds: float = 30.0) -> Any:
-    """Return the first true thing that `look` returns, or fail."""
+def eventually(condition: Callable[[], Any], seconds: float = 30.0) -> Any:
+    """Poll `condition` until it returns a truthy value, and return that value."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
-        if found := look():
-            return found
+        if result := condition():
+            return result
         time.sleep(0.01)
-    raise AssertionError(f"not within {seconds} s: {look}")
+    raise AssertionError(f"condition not met within {seconds} s: {condition}")
 
 
-def changed(example: Path, folder: Path, old: str, new: str) -> Path:
-    """Write a copy of the example template in which one text is replaced; returns its path."""
+def modify_template(example: Path, folder: Path, old: str, new: str) -> Path:
+    """Write a copy of the example template with `old` replaced by `new`, and return its path."""
     text = example.read_text()
     assert old in text
     (folder / "functions").symlink_to(example.parent / "functions")

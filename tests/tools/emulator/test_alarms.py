@@ -1,4 +1,4 @@
-"""Alarms change their state as CloudWatch's do; a test says what time it is."""
+"""Tests of alarm evaluation, using explicit timestamps instead of the clock."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from tools.lab.emulator.alarms import (
     MINUTE,
     Alarms,
     Change,
-    Judging,
+    EvaluationRule,
     State,
     UnsupportedAlarmError,
-    judged,
+    evaluate_state,
 )
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.metrics import Metric, Metrics
 
-BEGIN = 1_800_000_000.0 // MINUTE * MINUTE
+START = 1_800_000_000.0 // MINUTE * MINUTE
 LEVEL = Metric.of("Own", "Level", Stack="s")
-ALARM: Mapping[str, Any] = {
+PROPERTIES: Mapping[str, Any] = {
     "Namespace": "Own",
     "MetricName": "Level",
     "Dimensions": [{"Name": "Stack", "Value": "s"}],
@@ -30,61 +30,64 @@ ALARM: Mapping[str, Any] = {
     "EvaluationPeriods": 3,
     "ComparisonOperator": "GreaterThanThreshold",
     "Threshold": 0,
-    "AlarmActions": ["to-people"],
-    "OKActions": ["to-people"],
+    "AlarmActions": ["topic-arn"],
+    "OKActions": ["topic-arn"],
 }
-STAYS = State.INSUFFICIENT_DATA
-"""What every alarm of the table was before, so where it is left as it was."""
-FILLED = ("missing", "ignore", "breaching", "notBreaching")
-RED, OK = State.ALARM, State.OK
+KEPT = State.INSUFFICIENT_DATA
+"""The initial state in the table below, so it marks the cases in which the state is kept."""
+MISSING_DATA_MODES = ("missing", "ignore", "breaching", "notBreaching")
+ALARM, OK = State.ALARM, State.OK
 
 
 @pytest.mark.parametrize(
-    ("most", "points", "states"),
+    ("datapoints_to_alarm", "points", "states"),
     [
         (3, "0-X-X", (OK, OK, OK, OK)),
         (3, "----0", (OK, OK, OK, OK)),
-        (3, "-----", (State.INSUFFICIENT_DATA, STAYS, RED, OK)),
-        (3, "0XX-X", (RED, RED, RED, RED)),
-        (3, "--X--", (RED, STAYS, RED, OK)),
-        (2, "0-X-X", (RED, RED, RED, RED)),
-        (2, "00X0X", (RED, RED, RED, RED)),
-        (2, "0-X--", (OK, OK, RED, OK)),
-        (2, "----0", (OK, OK, RED, OK)),
-        (2, "---X-", (RED, STAYS, RED, OK)),
-        # More real points than are judged: the older ones do not count.
+        (3, "-----", (State.INSUFFICIENT_DATA, KEPT, ALARM, OK)),
+        (3, "0XX-X", (ALARM, ALARM, ALARM, ALARM)),
+        (3, "--X--", (ALARM, KEPT, ALARM, OK)),
+        (2, "0-X-X", (ALARM, ALARM, ALARM, ALARM)),
+        (2, "00X0X", (ALARM, ALARM, ALARM, ALARM)),
+        (2, "0-X--", (OK, OK, ALARM, OK)),
+        (2, "----0", (OK, OK, ALARM, OK)),
+        (2, "---X-", (ALARM, KEPT, ALARM, OK)),
+        # Real points older than the evaluation periods are ignored.
         (2, "XX000", (OK, OK, OK, OK)),
-        # One that came just now is too young to be an alarm by itself.
-        (3, "----X", (STAYS, STAYS, RED, OK)),
+        # A single breaching point is too recent to raise the alarm.
+        (3, "----X", (KEPT, KEPT, ALARM, OK)),
     ],
 )
-def test_three_periods_are_judged_of_five_and_what_is_missing_is_filled_in(
-    most: int, points: str, states: tuple[State, ...]
+def test_state_depends_on_data_points_and_missing_data_mode(
+    datapoints_to_alarm: int, points: str, states: tuple[State, ...]
 ) -> None:
     breaching = [{"X": True, "0": False, "-": None}[point] for point in points]
-    found = [judged(breaching, Judging(3, most, missing), STAYS) for missing in FILLED]
-    assert found == list(states)
+    results = [
+        evaluate_state(breaching, EvaluationRule(3, datapoints_to_alarm, missing), KEPT)
+        for missing in MISSING_DATA_MODES
+    ]
+    assert results == list(states)
 
 
-class Account:
-    """One alarm on a metric of its own, and what it told."""
+class AlarmHarness:
+    """An alarm on a custom metric, with a record of its notifications and state changes."""
 
-    def __init__(self, **changed: Any) -> None:
+    def __init__(self, **overrides: Any) -> None:
         self.metrics = Metrics()
-        self.told: list[tuple[str, str]] = []
-        self.noted: list[Change] = []
+        self.notifications: list[tuple[str, str]] = []
+        self.changes: list[Change] = []
         self.alarms = Alarms(
             self.metrics,
-            lambda arn, subject, _text: self.told.append((arn, subject)),
-            self.noted.append,
+            lambda arn, subject, _text: self.notifications.append((arn, subject)),
+            self.changes.append,
         )
-        self.alarms.add("level", {**ALARM, **changed})
+        self.alarms.add("level", {**PROPERTIES, **overrides})
 
-    def lives(self, levels: str) -> str:
-        """The alarm's state at the end of each minute: a digit is a value, `-` is none."""
+    def play(self, levels: str) -> str:
+        """Publish one value per minute (`-` for none). Return the first letter of each state."""
         states = ""
         for number, level in enumerate(levels):
-            at = BEGIN + number * MINUTE
+            at = START + number * MINUTE
             if level != "-":
                 self.metrics.put(LEVEL, float(level), at + 5)
             self.alarms.evaluate(at + MINUTE + 1)
@@ -92,30 +95,30 @@ class Account:
         return states
 
 
-def test_an_alarm_on_a_level_lasts_as_long_as_it_and_each_change_is_told_once() -> None:
-    account = Account(DatapointsToAlarm=2, TreatMissingData="ignore")
-    assert account.lives("00011111100000") == "OOOOAAAAAAOOOO"
-    assert account.told == [
-        ("to-people", 'OK: "level"'),
-        ("to-people", 'ALARM: "level"'),
-        ("to-people", 'OK: "level"'),
+def test_alarm_follows_metric_and_notifies_once_per_change() -> None:
+    harness = AlarmHarness(DatapointsToAlarm=2, TreatMissingData="ignore")
+    assert harness.play("00011111100000") == "OOOOAAAAAAOOOO"
+    assert harness.notifications == [
+        ("topic-arn", 'OK: "level"'),
+        ("topic-arn", 'ALARM: "level"'),
+        ("topic-arn", 'OK: "level"'),
     ]
-    assert [change.state for change in account.noted] == [OK, RED, OK]
+    assert [change.state for change in harness.changes] == [OK, ALARM, OK]
 
 
-def test_an_alarm_on_an_event_is_over_when_the_event_has_left_the_range() -> None:
-    """And not after the periods that are judged: the range is longer."""
-    account = Account(DatapointsToAlarm=1, TreatMissingData="notBreaching")
-    assert account.lives("1-------") == "AAAAAOOO"
+def test_alarm_clears_when_breach_leaves_evaluation_range() -> None:
+    """The evaluation range is two periods longer than EvaluationPeriods."""
+    harness = AlarmHarness(DatapointsToAlarm=1, TreatMissingData="notBreaching")
+    assert harness.play("1-------") == "AAAAAOOO"
 
 
-def test_a_late_point_counts_when_it_is_there_and_in_its_own_period() -> None:
-    account = Account(EvaluationPeriods=1, TreatMissingData="notBreaching")
-    account.metrics.late_seconds["Own"] = 2 * MINUTE
-    assert account.lives("1----") == "OOAOO"
-    later = Account(EvaluationPeriods=1, TreatMissingData="notBreaching")
-    later.metrics.late_seconds["Own"] = 10 * MINUTE
-    assert later.lives("1------------") == "O" * 13, "too late for the range"
+def test_delayed_point_counts_in_its_own_period_after_it_arrives() -> None:
+    harness = AlarmHarness(EvaluationPeriods=1, TreatMissingData="notBreaching")
+    harness.metrics.delay_seconds["Own"] = 2 * MINUTE
+    assert harness.play("1----") == "OOAOO"
+    too_late = AlarmHarness(EvaluationPeriods=1, TreatMissingData="notBreaching")
+    too_late.metrics.delay_seconds["Own"] = 10 * MINUTE
+    assert too_late.play("1------------") == "O" * 13, "the point missed the evaluation range"
 
 
 @pytest.mark.parametrize(
@@ -127,16 +130,16 @@ def test_a_late_point_counts_when_it_is_there_and_in_its_own_period() -> None:
         ("missing", "OAAAIO"),
     ],
 )
-def test_what_an_alarm_makes_of_no_data_at_all_is_its_own_choice(missing: str, states: str) -> None:
-    account = Account(EvaluationPeriods=1, TreatMissingData=missing)
-    assert account.lives("01---0") == states
+def test_gap_in_data_is_handled_according_to_missing_data_mode(missing: str, states: str) -> None:
+    harness = AlarmHarness(EvaluationPeriods=1, TreatMissingData=missing)
+    assert harness.play("01---0") == states
 
 
-def test_a_metric_is_taken_from_a_printed_line_with_its_own_time() -> None:
-    account = Account(EvaluationPeriods=1)
+def test_embedded_metric_uses_timestamp_of_log_line() -> None:
+    harness = AlarmHarness(EvaluationPeriods=1)
     line = {
         "_aws": {
-            "Timestamp": int((BEGIN + 1) * 1000),
+            "Timestamp": int((START + 1) * 1000),
             "CloudWatchMetrics": [
                 {"Namespace": "Own", "Dimensions": [["Stack"]], "Metrics": [{"Name": "Level"}]}
             ],
@@ -144,13 +147,13 @@ def test_a_metric_is_taken_from_a_printed_line_with_its_own_time() -> None:
         "Stack": "s",
         "Level": [1.0],
     }
-    account.metrics.put_embedded(line)
-    account.metrics.put_embedded({"message": "no metric"})
-    account.alarms.evaluate(BEGIN + MINUTE)
-    assert account.alarms.by_name["level"].state is RED
+    harness.metrics.put_embedded(line)
+    harness.metrics.put_embedded({"message": "no metric"})
+    harness.alarms.evaluate(START + MINUTE)
+    assert harness.alarms.by_name["level"].state is ALARM
 
 
-def test_a_sum_of_metrics_breaches_where_one_of_them_does_and_is_missing_where_all_are() -> None:
+def test_sum_of_metrics_is_missing_only_if_all_inputs_are_missing() -> None:
     metrics = [
         {
             "Id": f"m{index}",
@@ -163,23 +166,24 @@ def test_a_sum_of_metrics_breaches_where_one_of_them_does_and_is_missing_where_a
         }
         for index, name in enumerate(("a", "b"))
     ]
-    properties = {key: value for key, value in ALARM.items() if key not in ("Period", "Statistic")}
+    properties = {
+        key: value for key, value in PROPERTIES.items() if key not in ("Period", "Statistic")
+    }
     total = {"Id": "all", "Expression": "m0 + m1"}
-    account = Account()
-    account.alarms.add("sum", {**properties, "EvaluationPeriods": 1, "Metrics": [total, *metrics]})
-    account.alarms.evaluate(BEGIN + MINUTE)
-    assert account.alarms.by_name["sum"].state is State.INSUFFICIENT_DATA
-    account.metrics.put(Metric.of("Own", "b"), 1, BEGIN + MINUTE)
-    account.alarms.evaluate(BEGIN + 2 * MINUTE)
-    assert account.alarms.by_name["sum"].state is RED
+    harness = AlarmHarness()
+    harness.alarms.add("sum", {**properties, "EvaluationPeriods": 1, "Metrics": [total, *metrics]})
+    harness.alarms.evaluate(START + MINUTE)
+    assert harness.alarms.by_name["sum"].state is State.INSUFFICIENT_DATA
+    harness.metrics.put(Metric.of("Own", "b"), 1, START + MINUTE)
+    harness.alarms.evaluate(START + 2 * MINUTE)
+    assert harness.alarms.by_name["sum"].state is ALARM
     with pytest.raises(UnsupportedAlarmError, match="only the sum"):
-        account.alarms.add("x", {**properties, "Metrics": [{**total, "Expression": "a/b"}]})
+        harness.alarms.add("x", {**properties, "Metrics": [{**total, "Expression": "a/b"}]})
     with pytest.raises(UnsupportedAlarmError, match="statistic"):
-        account.alarms.add("x", {**ALARM, "Statistic": "p99"})
+        harness.alarms.add("x", {**PROPERTIES, "Statistic": "p99"})
 
 
-def test_aws_counts_by_itself_and_the_api_tells_the_state(aws: AwsEmulator) -> None:
-    """The example's alarm is on its queue, to which the failed event of a function goes."""
+def test_aws_metrics_are_recorded_and_api_returns_alarm_state(aws: AwsEmulator) -> None:
     failed = aws.stack.resources["Failed"]
     arn = failed.attributes["Arn"]
     aws._send_to_queue(arn, "{}", {})  # noqa: SLF001 - as EventBridge and Lambda do
@@ -187,18 +191,18 @@ def test_aws_counts_by_itself_and_the_api_tells_the_state(aws: AwsEmulator) -> N
     worker = aws.functions.get("Worker").spec.name
     aws.invoke("Worker", {})
 
-    def described() -> list[str]:
-        found = aws.client("cloudwatch").describe_alarms()["MetricAlarms"]
-        return [alarm["StateValue"] for alarm in found]
+    def describe_states() -> list[str]:
+        results = aws.client("cloudwatch").describe_alarms()["MetricAlarms"]
+        return [alarm["StateValue"] for alarm in results]
 
-    assert described() == ["INSUFFICIENT_DATA"], "before it was ever evaluated"
+    assert describe_states() == ["INSUFFICIENT_DATA"], "the alarm has not been evaluated yet"
     visible = Metric.of(
         "AWS/SQS", "ApproximateNumberOfMessagesVisible", QueueName=failed.attributes["QueueName"]
     )
-    aws.metrics.put(visible, 1, BEGIN)
-    aws.alarms.evaluate(BEGIN + MINUTE)
-    assert described() == ["ALARM"]
-    periods = [(0.0, 2 * BEGIN)]
-    assert aws.metrics.values(sent, "Sum", periods, 2 * BEGIN) == [1.0]
+    aws.metrics.put(visible, 1, START)
+    aws.alarms.evaluate(START + MINUTE)
+    assert describe_states() == ["ALARM"]
+    periods = [(0.0, 2 * START)]
+    assert aws.metrics.values(sent, "Sum", periods, 2 * START) == [1.0]
     errors = Metric.of("AWS/Lambda", "Errors", FunctionName=worker)
-    assert aws.metrics.values(errors, "SampleCount", periods, 2 * BEGIN) == [1.0]
+    assert aws.metrics.values(errors, "SampleCount", periods, 2 * START) == [1.0]

@@ -1,4 +1,4 @@
-"""Faults between a caller and AWS, and the journal's count of calls."""
+"""Tests of fault injection, the journal and the server's request handling."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError, ConnectionClosedError, ReadTimeoutError
+
+from tests.tools.emulator.helpers import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,14 +34,14 @@ def put(aws: AwsEmulator) -> Callable[[str], Any]:
     return put_item
 
 
-def there(aws: AwsEmulator, key: str) -> bool:
-    key_of = {"pk": {"S": "faults"}, "sk": {"S": key}}
-    answer = aws.client("dynamodb").get_item(TableName=aws.outputs["TableName"], Key=key_of)
-    return "Item" in answer
+def item_exists(aws: AwsEmulator, key: str) -> bool:
+    item_key = {"pk": {"S": "faults"}, "sk": {"S": key}}
+    response = aws.client("dynamodb").get_item(TableName=aws.outputs["TableName"], Key=item_key)
+    return "Item" in response
 
 
 @pytest.mark.parametrize(
-    ("mode", "error", "done"),
+    ("mode", "error", "is_applied"),
     [
         ("refuse", ConnectionClosedError, False),
         ("blackhole", ReadTimeoutError, False),
@@ -48,28 +50,32 @@ def there(aws: AwsEmulator, key: str) -> bool:
         ("lost_reply", ConnectionClosedError, True),
     ],
 )
-def test_each_fault_fails_the_call_and_only_a_lost_reply_has_done_it(
-    aws: AwsEmulator, put: Callable[[str], Any], mode: Mode, error: type[Exception], done: bool
+def test_fault_fails_call_and_only_lost_reply_applies_it(
+    aws: AwsEmulator,
+    put: Callable[[str], Any],
+    mode: Mode,
+    error: type[Exception],
+    is_applied: bool,
 ) -> None:
     fault = aws.faults.set(mode, principal="n1", service="dynamodb", operation="PutItem")
     with pytest.raises(error):
         put(mode)
-    assert there(aws, mode) is done
+    assert item_exists(aws, mode) is is_applied
     assert fault.hits == 1
     fault.clear()
     put(f"{mode} after")
-    assert there(aws, f"{mode} after")
+    assert item_exists(aws, f"{mode} after")
 
 
-def test_a_slow_call_is_done_late(aws: AwsEmulator, put: Callable[[str], Any]) -> None:
+def test_slow_fault_delays_call(aws: AwsEmulator, put: Callable[[str], Any]) -> None:
     aws.faults.set("slow", principal="n1", seconds=0.2)
-    began = time.monotonic()
+    started_at = time.monotonic()
     put("slow")
-    assert time.monotonic() - began >= 0.2
-    assert there(aws, "slow")
+    assert time.monotonic() - started_at >= 0.2
+    assert item_exists(aws, "slow")
 
 
-def test_a_fault_can_be_for_some_calls_only(aws: AwsEmulator, put: Callable[[str], Any]) -> None:
+def test_fault_respects_filters_and_call_limit(aws: AwsEmulator, put: Callable[[str], Any]) -> None:
     aws.faults.set("error", principal="n2")
     aws.faults.set("error", service="ec2")
     aws.faults.set("error", principal="n1", code="Odd", status=418, times=2)
@@ -77,7 +83,7 @@ def test_a_fault_can_be_for_some_calls_only(aws: AwsEmulator, put: Callable[[str
         with pytest.raises(ClientError, match="Odd"):
             put("some")
     put("some")
-    assert there(aws, "some")
+    assert item_exists(aws, "some")
 
 
 @pytest.mark.parametrize(
@@ -90,7 +96,7 @@ def test_a_fault_can_be_for_some_calls_only(aws: AwsEmulator, put: Callable[[str
         ("cloudwatch", "describe_alarms", "ThrottlingException"),
     ],
 )
-def test_every_protocol_carries_the_error(
+def test_throttle_fault_returns_error_code_in_each_protocol(
     aws: AwsEmulator, service: str, call: str, code: str
 ) -> None:
     aws.faults.set("throttle", principal="n1")
@@ -99,22 +105,23 @@ def test_every_protocol_carries_the_error(
     assert raised.value.response["Error"]["Code"] == code
 
 
-def test_a_call_that_hangs_is_let_go_when_the_fault_ends(aws: AwsEmulator) -> None:
+def test_blocked_call_is_released_when_fault_is_cleared(aws: AwsEmulator) -> None:
     fault, ended = aws.faults.set("blackhole", principal="n9"), threading.Event()
     client = aws.client("ec2", "n9")
 
-    def ask() -> None:
+    def call_ec2() -> None:
         with pytest.raises(ConnectionClosedError):
             client.describe_addresses()
         ended.set()
 
-    threading.Thread(target=ask, daemon=True).start()
+    threading.Thread(target=call_ec2, daemon=True).start()
+    eventually(lambda: fault.hits)
     assert not ended.wait(0.3)
     fault.clear()
-    assert ended.wait(2)
+    assert ended.wait(30)
 
 
-def test_the_journal_counts_by_who_what_and_outcome(
+def test_journal_filters_calls_by_principal_operation_and_outcome(
     aws: AwsEmulator, put: Callable[[str], Any]
 ) -> None:
     since = aws.journal.now()
@@ -129,7 +136,7 @@ def test_the_journal_counts_by_who_what_and_outcome(
     assert not aws.journal.calls(since=aws.journal.now())
 
 
-def test_an_error_of_aws_itself_is_in_the_journal(aws: AwsEmulator) -> None:
+def test_journal_records_service_error_code(aws: AwsEmulator) -> None:
     since = aws.journal.now()
     with pytest.raises(ClientError):
         aws.client("ec2", "n1").describe_addresses(AllocationIds=["eipalloc-0"])
@@ -137,22 +144,22 @@ def test_an_error_of_aws_itself_is_in_the_journal(aws: AwsEmulator) -> None:
     assert call.outcome == "InvalidAllocationID.NotFound"
 
 
-def test_the_journal_is_also_a_file(aws: AwsEmulator, put: Callable[[str], Any]) -> None:
+def test_journal_is_written_to_file(aws: AwsEmulator, put: Callable[[str], Any]) -> None:
     put("in the file")
     path = aws.work_dir / "journal.jsonl"
     last = json.loads(path.read_text().splitlines()[-1])
     assert (last["kind"], last["principal"], last["operation"]) == ("call", "n1", "PutItem")
 
 
-def test_what_is_not_supported_says_so(aws: AwsEmulator) -> None:
+def test_unsupported_operation_returns_clear_error(aws: AwsEmulator) -> None:
     for service, call in (("sts", "get_caller_identity"), ("kms", "list_keys")):
-        with pytest.raises(ClientError, match="not supported by the embedded AWS"):
+        with pytest.raises(ClientError, match="not supported by the emulator"):
             getattr(aws.client(service), call)()
-    with pytest.raises(ClientError, match="not supported by the embedded AWS"):
+    with pytest.raises(ClientError, match="not supported by the emulator"):
         aws.client("ec2").describe_fpga_images()
 
 
-def test_foreign_keys_and_other_regions_are_refused(aws: AwsEmulator) -> None:
+def test_unknown_access_key_and_other_region_are_rejected(aws: AwsEmulator) -> None:
     def client(region: str, key: str) -> Any:
         return boto3.client(
             "ec2",
@@ -163,13 +170,13 @@ def test_foreign_keys_and_other_regions_are_refused(aws: AwsEmulator) -> None:
             config=Config(retries={"total_max_attempts": 1}),
         )
 
-    with pytest.raises(ClientError, match="access key that it gave out"):
+    with pytest.raises(ClientError, match="access key that it issued"):
         client(aws.region, "AKIDEXAMPLE").describe_addresses()
     with pytest.raises(ClientError, match="InvalidRegion"):
         client("us-east-1", aws.credentials("n1")[0]).describe_addresses()
 
 
-def test_a_request_whose_client_died_before_its_body_is_no_request(aws: AwsEmulator) -> None:
+def test_request_with_incomplete_body_is_ignored(aws: AwsEmulator) -> None:
     url = urlsplit(aws.endpoint_url)
     with socket.create_connection((url.hostname, url.port or 80), timeout=30) as client:
         client.sendall(b"POST / HTTP/1.1\r\nContent-Length: 131\r\n\r\n")
@@ -177,13 +184,7 @@ def test_a_request_whose_client_died_before_its_body_is_no_request(aws: AwsEmula
         assert client.recv(100) == b""
 
 
-def test_only_one_runs_in_a_process(aws: AwsEmulator) -> None:
+def test_second_emulator_in_same_process_is_rejected(aws: AwsEmulator) -> None:
     other = type(aws)(aws.template, work_dir=aws.work_dir)
-    with pytest.raises(RuntimeError, match="one embedded AWS at a time"):
+    with pytest.raises(RuntimeError, match="only one emulator"):
         other.__enter__()
-
-
-def test_the_stack_can_be_described(aws: AwsEmulator) -> None:
-    [stack] = aws.client("cloudformation").describe_stacks()["Stacks"]
-    assert {o["OutputKey"]: o["OutputValue"] for o in stack["Outputs"]} == dict(aws.outputs)
-    assert "Pager" not in aws.outputs

@@ -1,4 +1,4 @@
-"""Lambda: real processes, and every way in which one can end."""
+"""Tests of Lambda execution environments, their failure modes and the Invoke API."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.tools.emulator.helpers import eventually
-from tools.lab.emulator.pool import MOST_ENVIRONMENTS, Function
+from tools.lab.emulator.pool import MAX_ENVIRONMENTS, Function
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture(autouse=True)
-def fresh(aws: AwsEmulator) -> None:
+def recycle_worker(aws: AwsEmulator) -> None:
     aws.functions.get("Worker").recycle()
 
 
-def test_the_first_invocation_is_cold_and_the_second_uses_the_same_environment(
+def test_second_invocation_reuses_environment(
     aws: AwsEmulator,
 ) -> None:
     first, second = aws.invoke("Worker", {"a": 1}), aws.invoke("Worker", {"a": 2})
@@ -39,52 +39,53 @@ def test_the_first_invocation_is_cold_and_the_second_uses_the_same_environment(
     assert first.result["pid"] == second.result["pid"]
 
 
-def test_an_exception_is_the_functions_error_and_the_environment_lives_on(
+def test_exception_fails_invocation_but_keeps_environment(
     aws: AwsEmulator,
 ) -> None:
     failed = aws.invoke("Worker", {"do": "raise"})
     assert failed.error
-    assert (failed.error["errorType"], failed.error["errorMessage"]) == ("ValueError", "as asked")
+    assert (failed.error["errorType"], failed.error["errorMessage"]) == (
+        "ValueError",
+        "requested failure",
+    )
     assert any(line.data and line.data["errorType"] == "ValueError" for line in failed.logs)
     assert not aws.invoke("Worker", {}).cold
 
 
-def test_a_crash_is_told_as_lambda_tells_it(aws: AwsEmulator) -> None:
-    for wish, how in (("crash", "exit status 7"), ("segfault", "signal: SIGKILL")):
-        ended = aws.invoke("Worker", {"do": wish})
-        assert ended.error
-        assert ended.error["errorType"] == "Runtime.ExitError"
-        assert ended.error["errorMessage"].endswith(how)
+def test_crash_returns_runtime_exit_error(aws: AwsEmulator) -> None:
+    for action, cause in (("crash", "exit status 7"), ("segfault", "signal: SIGKILL")):
+        invocation = aws.invoke("Worker", {"do": action})
+        assert invocation.error
+        assert invocation.error["errorType"] == "Runtime.ExitError"
+        assert invocation.error["errorMessage"].endswith(cause)
         assert aws.invoke("Worker", {}).cold
 
 
-def test_the_functions_timeout_ends_its_process(aws: AwsEmulator) -> None:
+def test_timeout_kills_environment(aws: AwsEmulator) -> None:
     listener = aws.functions.get("Listener")
     listener.recycle()
-    ended = aws.invoke("Listener", {"detail": {"do": "sleep", "seconds": 30}})
-    assert ended.error
-    assert ended.error["errorType"] == "Sandbox.Timedout"
-    assert "Task timed out after 1.00 seconds" in ended.error["errorMessage"]
-    assert 1 <= ended.seconds < 4  # Excludes the cold start, which is slow on a busy machine.
+    invocation = aws.invoke("Listener", {"detail": {"do": "sleep", "seconds": 30}})
+    assert invocation.error
+    assert invocation.error["errorType"] == "Sandbox.Timedout"
+    assert "Task timed out after 1.00 seconds" in invocation.error["errorMessage"]
+    assert 1 <= invocation.seconds < 4  # Excludes the cold start, which is slow on a busy machine.
     assert not listener.environments()
     assert aws.invoke("Listener", {}).cold
 
 
-def test_a_module_that_cannot_be_imported_is_an_error_of_the_invocation(
-    aws: AwsEmulator, tmp_path: Path
-) -> None:
+def test_import_error_fails_every_invocation(aws: AwsEmulator, tmp_path: Path) -> None:
     (tmp_path / "handler.py").write_text("import no_such_module\n")
-    function = _function(aws, code=tmp_path)
+    function = _copy_worker(aws, code=tmp_path)
     for _ in range(2):
-        ended = function.invoke(b"{}")
-        assert ended.error
-        assert ended.error["errorType"] == "Runtime.ImportModuleError"
-        assert "no_such_module" in ended.error["errorMessage"]
+        invocation = function.invoke(b"{}")
+        assert invocation.error
+        assert invocation.error["errorType"] == "Runtime.ImportModuleError"
+        assert "no_such_module" in invocation.error["errorMessage"]
 
 
-def test_four_at_once_run_in_four_environments(aws: AwsEmulator, tmp_path: Path) -> None:
+def test_concurrent_invocations_use_separate_environments(aws: AwsEmulator, tmp_path: Path) -> None:
     # The invocations wait for a file, so that they overlap however slowly the environments start.
-    function, release = _function(aws, timeout_seconds=60), tmp_path / "release"
+    function, release = _copy_worker(aws, timeout_seconds=60), tmp_path / "release"
     payload = json.dumps({"until_file": str(release)}).encode()
     with ThreadPoolExecutor(4) as pool:
         try:
@@ -98,39 +99,41 @@ def test_four_at_once_run_in_four_environments(aws: AwsEmulator, tmp_path: Path)
             function.kill()
 
 
-def test_more_than_this_machine_bears_wait_for_a_free_environment(aws: AwsEmulator) -> None:
+def test_invocations_beyond_environment_limit_wait(aws: AwsEmulator) -> None:
     results: list[Any] = []
     threads = [
         threading.Thread(target=lambda: results.append(aws.invoke("Worker", {"seconds": 2})))
-        for _ in range(2 * MOST_ENVIRONMENTS)
+        for _ in range(2 * MAX_ENVIRONMENTS)
     ]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert len(results) == len(threads), "none is refused"
-    assert len({r.result["pid"] for r in results}) <= MOST_ENVIRONMENTS
+    assert len(results) == len(threads), "no invocation is rejected"
+    assert len({r.result["pid"] for r in results}) <= MAX_ENVIRONMENTS
 
 
-def test_reserved_concurrency_throttles(aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch) -> None:
-    limited = _function(aws, reserved_concurrency=0)
+def test_invocation_beyond_reserved_concurrency_is_throttled(
+    aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limited = _copy_worker(aws, reserved_concurrency=0)
     monkeypatch.setitem(aws.functions.by_name, "limited", limited)
     with pytest.raises(ClientError, match="TooManyRequestsException"):
         aws.client("lambda").invoke(FunctionName="limited")
 
 
-def test_an_environment_that_is_killed_while_idle_is_replaced(aws: AwsEmulator) -> None:
+def test_killed_idle_environment_is_replaced(aws: AwsEmulator) -> None:
     pid = aws.invoke("Worker", {}).result["pid"]
     os.kill(pid, signal.SIGKILL)
     eventually(lambda: not aws.functions.get("Worker").environments())
     assert aws.invoke("Worker", {}).cold
 
 
-def test_the_api_invokes_and_shows_the_log(aws: AwsEmulator) -> None:
+def test_invoke_api_returns_result_logs_and_errors(aws: AwsEmulator) -> None:
     client = aws.client("lambda")
-    answer = client.invoke(FunctionName="Listener", Payload=b"{}", LogType="Tail")
-    assert json.loads(answer["Payload"].read())["stage"] == "test"
-    assert b"from the layer" in base64.b64decode(answer["LogResult"])
+    response = client.invoke(FunctionName="Listener", Payload=b"{}", LogType="Tail")
+    assert json.loads(response["Payload"].read())["stage"] == "test"
+    assert b"from the layer" in base64.b64decode(response["LogResult"])
     failed = client.invoke(FunctionName="Worker", Payload=b'{"do": "raise"}')
     assert failed["FunctionError"] == "Unhandled"
     assert json.loads(failed["Payload"].read())["errorType"] == "ValueError"
@@ -138,12 +141,12 @@ def test_the_api_invokes_and_shows_the_log(aws: AwsEmulator) -> None:
     assert client.invoke(FunctionName=name, InvocationType="DryRun")["StatusCode"] == 204
     assert client.invoke(FunctionName=name, InvocationType="Event")["StatusCode"] == 202
     with pytest.raises(ClientError, match="ResourceNotFoundException"):
-        client.invoke(FunctionName="nobody")
-    with pytest.raises(ClientError, match="not supported by the embedded AWS"):
+        client.invoke(FunctionName="missing")
+    with pytest.raises(ClientError, match="not supported by the emulator"):
         client.list_functions()
 
 
-def test_a_function_calls_aws_under_its_own_name_and_inherits_no_environment(
+def test_function_has_own_principal_and_inherits_no_variables(
     aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("STAGE", "the caller's")
@@ -154,8 +157,8 @@ def test_a_function_calls_aws_under_its_own_name_and_inherits_no_environment(
     assert (call.service, call.operation, call.outcome) == ("dynamodb", "PutItem", "ok")
 
 
-def _function(aws: AwsEmulator, **changes: Any) -> Function:
-    """Return a function like Worker, but for some changes."""
+def _copy_worker(aws: AwsEmulator, **changes: Any) -> Function:
+    """Return a copy of the Worker function with some settings changed."""
     spec = dataclasses.replace(
         aws.functions.get("Worker").spec, name="limited", arn="limited", **changes
     )

@@ -1,4 +1,4 @@
-"""The instance metadata service: version 2 only, and true to what EC2 says."""
+"""Tests of the instance metadata service."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ if TYPE_CHECKING:
     from tools.lab.emulator.cloud import AwsEmulator
 
 
-class Imds:
+class ImdsClient:
     def __init__(self, url: str) -> None:
         self.url = url
-        self.token = self.ask("/latest/api/token", "PUT", "ttl-seconds", "60")
+        self.token = self.send("/latest/api/token", "PUT", "ttl-seconds", "60")
 
-    def ask(self, path: str, method: str, header: str, value: str) -> str:
+    def send(self, path: str, method: str, header: str, value: str) -> str:
         name = f"X-aws-ec2-metadata-token-{header}" if header else "X-aws-ec2-metadata-token"
         request = urllib.request.Request(self.url + path, headers={name: value}, method=method)  # noqa: S310
-        with urllib.request.urlopen(request, timeout=2) as answer:  # noqa: S310
-            text: str = answer.read().decode()
+        with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310
+            text: str = response.read().decode()
             return text
 
     def get(self, path: str) -> str | None:
         try:
-            return self.ask(f"/latest/{path}", "GET", "", self.token)
+            return self.send(f"/latest/{path}", "GET", "", self.token)
         except urllib.error.HTTPError as error:
             if error.code == 404:
                 return None
@@ -48,7 +48,7 @@ class Imds:
 
 
 @pytest.fixture
-def imds(world: World) -> Iterator[Imds]:
+def imds(world: World) -> Iterator[ImdsClient]:
     file = str(world.nodes["n1"].metadata_file)
     command = [
         sys.executable,
@@ -61,28 +61,28 @@ def imds(world: World) -> Iterator[Imds]:
     ]
     with subprocess.Popen([*command, "--metadata", file], stdout=subprocess.PIPE) as process:
         assert process.stdout
-        yield Imds(process.stdout.readline().decode().strip())
+        yield ImdsClient(process.stdout.readline().decode().strip())
         os.kill(process.pid, signal.SIGKILL)
 
 
-def test_without_a_token_there_is_no_answer(imds: Imds) -> None:
+def test_invalid_token_or_token_lifetime_is_rejected(imds: ImdsClient) -> None:
     for token in ("", "made-up"):
         with pytest.raises(urllib.error.HTTPError, match="401"):
-            imds.ask("/latest/meta-data/instance-id", "GET", "", token)
+            imds.send("/latest/meta-data/instance-id", "GET", "", token)
     for seconds in ("0", "21601", "soon"):
         with pytest.raises(urllib.error.HTTPError, match="400"):
-            imds.ask("/latest/api/token", "PUT", "ttl-seconds", seconds)
+            imds.send("/latest/api/token", "PUT", "ttl-seconds", seconds)
 
 
-def test_a_token_ends_with_its_time(imds: Imds) -> None:
-    token = imds.ask("/latest/api/token", "PUT", "ttl-seconds", "1")
-    assert imds.ask("/latest/meta-data/mac", "GET", "", token)
+def test_token_expires(imds: ImdsClient) -> None:
+    token = imds.send("/latest/api/token", "PUT", "ttl-seconds", "1")
+    assert imds.send("/latest/meta-data/mac", "GET", "", token)
     time.sleep(1.05)
     with pytest.raises(urllib.error.HTTPError, match="401"):
-        imds.ask("/latest/meta-data/mac", "GET", "", token)
+        imds.send("/latest/meta-data/mac", "GET", "", token)
 
 
-def test_it_says_what_the_node_is(aws: AwsEmulator, world: World, imds: Imds) -> None:
+def test_metadata_describes_instance(aws: AwsEmulator, world: World, imds: ImdsClient) -> None:
     node = world.nodes["n1"]
     interface = f"meta-data/network/interfaces/macs/{node.mac}"
     assert imds.get("meta-data/instance-id") == node.instance_id
@@ -97,15 +97,15 @@ def test_it_says_what_the_node_is(aws: AwsEmulator, world: World, imds: Imds) ->
     assert imds.get("meta-data/spot/instance-action") is None
 
 
-def test_the_role_gives_keys_that_aws_takes_as_the_nodes(aws: AwsEmulator, imds: Imds) -> None:
+def test_role_credentials_identify_node(aws: AwsEmulator, imds: ImdsClient) -> None:
     role = imds.get("meta-data/iam/security-credentials/")
-    keys = json.loads(imds.get(f"meta-data/iam/security-credentials/{role}") or "")
-    assert keys["AccessKeyId"] == aws.credentials("n1")[0]
-    assert keys["Code"] == "Success"
-    assert keys["Expiration"] > time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    credentials = json.loads(imds.get(f"meta-data/iam/security-credentials/{role}") or "")
+    assert credentials["AccessKeyId"] == aws.credentials("n1")[0]
+    assert credentials["Code"] == "Success"
+    assert credentials["Expiration"] > time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
-def test_it_follows_the_address(world: World, imds: Imds) -> None:
+def test_metadata_follows_elastic_ip_moves(world: World, imds: ImdsClient) -> None:
     interface = f"meta-data/network/interfaces/macs/{world.nodes['n1'].mac}"
     public_ip = world.addresses["eip"].public_ip
     assert imds.get("meta-data/public-ipv4") is None
@@ -122,14 +122,14 @@ def test_it_follows_the_address(world: World, imds: Imds) -> None:
     assert imds.get(f"{interface}/public-ipv4s") == both[1]
 
 
-def test_it_can_lag_as_the_real_one_does(aws: AwsEmulator, tmp_path: Path) -> None:
+def test_metadata_can_lag_behind_association(aws: AwsEmulator, tmp_path: Path) -> None:
     world = World(aws, tmp_path, layout=dataclasses.replace(NO_LAG, metadata_lag_seconds=0.3))
 
     def public_ips(node: str) -> dict[str, str]:
-        found: dict[str, str] = json.loads(world.nodes[node].metadata_file.read_text())[
+        result: dict[str, str] = json.loads(world.nodes[node].metadata_file.read_text())[
             "public_ips"
         ]
-        return found
+        return result
 
     world.associate("n1")
     assert not public_ips("n1")

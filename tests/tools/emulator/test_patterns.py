@@ -1,4 +1,4 @@
-"""Event patterns: what matches, what does not, and what is refused."""
+"""Tests of event pattern matching and validation."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ EVENT = {
         ({"$or": [{"source": ["no"]}, {"detail": {"count": [3]}}]}, True),
     ],
 )
-def test_matching(pattern: dict[str, Any], expected: bool) -> None:
+def test_pattern_matches_event_as_on_eventbridge(pattern: dict[str, Any], expected: bool) -> None:
     check(pattern)
     assert matches(pattern, EVENT) is expected
 
@@ -62,6 +62,6 @@ def test_matching(pattern: dict[str, Any], expected: bool) -> None:
         {"detail": {"count": [{"numeric": ["~", 1]}]}},
     ],
 )
-def test_what_cannot_be_matched_is_refused(pattern: dict[str, Any]) -> None:
+def test_invalid_or_unsupported_pattern_is_rejected(pattern: dict[str, Any]) -> None:
     with pytest.raises(PatternError):
         check(pattern)

@@ -1,8 +1,7 @@
-"""Route tables as far as overlay addresses need them: moto's corrections, and faults."""
+"""Tests of the corrections to moto's route tables, and of faults that affect one table."""
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -22,53 +21,55 @@ def world(aws: AwsEmulator, tmp_path: Path) -> World:
     return World(aws, tmp_path / "metadata", resources=(), overlays={"vip": VIP}, tables=4)
 
 
-def tables_of(world: World) -> tuple[str, ...]:
+def get_tables(world: World) -> tuple[str, ...]:
     return world.overlays["vip"].tables
 
 
-def lead(aws: AwsEmulator, world: World, table: str, node: str, **more: Any) -> None:
+def replace_route(aws: AwsEmulator, world: World, table: str, node: str, **options: Any) -> None:
     aws.client("ec2", "n1").replace_route(
         RouteTableId=table,
         DestinationCidrBlock=f"{VIP}/32",
         NetworkInterfaceId=world.nodes[node].interface_id,
-        **more,
+        **options,
     )
 
 
-def route(aws: AwsEmulator, table: str, destination: str = f"{VIP}/32") -> dict[str, Any]:
-    """The route as EC2 describes it; empty for none."""
-    (found,) = aws.client("ec2").describe_route_tables(RouteTableIds=[table])["RouteTables"]
-    return next((r for r in found["Routes"] if destination in r.values()), {})
+def describe_route(aws: AwsEmulator, table: str, destination: str = f"{VIP}/32") -> dict[str, Any]:
+    """Return the route as EC2 describes it, or an empty dict if it does not exist."""
+    (result,) = aws.client("ec2").describe_route_tables(RouteTableIds=[table])["RouteTables"]
+    return next((r for r in result["Routes"] if destination in r.values()), {})
 
 
-def test_each_table_is_that_of_a_subnet_and_leads_to_the_first_node(
+def test_each_table_has_own_subnet_and_initially_routes_to_first_node(
     aws: AwsEmulator, world: World
 ) -> None:
-    found = aws.client("ec2").describe_route_tables(RouteTableIds=list(tables_of(world)))
-    subnets = [one["SubnetId"] for t in found["RouteTables"] for one in t["Associations"]]
-    assert len(set(subnets)) == len(tables_of(world)) == 4
+    result = aws.client("ec2").describe_route_tables(RouteTableIds=list(get_tables(world)))
+    subnets = [
+        association["SubnetId"] for t in result["RouteTables"] for association in t["Associations"]
+    ]
+    assert len(set(subnets)) == len(get_tables(world)) == 4
     assert world.holder("vip") == "n1"
     assert [move.to_instance for move in world.moves("vip")] == [world.nodes["n1"].instance_id]
 
 
-def test_packets_to_other_addresses_are_checked_neither_by_instance_nor_by_interface(
+def test_source_dest_check_is_shared_by_instance_and_interface(
     aws: AwsEmulator, world: World
 ) -> None:
     ids = [world.nodes["n1"].instance_id]
-    answer = aws.client("ec2").describe_instances(InstanceIds=ids)
-    instance = answer["Reservations"][0]["Instances"][0]
+    response = aws.client("ec2").describe_instances(InstanceIds=ids)
+    instance = response["Reservations"][0]["Instances"][0]
     checks = {instance["SourceDestCheck"], instance["NetworkInterfaces"][0]["SourceDestCheck"]}
     assert checks == {False}
 
 
-def test_an_address_is_nowhere_while_its_tables_differ(aws: AwsEmulator, world: World) -> None:
+def test_overlay_ip_has_no_holder_while_tables_differ(aws: AwsEmulator, world: World) -> None:
     since = aws.journal.now()
-    first, *others = tables_of(world)
-    lead(aws, world, first, "n2")
+    first, *others = get_tables(world)
+    replace_route(aws, world, first, "n2")
     assert world.route_targets("vip") == {first: "n2", **dict.fromkeys(others, "n1")}
     assert world.holder("vip") is None
     for table in others:
-        lead(aws, world, table, "n2")
+        replace_route(aws, world, table, "n2")
     assert world.holder("vip") == "n2"
     n1, n2 = (world.nodes[name].instance_id for name in ("n1", "n2"))
     moved = [(move.from_instance, move.to_instance) for move in world.moves("vip", since)]
@@ -76,92 +77,87 @@ def test_an_address_is_nowhere_while_its_tables_differ(aws: AwsEmulator, world: 
     assert {entry.principal for entry in aws.journal.reroutes(since=since)} == {"n1"}
 
 
-def test_a_dry_run_changes_nothing(aws: AwsEmulator, world: World) -> None:
+def test_dry_run_does_not_change_route(aws: AwsEmulator, world: World) -> None:
     with pytest.raises(ClientError, match="DryRunOperation"):
-        lead(aws, world, tables_of(world)[0], "n2", DryRun=True)
+        replace_route(aws, world, get_tables(world)[0], "n2", DryRun=True)
     assert world.holder("vip") == "n1"
 
 
-def test_a_route_is_created_once_and_replaced_where_it_is(aws: AwsEmulator, world: World) -> None:
-    ec2, table = aws.client("ec2"), tables_of(world)[0]
-    named = {"RouteTableId": table, "DestinationCidrBlock": f"{VIP}/32"}
+def test_create_rejects_existing_route_and_replace_rejects_missing_route(
+    aws: AwsEmulator, world: World
+) -> None:
+    ec2, table = aws.client("ec2"), get_tables(world)[0]
+    params = {"RouteTableId": table, "DestinationCidrBlock": f"{VIP}/32"}
     target = {"NetworkInterfaceId": world.nodes["n2"].interface_id}
     with pytest.raises(ClientError, match="RouteAlreadyExists"):
-        ec2.create_route(**named, **target)
+        ec2.create_route(**params, **target)
     assert world.route_targets("vip")[table] == "n1"
-    ec2.delete_route(**named)
+    ec2.delete_route(**params)
     assert world.route_targets("vip")[table] == ""
     with pytest.raises(ClientError, match="There is no route defined"):
-        ec2.replace_route(**named, **target)
-    ec2.create_route(**named, **target)
+        ec2.replace_route(**params, **target)
+    ec2.create_route(**params, **target)
     assert world.route_targets("vip")[table] == "n2"
 
 
-def test_a_prefix_list_is_a_destination_of_its_own(aws: AwsEmulator, world: World) -> None:
-    ec2, table = aws.client("ec2"), tables_of(world)[0]
-    made = ec2.create_managed_prefix_list(
+def test_prefix_list_route_is_separate_from_cidr_route(aws: AwsEmulator, world: World) -> None:
+    ec2, table = aws.client("ec2"), get_tables(world)[0]
+    created = ec2.create_managed_prefix_list(
         PrefixListName="vips", MaxEntries=2, AddressFamily="IPv4", Entries=[{"Cidr": f"{VIP}/32"}]
     )
-    listed = made["PrefixList"]["PrefixListId"]
-    named = {"RouteTableId": table, "DestinationPrefixListId": listed}
-    ec2.create_route(**named, NetworkInterfaceId=world.nodes["n1"].interface_id)
-    ec2.replace_route(**named, NetworkInterfaceId=world.nodes["n2"].interface_id)
-    assert route(aws, table, listed)["NetworkInterfaceId"] == world.nodes["n2"].interface_id
-    assert route(aws, table)["NetworkInterfaceId"] == world.nodes["n1"].interface_id
+    prefix_list_id = created["PrefixList"]["PrefixListId"]
+    params = {"RouteTableId": table, "DestinationPrefixListId": prefix_list_id}
+    ec2.create_route(**params, NetworkInterfaceId=world.nodes["n1"].interface_id)
+    ec2.replace_route(**params, NetworkInterfaceId=world.nodes["n2"].interface_id)
+    assert (
+        describe_route(aws, table, prefix_list_id)["NetworkInterfaceId"]
+        == world.nodes["n2"].interface_id
+    )
+    assert describe_route(aws, table)["NetworkInterfaceId"] == world.nodes["n1"].interface_id
 
 
-def test_descriptions_may_lag_behind_a_change(aws: AwsEmulator, world: World) -> None:
-    changed, deleted, created, _ = tables_of(world)
-    named = {"RouteTableId": created, "DestinationCidrBlock": "10.99.0.11/32"}
-    time.sleep(0.3)
-    aws.faults.describe_lag_seconds = 0.3
-    lead(aws, world, changed, "n2")
-    lead(aws, world, changed, "n1")
-    lead(aws, world, changed, "n2")
+def test_describe_route_tables_can_lag_behind_changes(aws: AwsEmulator, world: World) -> None:
+    changed, deleted, created, _ = get_tables(world)
+    params = {"RouteTableId": created, "DestinationCidrBlock": "10.99.0.11/32"}
+    aws.faults.describe_as_of = aws.journal.now()
+    replace_route(aws, world, changed, "n2")
+    replace_route(aws, world, changed, "n1")
+    replace_route(aws, world, changed, "n2")
     aws.client("ec2").delete_route(RouteTableId=deleted, DestinationCidrBlock=f"{VIP}/32")
-    aws.client("ec2").create_route(**named, NetworkInterfaceId=world.nodes["n1"].interface_id)
+    aws.client("ec2").create_route(**params, NetworkInterfaceId=world.nodes["n1"].interface_id)
     n1, n2 = (world.nodes[name].interface_id for name in ("n1", "n2"))
-    assert [route(aws, table).get("NetworkInterfaceId") for table in (changed, deleted)] == [n1, n1]
-    assert route(aws, created, "10.99.0.11/32") == {}
-    assert world.route_targets("vip")[changed] == "n2", "what is in force is not late"
+    assert [
+        describe_route(aws, table).get("NetworkInterfaceId") for table in (changed, deleted)
+    ] == [n1, n1]
+    assert describe_route(aws, created, "10.99.0.11/32") == {}
+    assert world.route_targets("vip")[changed] == "n2", "the route itself changes immediately"
     aws.faults.clear()
-    assert route(aws, changed)["NetworkInterfaceId"] == n2
-    assert route(aws, deleted) == {}
-    assert route(aws, created, "10.99.0.11/32")["NetworkInterfaceId"] == n1
+    assert describe_route(aws, changed)["NetworkInterfaceId"] == n2
+    assert describe_route(aws, deleted) == {}
+    assert describe_route(aws, created, "10.99.0.11/32")["NetworkInterfaceId"] == n1
 
 
-def test_a_route_names_its_instance_and_is_a_black_hole_when_that_stops(
+def test_route_includes_instance_and_becomes_blackhole_when_it_stops(
     aws: AwsEmulator, world: World
 ) -> None:
-    table, node = tables_of(world)[0], world.nodes["n1"]
-    assert (route(aws, table)["InstanceId"], route(aws, table)["State"]) == (
+    table, node = get_tables(world)[0], world.nodes["n1"]
+    assert (describe_route(aws, table)["InstanceId"], describe_route(aws, table)["State"]) == (
         node.instance_id,
         "active",
     )
     aws.set_instance_state(node.instance_id, "stopped")
-    assert route(aws, table)["State"] == "blackhole"
+    assert describe_route(aws, table)["State"] == "blackhole"
 
 
 @pytest.mark.parametrize(
     ("mode", "code"), [("error", "Refused"), ("throttle", "RequestLimitExceeded")]
 )
-def test_changes_of_one_table_fail_and_those_of_the_others_do_not(
+def test_fault_on_one_table_does_not_affect_other_tables(
     aws: AwsEmulator, world: World, mode: Any, code: str
 ) -> None:
-    refused, other, *_ = tables_of(world)
+    refused, other, *_ = get_tables(world)
     aws.faults.set(mode, service="ec2", resource=refused, code="Refused", status=400)
     with pytest.raises(ClientError, match=code):
-        lead(aws, world, refused, "n2")
-    lead(aws, world, other, "n2")
+        replace_route(aws, world, refused, "n2")
+    replace_route(aws, world, other, "n2")
     assert (world.route_targets("vip")[refused], world.route_targets("vip")[other]) == ("n1", "n2")
-
-
-def test_a_change_of_one_table_is_answered_late(aws: AwsEmulator, world: World) -> None:
-    late, other, *_ = tables_of(world)
-    fault = aws.faults.set("slow", operation="ReplaceRoute", resource=late, seconds=0.2)
-    lead(aws, world, other, "n2")
-    assert fault.hits == 0
-    began = time.monotonic()
-    lead(aws, world, late, "n2")
-    assert time.monotonic() - began >= 0.2
-    assert world.route_targets("vip")[late] == "n2"

@@ -1,4 +1,4 @@
-"""A rule with a schedule delivers again and again, until it is changed, disabled or deleted."""
+"""Tests of scheduled EventBridge rules."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from tests.tools.emulator.helpers import eventually
 from tools.lab.emulator.cloud import AwsEmulator
-from tools.lab.emulator.schedules import minutes_of
+from tools.lab.emulator.schedules import parse_rate_minutes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,9 +20,9 @@ MINUTE_SECONDS = 0.05
 
 
 @pytest.fixture(scope="module")
-def hasty(example: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
-    """An embedded AWS whose minutes are short."""
-    work_dir = tmp_path_factory.mktemp("hasty")
+def fast_aws(example: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
+    """Run an emulator in which a scheduled minute lasts only `MINUTE_SECONDS`."""
+    work_dir = tmp_path_factory.mktemp("emulator")
     parameters = {"Retries": "1", "ListenerTimeout": "1"}
     with AwsEmulator(
         example, work_dir=work_dir, parameters=parameters, minute_seconds=MINUTE_SECONDS
@@ -42,49 +42,49 @@ def hasty(example: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[A
         ("cron(* * * * ? *)", None),
     ],
 )
-def test_a_rate_is_so_many_minutes(expression: str, minutes: int | None) -> None:
-    assert minutes_of(expression) == minutes
+def test_rate_expression_is_parsed_to_minutes(expression: str, minutes: int | None) -> None:
+    assert parse_rate_minutes(expression) == minutes
 
 
-def received(aws: AwsEmulator, url: str) -> list[dict[str, Any]]:
-    got = aws.client("sqs").receive_message(QueueUrl=url, MaxNumberOfMessages=10)
-    return [json.loads(message["Body"]) for message in got.get("Messages", [])]
+def receive_events(aws: AwsEmulator, url: str) -> list[dict[str, Any]]:
+    response = aws.client("sqs").receive_message(QueueUrl=url, MaxNumberOfMessages=10)
+    return [json.loads(message["Body"]) for message in response.get("Messages", [])]
 
 
-def test_it_delivers_a_scheduled_event_until_its_rule_is_disabled_or_gone(
-    hasty: AwsEmulator,
+def test_schedule_fires_until_rule_is_disabled_or_deleted(
+    fast_aws: AwsEmulator,
 ) -> None:
-    events, sqs = hasty.client("events"), hasty.client("sqs")
+    events, sqs = fast_aws.client("events"), fast_aws.client("sqs")
     url = sqs.create_queue(QueueName="ticks")["QueueUrl"]
-    arn = f"arn:aws:sqs:{hasty.region}:{hasty.account_id}:ticks"
+    arn = f"arn:aws:sqs:{fast_aws.region}:{fast_aws.account_id}:ticks"
     events.put_rule(Name="ticks", ScheduleExpression="rate(1 minute)")
     events.put_targets(Rule="ticks", Targets=[{"Id": "1", "Arn": arn}])
-    (first, *_) = eventually(lambda: received(hasty, url))
+    (first, *_) = eventually(lambda: receive_events(fast_aws, url))
     assert (first["source"], first["detail-type"]) == ("aws.events", "Scheduled Event")
     assert first["resources"] == [events.describe_rule(Name="ticks")["Arn"]]
-    eventually(lambda: received(hasty, url))
+    eventually(lambda: receive_events(fast_aws, url))
     events.disable_rule(Name="ticks")
     time.sleep(2 * MINUTE_SECONDS)
     sqs.purge_queue(QueueUrl=url)
     time.sleep(3 * MINUTE_SECONDS)
-    assert received(hasty, url) == []
+    assert receive_events(fast_aws, url) == []
     events.enable_rule(Name="ticks")
-    eventually(lambda: received(hasty, url))
+    eventually(lambda: receive_events(fast_aws, url))
     events.remove_targets(Rule="ticks", Ids=["1"])
     events.delete_rule(Name="ticks")
     time.sleep(2 * MINUTE_SECONDS)
-    received(hasty, url)
+    receive_events(fast_aws, url)
     time.sleep(3 * MINUTE_SECONDS)
-    assert received(hasty, url) == []
+    assert receive_events(fast_aws, url) == []
 
 
-def test_a_rule_that_gets_another_schedule_keeps_to_that_one(hasty: AwsEmulator) -> None:
-    events, sqs = hasty.client("events"), hasty.client("sqs")
+def test_old_schedule_stops_when_rule_is_rescheduled(fast_aws: AwsEmulator) -> None:
+    events, sqs = fast_aws.client("events"), fast_aws.client("sqs")
     url = sqs.create_queue(QueueName="later")["QueueUrl"]
-    arn = f"arn:aws:sqs:{hasty.region}:{hasty.account_id}:later"
+    arn = f"arn:aws:sqs:{fast_aws.region}:{fast_aws.account_id}:later"
     events.put_rule(Name="later", ScheduleExpression="rate(1 minute)")
     events.put_targets(Rule="later", Targets=[{"Id": "1", "Arn": arn}])
     events.put_rule(Name="later", ScheduleExpression="rate(1 day)")
-    received(hasty, url)
+    receive_events(fast_aws, url)
     time.sleep(4 * MINUTE_SECONDS)
-    assert received(hasty, url) == []
+    assert receive_events(fast_aws, url) == []

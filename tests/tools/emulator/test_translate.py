@@ -1,4 +1,4 @@
-"""The template's way to CloudFormation, and everything that stops it."""
+"""Tests of template translation, parameter validation and intrinsic functions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.tools.emulator.helpers import changed
+from tests.tools.emulator.helpers import modify_template
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import NO_VALUE, Resolver, TemplateError
 from tools.lab.emulator.translate import check_rules, parameter_values, translate
@@ -18,46 +18,44 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_a_translated_template_has_no_serverless_types_left(example: Path) -> None:
+def test_translation_replaces_all_serverless_types(example: Path) -> None:
     resources = translate(example).template["Resources"].values()
     types = {resource["Type"] for resource in resources}
     assert "AWS::Lambda::EventInvokeConfig" in types
     assert not [t for t in types if t.startswith("AWS::Serverless")]
 
 
-def test_the_command_prints_what_cfn_lint_reads(example: Path) -> None:
+def test_command_prints_translated_template(example: Path) -> None:
     command = [sys.executable, "-m", "tools.lab.emulator.translate", str(example)]
-    printed = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    assert json.loads(printed)["Resources"]["Worker"]["Type"] == "AWS::Lambda::Function"
+    output = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    assert json.loads(output)["Resources"]["Worker"]["Type"] == "AWS::Lambda::Function"
 
 
-def test_a_mistake_in_the_template_stops_with_the_translators_message(
-    example: Path, tmp_path: Path
-) -> None:
-    path = changed(example, tmp_path, "      Handler: handler.lambda_handler\n", "")
+def test_invalid_template_fails_with_translator_message(example: Path, tmp_path: Path) -> None:
+    path = modify_template(example, tmp_path, "      Handler: handler.lambda_handler\n", "")
     with pytest.raises(TemplateError, match="Handler"):
         translate(path)
 
 
-def test_code_that_is_not_there_stops(example: Path, tmp_path: Path) -> None:
-    path = changed(example, tmp_path, "CodeUri: functions/worker", "CodeUri: functions/walker")
+def test_missing_code_directory_fails_translation(example: Path, tmp_path: Path) -> None:
+    path = modify_template(
+        example, tmp_path, "CodeUri: functions/worker", "CodeUri: functions/walker"
+    )
     with pytest.raises(TemplateError, match="Worker: there is no folder functions/walker"):
         translate(path)
 
 
-def test_an_assertion_of_the_rules_section_stops_the_deployment(
-    example: Path, tmp_path: Path
-) -> None:
+def test_false_rule_assertion_fails_deployment(example: Path, tmp_path: Path) -> None:
     aws = AwsEmulator(example, work_dir=tmp_path, parameters={"Paging": "on"})
     with pytest.raises(TemplateError, match="Paging may be on in the live stage only"):
         aws.__enter__()
 
 
-def test_an_assertion_whose_condition_does_not_hold_is_not_looked_at(example: Path) -> None:
+def test_true_rule_assertion_allows_translation(example: Path) -> None:
     translate(example, {"Stage": "live", "Paging": "on"})
 
 
-def test_every_problem_of_the_parameters_is_in_one_message() -> None:
+def test_all_parameter_problems_are_reported_together() -> None:
     declared = {
         "Stage": {"Type": "String", "AllowedValues": ["test", "live"]},
         "Seconds": {"Type": "Number", "MinValue": 2, "MaxValue": 5},
@@ -80,17 +78,17 @@ def test_every_problem_of_the_parameters_is_in_one_message() -> None:
         ({"Fn::Or": [{"Fn::Equals": ["1", "2"]}, {"Fn::Equals": [{"Ref": "P"}, "a"]}]}, True),
     ],
 )
-def test_rule_functions(expression: Any, holds: bool) -> None:
-    rules = {"R": {"Assertions": [{"Assert": expression, "AssertDescription": "said"}]}}
+def test_rule_functions_are_evaluated(expression: Any, holds: bool) -> None:
+    rules = {"R": {"Assertions": [{"Assert": expression, "AssertDescription": "rule failed"}]}}
     values = {"P": "a", "L": ["x", "y"]}
     if holds:
         check_rules(rules, values)
     else:
-        with pytest.raises(TemplateError, match="said"):
+        with pytest.raises(TemplateError, match="rule failed"):
             check_rules(rules, values)
 
 
-def test_intrinsic_functions_resolve() -> None:
+def test_intrinsic_functions_are_resolved() -> None:
     names = {"Name": "n", "Gone": NO_VALUE}
     resolver = Resolver(
         names.__getitem__,
@@ -98,7 +96,7 @@ def test_intrinsic_functions_resolve() -> None:
         {"Sizes": {"eu": {"small": 1}}},
         {"Yes": {"Fn::Equals": [{"Ref": "Name"}, "n"]}, "No": {"Fn::Not": [{"Condition": "Yes"}]}},
     )
-    wanted = {
+    properties = {
         "sub": {"Fn::Sub": ["${Name}-${A.Arn}-${x}-${!Raw}", {"x": 1}]},
         "join": {"Fn::Join": [":", ["a", {"Ref": "Name"}, {"Ref": "Gone"}]]},
         "pick": {"Fn::Select": ["1", {"Fn::Split": [",", "a,b"]}]},
@@ -107,7 +105,7 @@ def test_intrinsic_functions_resolve() -> None:
         "if": {"Fn::If": ["No", "wrong", {"Fn::GetAtt": ["A", "Arn"]}]},
         "gone": {"Fn::If": ["No", "wrong", {"Ref": "Gone"}]},
     }
-    assert resolver.resolve(wanted) == {
+    assert resolver.resolve(properties) == {
         "sub": "n-A/Arn-1-${Raw}",
         "join": "a:n",
         "pick": "b",
@@ -117,5 +115,5 @@ def test_intrinsic_functions_resolve() -> None:
     }
     with pytest.raises(TemplateError, match="Fn::Length"):
         resolver.resolve({"Fn::Length": []})
-    with pytest.raises(TemplateError, match="Ref Nobody"):
-        resolver.resolve({"Ref": "Nobody"})
+    with pytest.raises(TemplateError, match="Ref Missing"):
+        resolver.resolve({"Ref": "Missing"})

@@ -1,12 +1,13 @@
-"""The embedded AWS: the real template and the real functions on one machine, without an account.
+"""An AWS emulator that runs the real template and functions locally, without an AWS account.
 
-The way in is `lab.embedded.cloud.AwsEmulator`. This file imports nothing, so that
-`python -m tools.lab.emulator.imds` starts as quickly as the standard library allows.
+Start with `cloud.AwsEmulator`. This file imports nothing, so that the metadata service (`python -m
+tools.lab.emulator.imds`) starts quickly.
 
-What is real: the template, the functions' code, the Lambda runtime client (`awslambdaric`), boto3
-and the wire protocols. What is simulated: DynamoDB, EC2, SQS, SNS and CloudWatch (moto, in memory,
-with corrections), EventBridge and Lambda's control plane (written here). S3 and Systems Manager are
-fakes, and moto's IAM keeps roles. What is absent: permissions (but for the tags that restrict a
-move) and signatures (never checked). `docs/internals/aws-assumptions.md` lists
-what was taught by hand. What is not supported is answered with an error that says so.
+The template, the function code, the Lambda runtime client (`awslambdaric`), boto3 and the wire
+protocols are real. Moto provides DynamoDB, EC2, IAM, SQS, SNS and CloudWatch in memory, with some
+corrections. This package implements CloudFormation, EventBridge delivery, the Lambda control plane,
+and small fakes of S3 and Systems Manager. Unsupported operations return an error.
+
+Signatures are never verified. The only permissions that are evaluated from policies are those for
+moving an Elastic IP. See `docs/internals/aws-assumptions.md` for the other differences from AWS.
 """

@@ -1,7 +1,7 @@
-"""What EC2's descriptions say of an association: the word of some time ago.
+"""Past Elastic IP associations, used to emulate EC2's eventual consistency.
 
-A change is in force at once, but DescribeAddresses and DescribeInstances may go on telling of what
-was before it. Moto's types are internal, so values of its classes are `Any` here.
+An association takes effect immediately, but DescribeAddresses and DescribeInstances can keep
+returning the previous state. Moto's types are internal, so its objects are typed as `Any`.
 """
 
 from __future__ import annotations
@@ -10,28 +10,30 @@ import copy
 import time
 from typing import Any
 
-FIELDS = ("eni", "instance", "association_id", "embedded_private_ip")
-"""Where an address is, in moto's ElasticAddress."""
+_ASSOCIATION_FIELDS = ("eni", "instance", "association_id", "associated_private_ip")
+"""The attributes of moto's `ElasticAddress` that describe its association."""
 
 
-class LateWord:
-    """Remembers where addresses were before their last changes."""
+class AddressHistory:
+    """The previous associations of each Elastic IP."""
 
     def __init__(self) -> None:
-        self._before: dict[str, list[tuple[float, dict[str, Any]]]] = {}
+        self._snapshots: dict[str, list[tuple[float, dict[str, Any]]]] = {}
 
-    def changes(self, eip: Any) -> None:
-        """An address is about to change its place."""
-        was = {name: getattr(eip, name, None) for name in FIELDS}
-        self._before.setdefault(eip.allocation_id, []).append((time.monotonic(), was))
+    def record_before_change(self, eip: Any) -> None:
+        """Save the current association of an address that is about to change."""
+        snapshot = {name: getattr(eip, name, None) for name in _ASSOCIATION_FIELDS}
+        self._snapshots.setdefault(eip.allocation_id, []).append((time.monotonic(), snapshot))
 
-    def shown(self, eip: Any, lag_seconds: float) -> Any:
-        """The address as a description shows it that is so many seconds behind."""
+    def get_lagged_view(self, eip: Any, lag_seconds: float) -> Any:
+        """Return the address as it was `lag_seconds` ago."""
         since = time.monotonic() - lag_seconds
-        later = [was for at, was in self._before.get(eip.allocation_id, ()) if at > since]
-        if not later:
+        snapshots = [
+            snapshot for at, snapshot in self._snapshots.get(eip.allocation_id, ()) if at > since
+        ]
+        if not snapshots:
             return eip
         view = copy.copy(eip)
-        for name, value in later[0].items():
+        for name, value in snapshots[0].items():
             setattr(view, name, value)
         return view

@@ -1,4 +1,4 @@
-"""CloudWatch's alarms: when each one changes its state, and who is told.
+"""Evaluation of CloudWatch alarms and delivery of their notifications.
 
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/alarms-and-missing-data.html
 """
@@ -12,16 +12,15 @@ from datetime import UTC, datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.metrics import STATISTICS, Metric, Metrics
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
 MINUTE = 60.0
-FURTHER_PERIODS = 2
-"""CloudWatch looks at more periods than it judges, by how many it does not say; its own examples
-have five for an alarm on three."""
+EXTRA_PERIODS = 2
+"""CloudWatch retrieves more periods than it evaluates. AWS does not document how many, but its
+examples retrieve five periods for an alarm that evaluates three."""
 _COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {
     "GreaterThanOrEqualToThreshold": operator.ge,
     "GreaterThanThreshold": operator.gt,
@@ -44,43 +43,49 @@ class State(Enum):
 
 
 class UnsupportedAlarmError(ValueError):
-    """An alarm that cannot be evaluated here; the message says what of it."""
+    """The alarm uses a feature that the emulator cannot evaluate."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Judging:
-    """How an alarm judges: `most` of `periods` must breach; `missing` is TreatMissingData."""
+class EvaluationRule:
+    """An alarm's EvaluationPeriods, DatapointsToAlarm and TreatMissingData settings."""
 
     periods: int
-    most: int
+    datapoints_to_alarm: int
     missing: str = "missing"
 
 
-@corrects("alarms-are-evaluated")
-def judged(breaching: Sequence[bool | None], rule: Judging, before: State) -> State:
-    """The state after these points, the oldest first: whether each breaches, None if it is missing.
+def evaluate_state(breaching: Sequence[bool | None], rule: EvaluationRule, before: State) -> State:
+    """Return the new state of an alarm.
 
-    What is missing is filled in only where there are fewer real points than are judged.
+    Missing data points are filled in only if there are fewer real points than evaluation periods.
+
+    Args:
+        breaching: For each period, oldest first, whether it breaches the threshold. None means that
+            the data point is missing.
+        rule: The alarm's evaluation settings.
+        before: The alarm's current state.
     """
     real = [point for point in breaching if point is not None]
-    lacking = max(rule.periods - len(real), 0)
-    count = sum(real[-rule.periods :]) + (lacking if rule.missing == "breaching" else 0)
-    if count >= rule.most:
+    missing_count = max(rule.periods - len(real), 0)
+    count = sum(real[-rule.periods :]) + (missing_count if rule.missing == "breaching" else 0)
+    if count >= rule.datapoints_to_alarm:
         return State.ALARM
-    if lacking == 0 or rule.missing in ("breaching", "notBreaching") or not all(real):
+    if missing_count == 0 or rule.missing in ("breaching", "notBreaching") or not all(real):
         return State.OK
     if rule.missing == "ignore":
         return before
     if not real:
         return State.INSUFFICIENT_DATA
-    # All that came breaches. If it is old enough, that is an alarm though too few came.
+    # There are too few real points, but all of them breach. CloudWatch still raises the alarm if
+    # the first of them is old enough.
     age = len(breaching) - list(breaching).index(True)
-    return State.ALARM if age >= rule.most else before
+    return State.ALARM if age >= rule.datapoints_to_alarm else before
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Change:
-    """An alarm changed its state; `reason` says by which data points."""
+    """A state change of an alarm. `reason` shows the data points that caused it."""
 
     at: float
     alarm: str
@@ -90,109 +95,113 @@ class Change:
 
 
 class Alarm:
-    """One alarm, as CloudFormation describes it, and its state."""
+    """An alarm's CloudFormation properties and current state."""
 
     def __init__(self, name: str, properties: Mapping[str, Any]) -> None:
         self.name, self.properties = name, properties
         self.state = State.INSUFFICIENT_DATA
         periods = int(properties["EvaluationPeriods"])
-        most = int(properties.get("DatapointsToAlarm", periods))
-        self.rule = Judging(periods, most, properties.get("TreatMissingData", "missing"))
+        datapoints_to_alarm = int(properties.get("DatapointsToAlarm", periods))
+        self.rule = EvaluationRule(
+            periods, datapoints_to_alarm, properties.get("TreatMissingData", "missing")
+        )
         self._breaches = _COMPARISONS.get(properties["ComparisonOperator"])
         self._threshold = float(properties.get("Threshold", 0))
-        self._of = _metrics_of(properties)
-        if self._breaches is None or {stat for _, stat, _ in self._of} - STATISTICS.keys():
-            raise UnsupportedAlarmError(f"{name}: its comparison or statistic is not supported")
-        (self._period,) = {period for _, _, period in self._of}
+        self._inputs = _parse_inputs(properties)
+        if self._breaches is None or {stat for _, stat, _ in self._inputs} - STATISTICS.keys():
+            raise UnsupportedAlarmError(f"{name}: the comparison or statistic is not supported")
+        (self._period,) = {period for _, _, period in self._inputs}
 
-    @corrects("missing-adds-nothing")
-    def points(self, metrics: Metrics, now: float) -> list[bool | None]:
-        """Whether each period in the range breaches, the oldest first; whole minutes only."""
-        end, count = now // MINUTE * MINUTE, self.rule.periods + FURTHER_PERIODS
+    def find_breaches(self, metrics: Metrics, now: float) -> list[bool | None]:
+        """Return whether each period in the evaluation range breaches, oldest first.
+
+        The range ends on a whole minute. As with `+` in metric math, a missing value counts as 0.
+        The result for a period is None only if all metrics are missing.
+        """
+        end, count = now // MINUTE * MINUTE, self.rule.periods + EXTRA_PERIODS
         periods = [
-            (end - (back + 1) * self._period, end - back * self._period)
-            for back in reversed(range(count))
+            (end - (age + 1) * self._period, end - age * self._period)
+            for age in reversed(range(count))
         ]
-        each = [metrics.values(metric, stat, periods, now) for metric, stat, _ in self._of]
-        found: list[bool | None] = []
-        for values in zip(*each, strict=True):
+        series = [metrics.values(metric, stat, periods, now) for metric, stat, _ in self._inputs]
+        breaching: list[bool | None] = []
+        for values in zip(*series, strict=True):
             known = [value for value in values if value is not None]
-            assert self._breaches  # noqa: S101 - looked at when it was made
-            found.append(self._breaches(sum(known), self._threshold) if known else None)
-        return found
+            assert self._breaches  # noqa: S101 - validated in __init__
+            breaching.append(self._breaches(sum(known), self._threshold) if known else None)
+        return breaching
 
 
-def _metrics_of(properties: Mapping[str, Any]) -> list[tuple[Metric, str, float]]:
-    """The metrics of an alarm with their statistics and periods: one, or those of a sum.
+def _parse_inputs(properties: Mapping[str, Any]) -> list[tuple[Metric, str, float]]:
+    """Return the metric, statistic and period of each input of an alarm.
 
     Raises:
-        UnsupportedAlarmError: it is neither.
+        UnsupportedAlarmError: The alarm uses metric math other than the sum of all its metrics.
     """
     if "Metrics" not in properties:
         period = float(properties["Period"])
-        return [(_metric(properties), properties.get("Statistic", ""), period)]
+        return [(_parse_metric(properties), properties.get("Statistic", ""), period)]
     queries = properties["Metrics"]
     returned = [query for query in queries if query.get("ReturnData", True)]
     stats = [query["MetricStat"] for query in queries if "MetricStat" in query]
     sum_of_all = " + ".join(query["Id"] for query in queries if "MetricStat" in query)
     if len(returned) != 1 or returned[0].get("Expression") != sum_of_all:
         raise UnsupportedAlarmError(
-            f"of metric math only the sum of all is supported: {sum_of_all}"
+            f"metric math supports only the sum of all metrics: {sum_of_all}"
         )
-    return [(_metric(stat["Metric"]), stat["Stat"], float(stat["Period"])) for stat in stats]
+    return [(_parse_metric(stat["Metric"]), stat["Stat"], float(stat["Period"])) for stat in stats]
 
 
-def _metric(described: Mapping[str, Any]) -> Metric:
-    dimensions = {d["Name"]: str(d["Value"]) for d in described.get("Dimensions", ())}
-    return Metric.of(described["Namespace"], described["MetricName"], **dimensions)
+def _parse_metric(properties: Mapping[str, Any]) -> Metric:
+    dimensions = {d["Name"]: str(d["Value"]) for d in properties.get("Dimensions", ())}
+    return Metric.of(properties["Namespace"], properties["MetricName"], **dimensions)
 
 
 class Alarms:
-    """Every alarm of the account.
+    """All alarms in the account.
 
     Args:
-        metrics: What they watch.
-        notify: Publishes a subject and a text on the topic with an ARN.
-        note: Is told of each change before anybody else is.
+        metrics: The data that the alarms evaluate.
+        notify: Publishes a notification, given the topic ARN, subject and message.
+        on_change: Called for each state change, before notifications are sent.
     """
 
     def __init__(
         self,
         metrics: Metrics,
         notify: Callable[[str, str, str], None],
-        note: Callable[[Change], None],
+        on_change: Callable[[Change], None],
     ) -> None:
         self.by_name: dict[str, Alarm] = {}
         self.changes: list[Change] = []
-        self._metrics, self._notify, self._note = metrics, notify, note
+        self._metrics, self._notify, self._on_change = metrics, notify, on_change
 
     def add(self, name: str, properties: Mapping[str, Any]) -> None:
-        """Make an alarm.
+        """Create an alarm.
 
         Raises:
-            UnsupportedAlarmError: It cannot be evaluated here.
+            UnsupportedAlarmError: The emulator cannot evaluate the alarm.
         """
         self.by_name[name] = Alarm(name, properties)
 
     def evaluate(self, now: float) -> list[Change]:
-        """Look at every alarm once, as CloudWatch does each minute; returns what changed."""
+        """Evaluate every alarm once, as CloudWatch does each minute, and return the changes."""
         changed = []
         for alarm in self.by_name.values():
-            points = alarm.points(self._metrics, now)
-            state = judged(points, alarm.rule, alarm.state)
+            points = alarm.find_breaches(self._metrics, now)
+            state = evaluate_state(points, alarm.rule, alarm.state)
             if state is not alarm.state:
-                shown = "".join("-" if p is None else "X" if p else "0" for p in points)
-                change = Change(now, alarm.name, alarm.state, state, f"{shown}, the oldest first")
+                pattern = "".join("-" if p is None else "X" if p else "0" for p in points)
+                change = Change(now, alarm.name, alarm.state, state, f"{pattern}, oldest first")
                 alarm.state = state
                 changed.append(change)
                 self.changes.append(change)
-                self._note(change)
-                self._tell(alarm, change)
+                self._on_change(change)
+                self._run_actions(alarm, change)
         return changed
 
-    @corrects("alarms-tell-of-changes")
-    def _tell(self, alarm: Alarm, change: Change) -> None:
-        """Only a change is told, and each state has actions of its own."""
+    def _run_actions(self, alarm: Alarm, change: Change) -> None:
+        """Notify the topics that are configured for the alarm's new state."""
         if not alarm.properties.get("ActionsEnabled", True):
             return
         at = datetime.fromtimestamp(change.at, UTC).isoformat(timespec="milliseconds")

@@ -1,6 +1,7 @@
-"""Answers as AWS would give them if one of `fidelity.Assumptions` were the other way round.
+"""The responses that AWS would return if a default in `Assumptions` were wrong.
 
-Only what can be decided by a request alone is here. Moto's types are internal, so its EC2 is `Any`.
+This module covers the assumptions that affect a single request. Moto's types are internal, so its
+EC2 backend is typed as `Any`.
 """
 
 from __future__ import annotations
@@ -15,17 +16,17 @@ if TYPE_CHECKING:
     from tools.lab.emulator.assumptions import Assumptions
 
 ROUTE_SECONDS = 3.0
-"""How late a changed route works where it works late. No figure is published."""
+"""The delay if `route_changes_are_delayed` is set. AWS publishes no figure."""
 
 
-def refuse_a_node(assumptions: Assumptions, request: Request) -> None:
-    """Refuses what the nodes' policy would not allow after all.
+def authorize_node(assumptions: Assumptions, request: Request) -> None:
+    """Check that the node policy would allow a request under the given assumptions.
 
     Raises:
-        WireError: It is refused.
+        WireError: Access is denied.
     """
-    by_url = request.operation == function_url.OPERATION
-    if by_url and not (
+    is_url_request = request.operation == function_url.OPERATION
+    if is_url_request and not (
         assumptions.url_authorizes_nodes and assumptions.credentials_identify_instance
     ):
         raise WireError("AccessDeniedException", "Forbidden", 403)
@@ -33,45 +34,45 @@ def refuse_a_node(assumptions: Assumptions, request: Request) -> None:
         raise WireError("AccessDeniedException", "No policy allows the events:PutEvents action.")
 
 
-def signer(assumptions: Assumptions, arn: str) -> str:
-    """Who signed a request to a URL, as the function reads it."""
+def get_signer_arn(assumptions: Assumptions, arn: str) -> str:
+    """Return the signer's ARN as it appears in a function URL event."""
     if assumptions.url_identifies_instance or ":assumed-role/" not in arn:
         return arn
     return f"{arn.rpartition('/')[0]}/some-session"
 
 
-def of_ec2(assumptions: Assumptions, request: Request, ec2: Any) -> Reply | None:
-    """EC2's other answer; None leaves the call to moto.
+def override_ec2_response(assumptions: Assumptions, request: Request, ec2: Any) -> Reply | None:
+    """Return the alternative response to an EC2 request, or None to defer to moto.
 
     Raises:
-        WireError: A dry run has looked its target up, and it is not there.
+        WireError: Dry runs validate their target, and the target does not exist.
     """
-    asked = dict(parse_qsl(request.body.decode()))
-    with moto_services.lock_of("ec2"):
-        if assumptions.dry_runs_validate_target and asked.get("DryRun") == "true":
-            _look_up(ec2, asked)
+    params = dict(parse_qsl(request.body.decode()))
+    with moto_services.get_lock("ec2"):
+        if assumptions.dry_runs_validate_target and params.get("DryRun") == "true":
+            _validate_target(ec2, params)
         if assumptions.unknown_instances_are_omitted and request.operation == "DescribeInstances":
-            wanted = {v for k, v in asked.items() if k.startswith("InstanceId.")}
-            if wanted and wanted.isdisjoint(instance.id for instance in ec2.all_instances()):
-                return _answer(request, "<reservationSet/>")
+            requested = {v for k, v in params.items() if k.startswith("InstanceId.")}
+            if requested and requested.isdisjoint(instance.id for instance in ec2.all_instances()):
+                return _build_reply(request, "<reservationSet/>")
         if assumptions.disassociate_is_idempotent and request.operation == "DisassociateAddress":
-            there = {address.association_id for address in ec2.addresses}
-            if "AssociationId" in asked and asked["AssociationId"] not in there:
-                return _answer(request, "<return>true</return>")
+            existing = {address.association_id for address in ec2.addresses}
+            if "AssociationId" in params and params["AssociationId"] not in existing:
+                return _build_reply(request, "<return>true</return>")
     return None
 
 
-def _answer(request: Request, content: str) -> Reply:
+def _build_reply(request: Request, content: str) -> Reply:
     name = f"{request.operation}Response"
     return Reply(200, {"Content-Type": "text/xml"}, f"<{name}>{content}</{name}>".encode())
 
 
-def _look_up(ec2: Any, asked: dict[str, str]) -> None:
-    living = [instance for instance in ec2.all_instances() if instance.state != "terminated"]
-    if (instance_id := asked.get("InstanceId")) and instance_id not in {i.id for i in living}:
+def _validate_target(ec2: Any, params: dict[str, str]) -> None:
+    instances = [instance for instance in ec2.all_instances() if instance.state != "terminated"]
+    if (instance_id := params.get("InstanceId")) and instance_id not in {i.id for i in instances}:
         raise WireError("InvalidInstanceID.NotFound", f"There is no instance {instance_id}.")
-    if interface_id := asked.get("NetworkInterfaceId"):
+    if interface_id := params.get("NetworkInterfaceId"):
         interface = ec2.enis.get(interface_id)
         # Moto keeps the interface of a terminated instance.
-        if interface is None or (interface.instance and interface.instance not in living):
+        if interface is None or (interface.instance and interface.instance not in instances):
             raise WireError("InvalidNetworkInterfaceID.NotFound", f"There is no {interface_id}.")

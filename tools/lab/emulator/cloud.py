@@ -1,7 +1,4 @@
-"""The embedded AWS as one object: deploys a template, serves the API, and can be watched and hurt.
-
-This module wires the parts together; what each part does lives in its own module.
-"""
+"""The emulator's entry point: it connects the services, deploys a template and serves the API."""
 
 from __future__ import annotations
 
@@ -26,8 +23,8 @@ from tools.lab.emulator import (
     route_tables,
 )
 from tools.lab.emulator.alarms import MINUTE, Alarms, Change
-from tools.lab.emulator.assumptions import PUBLISHED, Assumptions, Latencies, corrects
-from tools.lab.emulator.deployment import Site
+from tools.lab.emulator.assumptions import PUBLISHED, Assumptions, Latencies
+from tools.lab.emulator.deployment import StackContext
 from tools.lab.emulator.eventbridge import EventBridge
 from tools.lab.emulator.faults import FaultSwitch
 from tools.lab.emulator.functions import Functions
@@ -46,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from tools.lab.emulator.ec2_corrections import Place
+    from tools.lab.emulator.ec2_corrections import Association
     from tools.lab.emulator.runtime import FunctionSpec, Invocation
 
 REGION = "eu-central-1"
@@ -56,20 +53,22 @@ _STATE_CODES = {"pending": 0, "running": 16, "shutting-down": 32, "stopping": 64
 
 
 class AwsEmulator:
-    """AWS for one stack, from `__enter__` to `__exit__`. One at a time in a process.
+    """A context manager that emulates an AWS account with one deployed stack.
+
+    Only one emulator can run in a process at a time, because moto's state is global.
 
     Args:
         template: The SAM template to deploy.
-        work_dir: Where `journal.jsonl` and `functions.jsonl` are written.
+        work_dir: The directory for `journal.jsonl` and `functions.jsonl`.
         bind: The address to listen on.
-        port: The port; 0 takes a free one.
+        port: The port to listen on, or 0 for any free port.
         parameters: The template's parameters.
-        stack_name: The stack's name.
-        async_retry_seconds: The waits before the retries of a failed asynchronous event. Lambda
-            waits one minute and then two; shorter waits keep a demonstration short.
-        minute_seconds: How long a minute of a schedule takes; at 0 nothing comes by schedule, and
-            no alarm is evaluated but by `alarms.evaluate`.
-        latencies: How long AWS takes. Tests of what does not depend on it take `INSTANT`.
+        stack_name: The name of the stack.
+        async_retry_seconds: The delay before each retry of a failed asynchronous invocation. The
+            defaults match Lambda.
+        minute_seconds: The real duration of one minute in an EventBridge schedule. 0 disables both
+            schedules and the automatic evaluation of alarms.
+        latencies: How long AWS operations take. Use `INSTANT` if timing does not matter.
     """
 
     region = REGION
@@ -103,10 +102,10 @@ class AwsEmulator:
         self._url_subscribers: list[Callable[[bytes], None]] = []
         self.scheduler = Scheduler()
         self.metrics = Metrics()
-        self.alarms = Alarms(self.metrics, self._publish, self._note_alarm)
-        self._alarms_by_themselves = minute_seconds > 0
+        self.alarms = Alarms(self.metrics, self._publish, self._store_alarm_state)
+        self._auto_evaluate_alarms = minute_seconds > 0
         self.functions = Functions(
-            self.scheduler, self._send_to_queue, async_retry_seconds, self._measure
+            self.scheduler, self._send_to_queue, async_retry_seconds, self._put_metric
         )
         self.events = EventBridge(
             self.account_id,
@@ -115,7 +114,7 @@ class AwsEmulator:
             self.scheduler,
             send_to_queue=self._send_to_queue,
             publish=lambda arn, message: self._publish(arn, "", message),
-            measure=self._measure,
+            put_metric=self._put_metric,
             minute_seconds=minute_seconds,
         )
         self.events.delivery_seconds = lambda: self.latencies.delivery_seconds
@@ -123,31 +122,32 @@ class AwsEmulator:
         self.deploy_seconds = 0.0
         self._clients: dict[tuple[str, str], Any] = {}
         self.sessions: dict[str, str] = {}
-        """By principal, the role and the session of those who are no user: `role/session`."""
+        """Maps each principal that has assumed a role to `role/session`. Others are IAM users."""
+        self._skip_transitional = False
 
         self._function_log = (work_dir / "functions.jsonl").open("a", buffering=1)
         self.functions.subscribe(self._write_invocation)
 
     def __enter__(self) -> Self:
-        """Deploy and serve.
+        """Start the server and deploy the stack.
 
         Raises:
-            TemplateError: The template cannot be deployed; the message says why.
-            RuntimeError: Another embedded AWS runs in this process.
+            TemplateError: The template cannot be deployed.
+            RuntimeError: Another emulator is running in this process.
         """
-        began = time.monotonic()
+        started_at = time.monotonic()
         translation = translate(self.template, self._parameters, self.region)
         if AwsEmulator._running:
-            raise RuntimeError("one embedded AWS at a time in a process: moto's state is global")
+            raise RuntimeError("only one emulator can run per process: moto's state is global")
         moto_services.reset()
         ec2_corrections.install(self)
-        route_tables.install(self.route_changed, lambda: self.describe_lag_seconds)
+        route_tables.install(self.on_route_changed, lambda: self.describe_lag_seconds)
         self._server = Server(*self._address, self._dispatch, self.journal, self.faults)
         self.endpoint_url = self._server.url
         self._server.start()
         AwsEmulator._running = True
         try:
-            self.context = Site(
+            self.context = StackContext(
                 name=self._stack_name,
                 account_id=self.account_id,
                 region=self.region,
@@ -156,7 +156,7 @@ class AwsEmulator:
                 functions=self.functions,
                 alarms=self.alarms,
                 variables=self.variables,
-                say=_LOG.info,
+                log=_LOG.info,
                 assumptions=self.assumptions,
             )
             self.stack = Stack(translation, self.context)
@@ -164,14 +164,14 @@ class AwsEmulator:
         except BaseException:
             self.__exit__()
             raise
-        if self._alarms_by_themselves:
+        if self._auto_evaluate_alarms:
             self.scheduler.run(MINUTE, self._evaluate_alarms)
         self.outputs: Mapping[str, str] = self.stack.outputs
-        self.deploy_seconds = time.monotonic() - began
+        self.deploy_seconds = time.monotonic() - started_at
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        """Stop serving and end every process that was started."""
+        """Stop the server and kill all function processes."""
         self.scheduler.close()
         self.faults.clear()
         self.functions.kill()
@@ -183,16 +183,16 @@ class AwsEmulator:
         AwsEmulator._running = False
 
     def client(self, service: str, principal: str = "operator", **config: Any) -> Any:
-        """Return a boto3 client that calls this AWS as `principal`.
+        """Return a boto3 client that calls the emulator as `principal`.
 
-        Without `config` (botocore's Config arguments) the client is shared between callers.
+        `config` holds arguments for botocore's `Config`. Clients without it are cached and shared.
         """
-        shared = (service, principal)
-        if not config and shared in self._clients:
-            return self._clients[shared]
+        cache_key = (service, principal)
+        if not config and cache_key in self._clients:
+            return self._clients[cache_key]
         key, secret = self.credentials(principal)
-        made = boto3.client(
-            service,  # type: ignore[call-overload] # the stubs know each service by a literal
+        client = boto3.client(
+            service,  # type: ignore[call-overload] # The stubs require a literal name.
             region_name=self.region,
             endpoint_url=self.endpoint_url,
             aws_access_key_id=key,
@@ -200,45 +200,44 @@ class AwsEmulator:
             config=Config(**{"retries": {"total_max_attempts": 1}, **config}),
         )
         if not config:
-            self._clients[shared] = made
-        return made
+            self._clients[cache_key] = client
+        return client
 
     def credentials(self, principal: str) -> tuple[str, str]:
-        """Return the access key id and the secret of a principal; signatures are not checked."""
+        """Return a principal's access key ID and secret key. Signatures are not verified."""
         return access_key_id(principal), f"no-secret-of-{principal}"
 
-    @corrects("signer-of-a-request")
-    def arn_of(self, principal: str) -> str:
-        """Return how IAM calls a principal: a session of a role, or a user."""
+    def _get_principal_arn(self, principal: str) -> str:
+        """Return the ARN of a principal, which is either a role session or an IAM user."""
         if session := self.sessions.get(principal):
             return f"arn:aws:sts::{self.account_id}:assumed-role/{session}"
         return f"arn:aws:iam::{self.account_id}:user/{principal}"
 
     def invoke(self, name: str, payload: Any) -> Invocation:
-        """Invoke a function by its logical id, name or ARN, and wait for its end."""
+        """Invoke a function synchronously by its logical ID, name or ARN."""
         return self.functions.invoke(name, json.dumps(payload).encode())
 
     def subscribe_to_invocations(self, callback: Callable[[Invocation], None]) -> None:
-        """Call `callback` with every invocation that ends, logs included."""
+        """Call `callback` with each completed invocation, including its logs."""
         self.functions.subscribe(callback)
 
     def subscribe_to_url_requests(self, callback: Callable[[bytes], None]) -> None:
-        """Call `callback` with the body of every request to a function's URL, when it arrives."""
+        """Call `callback` with the body of each function URL request as it arrives."""
         self._url_subscribers.append(callback)
 
     def set_instance_state(self, instance_id: str, state: str) -> None:
-        """Bring an instance into one state, and let EC2 say so on the default bus.
+        """Set an instance's state and emit EC2's state-change events on the default bus.
 
-        "stopped", "terminated" and "running" come with the transitional state before them, unless
-        the instance is in a transitional state already.
+        For "stopped", "terminated" and "running", the event for the preceding transitional state is
+        emitted first, unless the instance is already in a transitional state.
         """
         backend: Any = ec2_backends[self.account_id][self.region]
-        with moto_services.lock_of("ec2"):
+        with moto_services.get_lock("ec2"):
             instance = backend.get_instance(instance_id)
             transitional = instance.state in _STATE_CODES and instance.state != "running"
             if state in _STATE_CODES and state != "running":
                 instance._state.name, instance._state.code = state, _STATE_CODES[state]  # noqa: SLF001
-                self.instance_changed(instance_id, (state,))
+                self.on_instance_changed(instance_id, (state,))
                 return
             change = {
                 "running": backend.start_instances,
@@ -249,18 +248,21 @@ class AwsEmulator:
             change([instance_id])
             self._skip_transitional = False
 
-    _skip_transitional = False
-
     @property
     def describe_lag_seconds(self) -> float:
-        """How far EC2's descriptions are behind (asked by EC2's stand-in)."""
+        """The current lag of EC2's Describe calls behind the actual state."""
         as_of = self.faults.describe_as_of
         return self.faults.describe_lag_seconds if as_of is None else self.journal.now() - as_of
 
-    def address_moved(
-        self, operation: str, allocation_id: str, public_ip: str, was: Place, now: Place
+    def on_address_moved(
+        self,
+        operation: str,
+        allocation_id: str,
+        public_ip: str,
+        before: Association,
+        after: Association,
     ) -> None:
-        """Note in the journal what EC2 changed (called by EC2's stand-in)."""
+        """Record a changed Elastic IP association in the journal. Called by `ec2_corrections`."""
         self.journal.append(
             Move(
                 at=time.monotonic(),
@@ -269,35 +271,35 @@ class AwsEmulator:
                 operation=operation,
                 allocation_id=allocation_id,
                 public_ip=public_ip,
-                from_interface=was.interface_id,
-                from_instance=was.instance_id,
-                to_interface=now.interface_id,
-                to_instance=now.instance_id,
-                to_private_ip=now.private_ip,
-                association_id=now.association_id,
+                from_interface=before.interface_id,
+                from_instance=before.instance_id,
+                to_interface=after.interface_id,
+                to_instance=after.instance_id,
+                to_private_ip=after.private_ip,
+                association_id=after.association_id,
             )
         )
 
-    def route_changed(
-        self, operation: str, table_id: str, destination: str, was: str, now: str
+    def on_route_changed(
+        self, operation: str, table_id: str, destination: str, before: str, after: str
     ) -> None:
-        """Note in the journal what EC2 changed (called by EC2's stand-in)."""
+        """Record a changed route in the journal. Called by `route_tables`."""
         principal = moto_services.current_principal()
 
-        def works() -> None:
+        def record() -> None:
             at, wall = time.monotonic(), time.time()
             self.journal.append(
-                Reroute(at, wall, principal, operation, table_id, destination, was, now)
+                Reroute(at, wall, principal, operation, table_id, destination, before, after)
             )
 
-        # The lab's packets follow the journal.
+        # The lab routes packets according to the journal, so a late entry delays the traffic.
         if self.assumptions.route_changes_are_delayed and operation == "ReplaceRoute":
-            self.scheduler.run(alternative_responses.ROUTE_SECONDS, works)
+            self.scheduler.run(alternative_responses.ROUTE_SECONDS, record)
         else:
-            works()
+            record()
 
-    def instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
-        """Emit EC2's state-change events (called by EC2's stand-in)."""
+    def on_instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
+        """Emit an EC2 state-change event for each state. Called by `ec2_corrections`."""
         arn = f"arn:aws:ec2:{self.region}:{self.account_id}:instance/{instance_id}"
         for state in states[1:] if self._skip_transitional else states:
             self.events.emit(
@@ -309,51 +311,55 @@ class AwsEmulator:
 
     def _dispatch(self, request: Request) -> Reply:
         if request.region != self.region and request.service != "iam":
-            raise WireError("InvalidRegion", f"only {self.region} is here, not {request.region}")
+            raise WireError("InvalidRegion", f"expected region {self.region}, got {request.region}")
         if request.principal in self.sessions:
-            alternative_responses.refuse_a_node(self.assumptions, request)
+            alternative_responses.authorize_node(self.assumptions, request)
         if request.operation == function_url.OPERATION:
             for callback in self._url_subscribers:
                 callback(request.body)
-            signer = alternative_responses.signer(self.assumptions, self.arn_of(request.principal))
-            return function_url.answer(self.functions, request, self.account_id, signer)
-        fakes = {"lambda": self.functions.api, "s3": self.s3.api, "ssm": self.ssm.api}
+            signer = alternative_responses.get_signer_arn(
+                self.assumptions, self._get_principal_arn(request.principal)
+            )
+            return function_url.handle_request(self.functions, request, self.account_id, signer)
+        fakes = {
+            "lambda": self.functions.handle_request,
+            "s3": self.s3.handle_request,
+            "ssm": self.ssm.handle_request,
+        }
         if request.service in fakes:
             return fakes[request.service](request)
         if request.service == "cloudformation":
-            return cloudformation.answer(self.stack, request)
-        if request.service == "events" and (reply := self.events.api(request)):
+            return cloudformation.handle_request(self.stack, request)
+        if request.service == "events" and (reply := self.events.handle_request(request)):
             return reply
         if request.service == "ec2":
-            return self._ec2(request)
+            return self._handle_ec2(request)
         if request.service in moto_services.SERVICES:
             return moto_services.call(request, self.account_id)
         raise WireError(
             "NotImplemented",
-            f"{request.service}:{request.operation} is not supported by the embedded AWS",
+            f"{request.service}:{request.operation} is not supported by the emulator",
             501,
         )
 
-    def _ec2(self, request: Request) -> Reply:
+    def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context)
-        time.sleep(self._seconds_of(request))
+        time.sleep(self._next_latency_seconds(request))
         ec2 = ec2_backends[self.account_id][self.region]
-        other = alternative_responses.of_ec2(self.assumptions, request, ec2)
-        return other or moto_services.call(request, self.account_id)
+        alternative = alternative_responses.override_ec2_response(self.assumptions, request, ec2)
+        return alternative or moto_services.call(request, self.account_id)
 
-    @corrects("published-latencies")
-    def _seconds_of(self, request: Request) -> float:
-        """How long EC2 takes before it acts. What the lab sets up happened long ago."""
-        is_dry = b"DryRun=true" in request.body and not self.assumptions.dry_runs_are_slow
-        is_at_once = is_dry or request.is_delayed or request.principal == "lab"
-        if request.operation != "AssociateAddress" or is_at_once:
+    def _next_latency_seconds(self, request: Request) -> float:
+        """Return how long EC2 waits before it applies a request. Lab setup calls never wait."""
+        is_fast_dry_run = b"DryRun=true" in request.body and not self.assumptions.dry_runs_are_slow
+        is_immediate = is_fast_dry_run or request.is_delayed or request.principal == "lab"
+        if request.operation != "AssociateAddress" or is_immediate:
             return 0.0
-        figures = self.latencies.associate_seconds
-        return figures[next(self._associations) % len(figures)]
+        samples = self.latencies.associate_seconds
+        return samples[next(self._associations) % len(samples)]
 
-    @corrects("variables-of-a-function")
     def variables(self, spec: FunctionSpec) -> dict[str, str]:
-        """Return the whole environment of a function's process: nothing is inherited."""
+        """Return all environment variables for a function. Only PATH is inherited."""
         key, secret = self.credentials(spec.logical_id)
         variables = {
             "PATH": os.environ["PATH"],
@@ -385,25 +391,26 @@ class AwsEmulator:
     def _send_to_queue(self, arn: str, body: str, attributes: Mapping[str, str]) -> None:
         sqs = self.client("sqs", "aws-services")
         url = sqs.get_queue_url(QueueName=arn.rpartition(":")[2])["QueueUrl"]
-        typed = {k: {"DataType": "String", "StringValue": v} for k, v in attributes.items()}
-        sqs.send_message(QueueUrl=url, MessageBody=body, MessageAttributes=typed)
-        self._measure("AWS/SQS", "NumberOfMessagesSent", QueueName=arn.rpartition(":")[2])
+        typed_attributes = {
+            k: {"DataType": "String", "StringValue": v} for k, v in attributes.items()
+        }
+        sqs.send_message(QueueUrl=url, MessageBody=body, MessageAttributes=typed_attributes)
+        self._put_metric("AWS/SQS", "NumberOfMessagesSent", QueueName=arn.rpartition(":")[2])
 
     def _publish(self, arn: str, subject: str, message: str) -> None:
-        more = {"Subject": subject} if subject else {}
-        self.client("sns", "aws-services").publish(TopicArn=arn, Message=message, **more)
+        optional = {"Subject": subject} if subject else {}
+        self.client("sns", "aws-services").publish(TopicArn=arn, Message=message, **optional)
 
-    @corrects("metrics-of-aws-itself")
-    def _measure(self, namespace: str, name: str, value: float = 1, **dimensions: str) -> None:
-        """Count what AWS counts by itself, as of now."""
+    def _put_metric(self, namespace: str, name: str, value: float = 1, **dimensions: str) -> None:
+        """Add a data point, at the current time, to a metric that AWS publishes."""
         self.metrics.put(Metric.of(namespace, name, **dimensions), value, time.time())
 
     def _evaluate_alarms(self) -> None:
         self.alarms.evaluate(time.time())
         self.scheduler.run(MINUTE, self._evaluate_alarms)
 
-    def _note_alarm(self, change: Change) -> None:
-        """Let the API tell an alarm's state."""
+    def _store_alarm_state(self, change: Change) -> None:
+        """Copy an alarm's new state to moto, so that DescribeAlarms returns it."""
         self.client("cloudwatch", "aws-services").set_alarm_state(
             AlarmName=change.alarm, StateValue=change.state.value, StateReason=change.reason
         )

@@ -1,10 +1,9 @@
-"""Each node's own public IPv4 address, and its way to AWS by it, as EC2 takes and gives them.
+"""Auto-assigned public IPv4 addresses, and their effect on a node's connectivity to AWS.
 
-EC2 releases the address that it assigned to an interface when an Elastic IP comes to the primary
-private address. The connections by the old address are dead at once, and packets flow by the
-Elastic IP only some seconds later. When the Elastic IP leaves, EC2 assigns another address within a
-few minutes, or none where the interface is one of several, or has an Elastic IP on another private
-address.
+EC2 releases an interface's auto-assigned address when an Elastic IP is associated with its primary
+private IP. Existing connections break immediately, and traffic via the Elastic IP starts a few
+seconds later. After the Elastic IP is removed, EC2 assigns a new address within a few minutes,
+unless the instance has several interfaces or another Elastic IP on a secondary private IP.
 """
 
 from __future__ import annotations
@@ -16,32 +15,37 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-from tools.lab.emulator.assumptions import corrects
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from tools.lab.emulator.scheduler import Scheduler
 
 MAPPING_SECONDS = 6.0
-"""Five to six seconds were measured by others, and 20 were feared."""
+"""Third parties have measured 5 to 6 seconds. The pessimistic estimate is 20 seconds."""
 
 NEW_ADDRESS_SECONDS = 180.0
-"""AWS says "within a few minutes"."""
+"""The AWS documentation states only "within a few minutes"."""
 
 METADATA_LAG_SECONDS, DESCRIBE_LAG_SECONDS = 4.0, 2.0
-"""No figures are known; EC2's documentation calls both eventually consistent."""
+"""These are estimates. Both sources are eventually consistent, and AWS publishes no figures."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Layout:
-    """How the nodes of a cluster reach AWS.
+    """The network layout that determines how a cluster's nodes reach AWS.
 
-    `assigns`: EC2 assigned each a public IPv4 address. `independent`: each also has a way that no
-    Elastic IP touches: IPv6, a NAT gateway or endpoints. `reassigns_public_ip`: whether a node gets
-    another address once its Elastic IP has gone. `resources`: what there is an Elastic IP for; all
-    but the first are for a secondary private address. `metadata_lag_seconds` and
-    `describe_lag_seconds`: how late the metadata service and EC2's descriptions are.
+    Attributes:
+        name: The name used on the command line.
+        assigns_public_ip: EC2 auto-assigns a public IPv4 address to each node.
+        independent: Each node has a path to AWS that Elastic IP moves do not affect, such
+            as IPv6, a NAT gateway or VPC endpoints.
+        reassigns_public_ip: A node gets a new auto-assigned address after it loses its Elastic IP.
+        mapping_seconds: The time from an association until traffic flows via the Elastic IP.
+        new_address_seconds: The time until a node gets the new auto-assigned address.
+        resources: The Pacemaker resources that have an Elastic IP. All but the first use a
+            secondary private IP.
+        metadata_lag_seconds: How far instance metadata lags behind an association.
+        describe_lag_seconds: How far EC2's Describe calls lag behind a change.
     """
 
     name: str
@@ -58,10 +62,10 @@ class Layout:
 LAYOUTS = {
     layout.name: layout
     for layout in (
-        # What examples/cluster makes: assigned addresses, and IPv6 beside them.
+        # Auto-assigned IPv4 addresses plus IPv6, as in examples/cluster.
         Layout("dual-stack", assigns_public_ip=True, independent=True),
         Layout("private", independent=True),
-        # What people made by hand: the assigned address is the only way.
+        # A typical manual setup, in which the public IPv4 address is the only path to AWS.
         Layout("public", assigns_public_ip=True),
         Layout(
             "public-slow",
@@ -70,11 +74,14 @@ LAYOUTS = {
             metadata_lag_seconds=30.0,
             describe_lag_seconds=10.0,
         ),
-        # EC2 assigns none to an instance with a second interface: only with a way beside it.
+        # An instance with two interfaces gets no new address, so it needs an independent path.
         Layout(
-            "two-interfaces", assigns_public_ip=True, independent=True, reassigns_public_ip=False
+            "two-interfaces",
+            assigns_public_ip=True,
+            independent=True,
+            reassigns_public_ip=False,
         ),
-        # Nor to one with an Elastic IP on another private address of its interface.
+        # The same applies to an instance with an Elastic IP on a secondary private IP.
         Layout(
             "two-addresses",
             assigns_public_ip=True,
@@ -85,13 +92,13 @@ LAYOUTS = {
     )
 }
 
-NO_LAG = Layout("at-once", independent=True, metadata_lag_seconds=0.0, describe_lag_seconds=0.0)
-"""No layout of EC2's: for tests of other things than its delays."""
+NO_LAG = Layout("no-lag", independent=True, metadata_lag_seconds=0.0, describe_lag_seconds=0.0)
+"""An idealized layout for tests that do not depend on EC2's delays."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OfflinePeriod:
-    """A time, by the monotonic clock, in which a node had no way to AWS; `until` may be to come."""
+    """A period of monotonic time in which a node cannot reach AWS. `until` is inf if ongoing."""
 
     node: str
     since: float
@@ -99,101 +106,109 @@ class OfflinePeriod:
 
 
 class AutoAssignedIps:
-    """The assigned addresses of one cluster's nodes; every method may be called from any thread.
+    """The auto-assigned public IPs of a cluster's nodes. All methods are thread-safe.
 
     Args:
         layout: How the nodes reach AWS.
-        later: What is due in some seconds runs there.
-        told: Is told when an assigned address comes or goes.
+        scheduler: Runs the delayed changes.
+        on_reassigned: Called after a node gets a new auto-assigned address.
     """
 
-    def __init__(self, layout: Layout, later: Scheduler, told: Callable[[], None]) -> None:
-        self._layout, self._later, self._told = layout, later, told
+    def __init__(
+        self, layout: Layout, scheduler: Scheduler, on_reassigned: Callable[[], None]
+    ) -> None:
+        self._layout, self._scheduler, self._on_reassigned = layout, scheduler, on_reassigned
         self._lock = threading.Lock()
         self._numbers = itertools.count(1)
-        self._own: dict[str, str] = {}
+        self._addresses: dict[str, str] = {}
         self._changes: dict[str, int] = {}
-        self._mute: dict[str, float] = {}
-        self._were_mute: list[OfflinePeriod] = []
-        self.on_connectivity_change: Callable[[str, bool], None] = lambda _node, _works: None
-        """Is told of a node that its way to AWS is gone, or works again."""
+        self._offline_since: dict[str, float] = {}
+        self._past_periods: list[OfflinePeriod] = []
+        self.on_connectivity_change: Callable[[str, bool], None] = lambda _node, _is_online: None
+        """Called with a node's name and False when it goes offline, or True when it recovers."""
 
-    def begin(self, nodes: Iterable[str]) -> None:
-        """Each node has been launched with an address."""
+    def assign_initial(self, nodes: Iterable[str]) -> None:
+        """Give each node the address that it gets at launch."""
         for node in nodes:
             self._assign(node)
 
-    def of(self, node: str) -> str | None:
-        """The node's own address now."""
+    def get(self, node: str) -> str | None:
+        """Return the node's auto-assigned address, if it has one."""
         with self._lock:
-            return self._own.get(node)
+            return self._addresses.get(node)
 
     def offline_nodes(self) -> frozenset[str]:
-        """The nodes that have no way to AWS now."""
+        """Return the nodes that currently cannot reach AWS."""
         with self._lock:
-            return frozenset(self._mute)
+            return frozenset(self._offline_since)
 
     def offline_periods(self, since: float) -> tuple[OfflinePeriod, ...]:
-        """The times without a way of all nodes, those that ended before `since` left out."""
+        """Return the offline periods of all nodes, except those that ended before `since`."""
         with self._lock:
-            going_on = [OfflinePeriod(node, began, math.inf) for node, began in self._mute.items()]
-            return tuple(mute for mute in (*self._were_mute, *going_on) if mute.until >= since)
+            ongoing = [
+                OfflinePeriod(node, started_at, math.inf)
+                for node, started_at in self._offline_since.items()
+            ]
+            return tuple(
+                period for period in (*self._past_periods, *ongoing) if period.until >= since
+            )
 
     @property
     def max_offline_seconds(self) -> float:
-        """How long it may take until a node that lost its way has one again."""
+        """The longest time for which an Elastic IP move can leave a node offline."""
         if self._layout.independent:
             return 0.0
         return max(self._layout.mapping_seconds, self._layout.new_address_seconds)
 
-    @corrects("assigned-address-is-released", "packets-flow-later")
-    def gained(self, node: str) -> None:
-        """An Elastic IP came to the node's primary private address."""
-        change = self._released(node)
-        self._later.run(self._layout.mapping_seconds, lambda: self._works(node, change))
+    def on_eip_associated(self, node: str) -> None:
+        """Handle the association of an Elastic IP with the node's primary private IP."""
+        change = self._release(node)
+        self._scheduler.run(
+            self._layout.mapping_seconds, lambda: self._restore_connectivity(node, change)
+        )
 
-    @corrects("assigned-address-comes-back-late")
-    def lost(self, node: str) -> None:
-        """The Elastic IP left it."""
-        change = self._released(node)
+    def on_eip_removed(self, node: str) -> None:
+        """Handle the removal of the Elastic IP from the node's primary private IP."""
+        change = self._release(node)
         if self._layout.reassigns_public_ip:
 
             def assign() -> None:
-                if self._is_last(node, change):
+                if self._is_latest_change(node, change):
                     self._assign(node)
-                    self._told()
-                    self._works(node, change)
+                    self._on_reassigned()
+                    self._restore_connectivity(node, change)
 
-            self._later.run(self._layout.new_address_seconds, assign)
+            self._scheduler.run(self._layout.new_address_seconds, assign)
 
     def _assign(self, node: str) -> None:
         if self._layout.assigns_public_ip:
             with self._lock:
-                self._own[node] = f"192.0.2.{next(self._numbers) % 254 + 1}"
+                self._addresses[node] = f"192.0.2.{next(self._numbers) % 254 + 1}"
 
-    def _released(self, node: str) -> int:
+    def _release(self, node: str) -> int:
+        """Release the node's address. Return a number that identifies this change."""
         with self._lock:
-            self._own.pop(node, None)
+            self._addresses.pop(node, None)
             change = self._changes[node] = self._changes.get(node, 0) + 1
         if self._layout.assigns_public_ip and not self._layout.independent:
             with self._lock:
-                self._mute.setdefault(node, time.monotonic())
+                self._offline_since.setdefault(node, time.monotonic())
             self.on_connectivity_change(node, False)
         return change
 
-    def _works(self, node: str, change: int) -> None:
+    def _restore_connectivity(self, node: str, change: int) -> None:
         if (
-            self._is_last(node, change)
+            self._is_latest_change(node, change)
             and self._layout.assigns_public_ip
             and not self._layout.independent
         ):
             with self._lock:
-                if node in self._mute:
-                    self._were_mute.append(
-                        OfflinePeriod(node, self._mute.pop(node), time.monotonic())
+                if node in self._offline_since:
+                    self._past_periods.append(
+                        OfflinePeriod(node, self._offline_since.pop(node), time.monotonic())
                     )
             self.on_connectivity_change(node, True)
 
-    def _is_last(self, node: str, change: int) -> bool:
+    def _is_latest_change(self, node: str, change: int) -> bool:
         with self._lock:
             return self._changes.get(node) == change

@@ -1,4 +1,4 @@
-"""Custom resources: CloudFormation invokes a function, which must PUT its answer to a URL."""
+"""Custom resources: CloudFormation invokes a function, which uploads its response to a URL."""
 
 from __future__ import annotations
 
@@ -8,66 +8,67 @@ import threading
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.intrinsics import TemplateError
 
 if TYPE_CHECKING:
-    from tools.lab.emulator.deployment import Order, Result, Site
+    from tools.lab.emulator.deployment import RefAndAttributes, ResourceRequest, StackContext
 
 TYPE = "AWS::CloudFormation::CustomResource"
-_ECHOED = ("StackId", "RequestId", "LogicalResourceId")
+_ECHOED_FIELDS = ("StackId", "RequestId", "LogicalResourceId")
 
 
-def make(order: Order) -> Result:
-    """Create one; its `Data` are its attributes."""
-    answer = send_request(order.site, order.logical_id, "Create", order.properties)
-    if answer["Status"] != "SUCCESS":
-        raise TemplateError(f"{order.logical_id}: {answer['Reason']}")
-    return answer["PhysicalResourceId"], answer.get("Data", {})
+def create(request: ResourceRequest) -> RefAndAttributes:
+    """Create a custom resource. The `Data` in the response become its attributes."""
+    response = send_request(request.context, request.logical_id, "Create", request.properties)
+    if response["Status"] != "SUCCESS":
+        raise TemplateError(f"{request.logical_id}: {response['Reason']}")
+    return response["PhysicalResourceId"], response.get("Data", {})
 
 
-@corrects("custom-resources-answer")
 def send_request(
-    site: Site, logical_id: str, kind: str, properties: Any, **more: Any
+    context: StackContext, logical_id: str, request_type: str, properties: Any, **extra_fields: Any
 ) -> dict[str, Any]:
-    """Send one request (`Create`, `Update` or `Delete`) and return the answer.
+    """Send a `Create`, `Update` or `Delete` request to the function and return its response.
 
     Raises:
-        TemplateError: There is no valid answer. CloudFormation would wait for one in vain.
+        TemplateError: The function sent no valid response. CloudFormation would time out.
     """
-    answers: list[dict[str, Any]] = []
+    responses: list[dict[str, Any]] = []
 
-    class Bucket(http.server.BaseHTTPRequestHandler):
+    class ResponseHandler(http.server.BaseHTTPRequestHandler):
         def do_PUT(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            signed = not self.headers.get("Content-Type")  # the URL is presigned without a type
-            if signed:
-                answers.append(json.loads(body))
-            self.send_response(200 if signed else 403)
+            # The URL is presigned without a content type, so sending one breaks the signature.
+            is_signature_valid = not self.headers.get("Content-Type")
+            if is_signature_valid:
+                responses.append(json.loads(body))
+            self.send_response(200 if is_signature_valid else 403)
             self.end_headers()
 
         def log_message(self, *_args: object) -> None:
             pass
 
-    with http.server.HTTPServer(("127.0.0.1", 0), Bucket) as bucket:
-        threading.Thread(target=bucket.serve_forever, args=(0.01,)).start()
+    with http.server.HTTPServer(("127.0.0.1", 0), ResponseHandler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         request = {
-            "RequestType": kind,
-            "ResponseURL": f"http://127.0.0.1:{bucket.server_port}/",
-            "StackId": site.arn("cloudformation", f"stack/{site.name}/local"),
+            "RequestType": request_type,
+            "ResponseURL": f"http://127.0.0.1:{server.server_port}/",
+            "StackId": context.arn("cloudformation", f"stack/{context.name}/local"),
             "RequestId": str(uuid.uuid4()),
             "LogicalResourceId": logical_id,
             "ResourceType": TYPE,
             "ResourceProperties": properties,
-            **more,
+            **extra_fields,
         }
-        function = site.functions.get(properties["ServiceToken"])
+        function = context.functions.get(properties["ServiceToken"])
         try:
             invocation = function.invoke(json.dumps(request).encode())
         finally:
-            bucket.shutdown()
-    answer = answers[0] if answers else {}
-    needed = ("PhysicalResourceId", *(() if answer.get("Status") == "SUCCESS" else ("Reason",)))
-    if not all(map(answer.get, needed)) or any(answer.get(k) != request[k] for k in _ECHOED):
-        raise TemplateError(f"{logical_id} gave no valid answer: {invocation.error or answer}")
-    return answer
+            server.shutdown()
+    response = responses[0] if responses else {}
+    required = ("PhysicalResourceId", *(() if response.get("Status") == "SUCCESS" else ("Reason",)))
+    if not all(map(response.get, required)) or any(
+        response.get(k) != request[k] for k in _ECHOED_FIELDS
+    ):
+        raise TemplateError(f"{logical_id} sent no valid response: {invocation.error or response}")
+    return response

@@ -1,4 +1,4 @@
-"""What a maker of resources works with: the site, the order for one resource, and what was made."""
+"""Types shared by the functions that create a stack's resources."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Made:
-    """A resource that exists: what `Ref` and `Fn::GetAtt` give, and its resolved properties."""
+class Resource:
+    """A deployed resource with its `Ref` value, `Fn::GetAtt` attributes and resolved properties."""
 
     type: str
     ref: str
@@ -28,8 +28,8 @@ class Made:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Site:
-    """Where a stack is made, and with what."""
+class StackContext:
+    """A stack's name, and the account and services that it is deployed to."""
 
     name: str
     account_id: str
@@ -39,59 +39,64 @@ class Site:
     functions: Functions
     alarms: Alarms
     variables: Callable[[FunctionSpec], Mapping[str, str]]
-    say: Callable[[str], None]
+    log: Callable[[str], None]
     assumptions: Assumptions
     exports: dict[str, str] = dataclasses.field(default_factory=dict)
-    """Exported name -> value, of all stacks of the account."""
+    """The exports of all stacks in the account, by name."""
     function_roles: dict[str, str] = dataclasses.field(default_factory=dict)
-    """A function's name -> the ARN of its role."""
+    """Maps each function name to the ARN of its role."""
     policies: dict[str, list[Any]] = dataclasses.field(default_factory=dict)
-    """A role's ARN -> its inline policies."""
+    """Maps each role ARN to its inline policies."""
 
     def arn(self, service: str, resource: str) -> str:
-        """Return the ARN of something in this account and region."""
+        """Return the ARN of a resource in this account and Region."""
         return f"arn:aws:{service}:{self.region}:{self.account_id}:{resource}"
 
-    def generated(self, logical_id: str) -> str:
-        """Return a name as CloudFormation makes them, but the same at every run."""
+    def generate_name(self, logical_id: str) -> str:
+        """Return a physical name in CloudFormation's format, but with a deterministic suffix."""
         suffix = hashlib.sha256(f"{self.name}/{logical_id}".encode()).hexdigest()[:12]
         return f"{self.name}-{logical_id}-{suffix}"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Order:
-    """What a maker is asked to make."""
+class ResourceRequest:
+    """A request to create or update one resource."""
 
-    code_of: Callable[[Mapping[str, Any]], tuple[Path, tuple[Path, ...]]]
-    site: Site
+    locate_code: Callable[[Mapping[str, Any]], tuple[Path, tuple[Path, ...]]]
+    context: StackContext
     logical_id: str
     type: str
     properties: dict[str, Any]
 
     def name(self, property_name: str) -> str:
-        """Return the name that the template gives, or a generated one."""
-        return str(self.properties.get(property_name) or self.site.generated(self.logical_id))
+        """Return the name set in `property_name`, or a generated name if it is not set."""
+        return str(
+            self.properties.get(property_name) or self.context.generate_name(self.logical_id)
+        )
 
-    def only(self, *allowed: str) -> None:
-        """Refuse properties that would be ignored."""
+    def allow_only(self, *allowed: str) -> None:
+        """Raise TemplateError for any other property, so that none is silently ignored."""
         if unknown := set(self.properties) - set(allowed):
             raise TemplateError(
                 f"{self.logical_id}: {sorted(unknown)} of {self.type} not supported"
             )
 
     def call(self, service: str, operation: str, **arguments: Any) -> Any:
-        """Call the API; texts become numbers and booleans where the API wants those."""
-        client = self.site.client(service)
+        """Call the emulator's API, converting the arguments to the types that it expects."""
+        client = self.context.client(service)
         model = client.meta.service_model
         shape = model.operation_model(client.meta.method_to_api_mapping[operation]).input_shape
-        return getattr(client, operation)(**_fit(shape, arguments))
+        return getattr(client, operation)(**_coerce_to_shape(shape, arguments))
 
 
-def _fit(shape: Any, value: Any) -> Any:
+def _coerce_to_shape(shape: Any, value: Any) -> Any:
     if shape.type_name == "structure" and isinstance(value, dict):
-        return {k: _fit(shape.members[k], v) if k in shape.members else v for k, v in value.items()}
+        return {
+            k: _coerce_to_shape(shape.members[k], v) if k in shape.members else v
+            for k, v in value.items()
+        }
     if shape.type_name == "list" and isinstance(value, list):
-        return [_fit(shape.member, item) for item in value]
+        return [_coerce_to_shape(shape.member, item) for item in value]
     if isinstance(value, str):
         if shape.type_name in {"integer", "long"}:
             return int(value)
@@ -102,4 +107,4 @@ def _fit(shape: Any, value: Any) -> Any:
     return str(value) if shape.type_name == "string" and not isinstance(value, str) else value
 
 
-Result = tuple[str, dict[str, str]]
+RefAndAttributes = tuple[str, dict[str, str]]

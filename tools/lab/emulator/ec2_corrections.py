@@ -1,7 +1,7 @@
-"""Where moto's EC2 differs from Amazon's in a way that matters here, and how it is put right.
+"""Patches that make moto's Elastic IPs and instances behave like those of EC2.
 
-Each correction names its reason. They replace methods of moto's classes in this process, once.
-Moto's types are internal, so values of its classes are `Any` here.
+The patches replace methods of moto's classes for the whole process. Each patch documents the
+difference that it corrects. Moto's types are internal, so its objects are typed as `Any`.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from moto.ec2.responses.elastic_ip_addresses import ElasticIPAddresses
 from moto.ec2.utils import random_eip_association_id
 
 from tools.lab.emulator import offerings
-from tools.lab.emulator.address_history import LateWord
-from tools.lab.emulator.assumptions import Assumptions, corrects
+from tools.lab.emulator.address_history import AddressHistory
+from tools.lab.emulator.assumptions import Assumptions
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Place:
-    """Where an address is: all fields empty when it is nowhere."""
+class Association:
+    """The association of an Elastic IP. All fields are empty if the address is not associated."""
 
     interface_id: str = ""
     instance_id: str = ""
@@ -35,40 +35,50 @@ class Place:
 
 
 class Listener(Protocol):
-    """Is told what EC2 changed, while the change is still under EC2's lock."""
+    """Receives EC2 changes. Its methods are called while the EC2 lock is held."""
 
     assumptions: Assumptions
 
     @property
     def describe_lag_seconds(self) -> float:
-        """How far EC2's descriptions are behind its associations."""
+        """The current lag of EC2's Describe calls behind the actual state."""
 
-    def address_moved(
-        self, operation: str, allocation_id: str, public_ip: str, was: Place, now: Place
+    def on_address_moved(
+        self,
+        operation: str,
+        allocation_id: str,
+        public_ip: str,
+        before: Association,
+        after: Association,
     ) -> None:
-        """Take note of a changed association."""
+        """Handle a changed Elastic IP association."""
 
-    def instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
-        """Take note of the states that an instance went through, in order."""
+    def on_instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
+        """Handle the states that an instance passed through, in order."""
 
 
-class _Silent:
+class _NullListener:
     describe_lag_seconds = 0.0
     assumptions = Assumptions()
 
-    def address_moved(
-        self, operation: str, allocation_id: str, public_ip: str, was: Place, now: Place
+    def on_address_moved(
+        self,
+        operation: str,
+        allocation_id: str,
+        public_ip: str,
+        before: Association,
+        after: Association,
     ) -> None:
         pass
 
-    def instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
+    def on_instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
         pass
 
 
-_SILENT = _Silent()
-_listener: Listener = _SILENT
+_NULL_LISTENER = _NullListener()
+_listener: Listener = _NULL_LISTENER
 _numbers = itertools.count()
-_late_word = LateWord()
+_history = AddressHistory()
 _original_disassociate = ElasticAddressBackend.disassociate_address
 _original_release = ElasticAddressBackend.release_address
 _original_private_ips: Any = NetworkInterface.instance_private_ip_address_list
@@ -80,170 +90,172 @@ _original_states = {
 
 
 def install(listener: Listener | None) -> None:
-    """Put the corrections in force and tell `listener` about changes from now on."""
-    # Moto's backends are global to the process as well.
-    global _listener, _numbers, _late_word  # noqa: PLW0603
-    _listener = listener or _SILENT
+    """Apply the patches and report all future changes to `listener`."""
+    # This state is global because moto's backends are global.
+    global _listener, _numbers, _history  # noqa: PLW0603
+    _listener = listener or _NULL_LISTENER
     _numbers = itertools.count()
-    _late_word = LateWord()
+    _history = AddressHistory()
     offerings.install()
     models: Any = eip_models
-    models.random_ip = _documentation_ip
-    ElasticIPAddresses.associate_address = _associate_response  # type: ignore[method-assign]
-    ElasticIPAddresses.describe_addresses = _describe_response  # type: ignore[method-assign]
+    models.random_ip = _next_documentation_ip
+    ElasticIPAddresses.associate_address = _handle_associate  # type: ignore[method-assign]
+    ElasticIPAddresses.describe_addresses = _handle_describe  # type: ignore[method-assign]
     ElasticAddressBackend.disassociate_address = _disassociate  # type: ignore[method-assign]
     ElasticAddressBackend.release_address = _release  # type: ignore[method-assign]
     patched: Any = ElasticAddress
-    patched.private_ip_address = property(_private_ip_of)
+    patched.private_ip_address = property(_get_private_ip)
     interface: Any = NetworkInterface
-    interface.instance_private_ip_address_list = property(_private_ips)
+    interface.instance_private_ip_address_list = property(_describe_private_ips)
     instance: Any = Instance
-    instance.network_interfaces = property(_interfaces)
-    instance.source_dest_check = property(_checks_packets, _check_packets)
+    instance.network_interfaces = property(_get_interfaces)
+    instance.source_dest_check = property(_get_source_dest_check, _set_source_dest_check)
     for name, (original, states) in _original_states.items():
-        setattr(InstanceBackend, name, _state_change(original, states))
+        setattr(InstanceBackend, name, _wrap_state_change(original, states))
 
 
-def place_of(eip: Any) -> Place:
-    """Tell where moto's ElasticAddress is."""
+def _get_association(eip: Any) -> Association:
+    """Return the association of a moto `ElasticAddress`."""
     if eip.eni is None:
-        return Place()
-    private_ip = getattr(eip, "embedded_private_ip", None) or eip.eni.private_ip_address
+        return Association()
+    private_ip = getattr(eip, "associated_private_ip", None) or eip.eni.private_ip_address
     instance_id = eip.eni.instance.id if eip.eni.instance else ""
-    return Place(eip.eni.id, instance_id, private_ip, eip.association_id or "")
+    return Association(eip.eni.id, instance_id, private_ip, eip.association_id or "")
 
 
-@corrects("documentation-ranges")
-def _documentation_ip() -> str:
-    """Moto hands out 127.x as Elastic IPs; these ranges are for documentation (RFC 5737)."""
+def _next_documentation_ip() -> str:
+    """Return the next address from the RFC 5737 documentation ranges. Moto would use 127.x."""
     number = next(_numbers)
     if number >= 2 * 254:
-        raise EC2ClientError("AddressLimitExceeded", "The embedded AWS has 508 addresses.")
+        raise EC2ClientError("AddressLimitExceeded", "The emulator has 508 addresses.")
     return f"{('203.0.113', '198.51.100')[number // 254]}.{number % 254 + 1}"
 
 
-@corrects("private-address-of-an-elastic-ip")
-def _private_ip_of(eip: Any) -> str | None:
-    """Moto tells the primary one, whichever the address is on."""
-    return place_of(eip).private_ip or None
+def _get_private_ip(eip: Any) -> str | None:
+    """Return the associated private IP. Moto always returns the interface's primary IP."""
+    return _get_association(eip).private_ip or None
 
 
-@corrects("reassociation-by-default", "dry-run-sees-rights-only")
-def _associate_response(self: Any) -> Any:
-    """AssociateAddress as EC2 documents it.
+def _handle_associate(self: Any) -> Any:
+    """Handle AssociateAddress as EC2 documents it.
 
-    Moto takes AllowReassociation as false where it is absent (EC2: true for a VPC), ignores
-    PrivateIpAddress, leaves the address on the interface it came from, forgets the instance when an
-    interface is named, and lets two addresses share one private address.
+    Moto differs in five respects. It defaults AllowReassociation to false instead of true, ignores
+    PrivateIpAddress, leaves the address on its previous interface, omits the instance if the call
+    specifies an interface, and lets two Elastic IPs share one private IP.
     """
-    # AWS documents a dry run as a check of permissions; whether it looks at more, it does not say.
+    # AWS documents only that a dry run checks permissions. See
+    # `Assumptions.dry_runs_validate_target` for the alternative.
     self.error_on_dryrun()
-    given = self._get_params()
+    params = self._get_params()
     backend = self.ec2_backend
-    if "AllocationId" in given:
-        eip = backend.address_by_allocation([given["AllocationId"]])[0]
-    elif "PublicIp" in given:
-        eip = backend.address_by_ip([given["PublicIp"]])[0]
+    if "AllocationId" in params:
+        eip = backend.address_by_allocation([params["AllocationId"]])[0]
+    elif "PublicIp" in params:
+        eip = backend.address_by_ip([params["PublicIp"]])[0]
     else:
         raise EC2ClientError("MissingParameter", "Either PublicIp or AllocationId is required.")
-    if "NetworkInterfaceId" in given:
-        eni = backend.get_network_interface(given["NetworkInterfaceId"])
-    elif "InstanceId" in given:
-        instance = backend.get_instance(given["InstanceId"])
+    if "NetworkInterfaceId" in params:
+        eni = backend.get_network_interface(params["NetworkInterfaceId"])
+    elif "InstanceId" in params:
+        instance = backend.get_instance(params["InstanceId"])
         if instance.state not in {"pending", "running", "stopping", "stopped"}:
             raise EC2ClientError(
                 "InvalidInstanceID", f"The instance '{instance.id}' is not in a valid state."
             )
-        eni = _only_interface(instance)
+        eni = _get_only_interface(instance)
     else:
         raise EC2ClientError("MissingParameter", "InstanceId or NetworkInterfaceId is required.")
-    private_ip = given.get("PrivateIpAddress") or eni.private_ip_address
+    private_ip = params.get("PrivateIpAddress") or eni.private_ip_address
     allowed = str(self._get_param("AllowReassociation", True)).lower() == "true"
     _associate(backend, eip, eni, private_ip, allow_reassociation=allowed)
     return ActionResult({"AssociationId": eip.association_id})
 
 
-@corrects("one-interface-for-a-call-by-instance")
-def _only_interface(instance: Any) -> Any:
-    """Moto takes the first of several."""
+def _get_only_interface(instance: Any) -> Any:
+    """Return the instance's only interface. If it has several, EC2 fails but moto picks one."""
     if len(instance.nics) != 1:
-        text = f"There are multiple interfaces attached to instance '{instance.id}'."
-        raise EC2ClientError("InvalidInstanceID", text)
+        message = f"There are multiple interfaces attached to instance '{instance.id}'."
+        raise EC2ClientError("InvalidInstanceID", message)
     return instance.nics[0]
 
 
-@corrects("late-descriptions")
-def _describe_response(self: Any) -> Any:
-    """DescribeAddresses may be late: it is eventually consistent."""
+def _handle_describe(self: Any) -> Any:
+    """Handle DescribeAddresses, which is eventually consistent on EC2."""
     self.error_on_dryrun()
-    found = self.ec2_backend.describe_addresses(
+    addresses = self.ec2_backend.describe_addresses(
         self._get_param("AllocationIds", []),
         self._get_param("PublicIps", []),
         self._filters_from_querystring(),
     )
-    return ActionResult({"Addresses": [_shown(eip) for eip in found]})
+    return ActionResult({"Addresses": [_get_lagged_view(eip) for eip in addresses]})
 
 
-def _shown(eip: Any) -> Any:
-    return _late_word.shown(eip, _listener.describe_lag_seconds)
+def _get_lagged_view(eip: Any) -> Any:
+    return _history.get_lagged_view(eip, _listener.describe_lag_seconds)
 
 
-@corrects("one-elastic-ip-for-each-private-address", "association-by-interface")
 def _associate(
     backend: Any, eip: Any, eni: Any, private_ip: str, *, allow_reassociation: bool
 ) -> None:
+    """Associate an Elastic IP with a private IP, displacing any Elastic IP that is there."""
     if private_ip not in {p["PrivateIpAddress"] for p in eni.private_ip_addresses}:
         raise EC2ClientError(
             "InvalidParameterValue", f"{private_ip} is not a private address of {eni.id}."
         )
-    was = place_of(eip)
+    before = _get_association(eip)
     displaced = [
         other
         for other in backend.addresses
-        if other is not eip and other.eni is eni and place_of(other).private_ip == private_ip
+        if other is not eip
+        and other.eni is eni
+        and _get_association(other).private_ip == private_ip
     ]
-    elsewhere = was.interface_id and (was.interface_id, was.private_ip) != (eni.id, private_ip)
+    elsewhere = before.interface_id and (before.interface_id, before.private_ip) != (
+        eni.id,
+        private_ip,
+    )
     if (elsewhere or displaced) and not allow_reassociation:
         raise ResourceAlreadyAssociatedError(eip.public_ip)
     for other in displaced:
-        _take_off(other, "Displaced")
-    _late_word.changes(eip)
+        _remove_association(other, "Displaced")
+    _history.record_before_change(eip)
     if eip.eni is not None and eip.eni.public_ip == eip.public_ip:
         eip.eni.public_ip = None
         eip.eni.check_auto_public_ip()
-    eip.eni, eip.instance, eip.embedded_private_ip = eni, eni.instance, private_ip
+    eip.eni, eip.instance, eip.associated_private_ip = eni, eni.instance, private_ip
     eip.association_id = random_eip_association_id()
     if private_ip == eni.private_ip_address:
         eni.public_ip = eip.public_ip
-    _listener.address_moved(
-        "AssociateAddress", eip.allocation_id, eip.public_ip, was, place_of(eip)
+    _listener.on_address_moved(
+        "AssociateAddress", eip.allocation_id, eip.public_ip, before, _get_association(eip)
     )
 
 
-def _take_off(eip: Any, operation: str) -> None:
-    was, eni = place_of(eip), eip.eni
-    _late_word.changes(eip)
+def _remove_association(eip: Any, operation: str) -> None:
+    before, eni = _get_association(eip), eip.eni
+    _history.record_before_change(eip)
     kept = eni.public_ip if eni is not None and eni.public_ip != eip.public_ip else None
     _original_disassociate(eip.ec2_backend, address=eip.public_ip)
     if kept:
-        eni.public_ip = kept  # moto clears the primary's public address whichever address left
-    if was.interface_id:
-        _listener.address_moved(operation, eip.allocation_id, eip.public_ip, was, Place())
+        # Moto clears the primary public IP even if a secondary address was disassociated.
+        eni.public_ip = kept
+    if before.interface_id:
+        _listener.on_address_moved(
+            operation, eip.allocation_id, eip.public_ip, before, Association()
+        )
 
 
-@corrects("disassociation-is-told")
 def _disassociate(self: Any, address: str | None = None, association_id: str | None = None) -> None:
-    """DisassociateAddress, with the listener told."""
+    """Handle DisassociateAddress and notify the listener."""
     if address:
         eip = self.address_by_ip([address])[0]
     else:
         eip = self.address_by_association([association_id])[0]
-    _take_off(eip, "DisassociateAddress")
+    _remove_association(eip, "DisassociateAddress")
 
 
-@corrects("release-in-use-is-refused")
 def _release(self: Any, address: str | None = None, allocation_id: str | None = None) -> None:
-    """Moto releases an associated address; EC2 refuses."""
+    """Handle ReleaseAddress. Unlike moto, EC2 refuses to release an associated address."""
     if address:
         eip = self.address_by_ip([address])[0]
     else:
@@ -253,12 +265,12 @@ def _release(self: Any, address: str | None = None, allocation_id: str | None = 
     _original_release(self, address=eip.public_ip)
 
 
-@corrects("owner-of-an-assigned-address", "descriptions-in-any-order")
-def _private_ips(eni: Any) -> list[dict[str, Any]]:
-    """Moto shows the association of the primary private address only, and each as the account's.
+def _describe_private_ips(eni: Any) -> list[dict[str, Any]]:
+    """Describe an interface's private IPs and their public IPs.
 
-    EC2 names `amazon` as the owner of an address that a subnet assigned by itself. It lists private
-    addresses in any order: here the last one first.
+    Moto shows only the association of the primary IP, and always lists the account as its owner.
+    EC2 shows all associations, and lists `amazon` as the owner of an auto-assigned address. EC2
+    guarantees no order, so the list is reversed to expose callers that rely on one.
     """
     items: list[dict[str, Any]] = _original_private_ips.fget(eni)
     elastic = {eip.public_ip for eip in eni.ec2_backend.addresses}
@@ -267,51 +279,52 @@ def _private_ips(eni: Any) -> list[dict[str, Any]]:
             del item["Association"]
         if "Association" in item:
             item["Association"] = {**item["Association"], "ipOwnerId": "amazon"}
-    for eip in map(_shown, eni.ec2_backend.addresses):
+    for eip in map(_get_lagged_view, eni.ec2_backend.addresses):
         if eip.eni is eni:
             for item in items:
-                if item["PrivateIpAddress"] == place_of(eip).private_ip:
+                if item["PrivateIpAddress"] == _get_association(eip).private_ip:
                     item["Association"] = {"publicIp": eip.public_ip, "ipOwnerId": eni.owner_id}
     return items[::-1]
 
 
-@corrects("terminated-without-interfaces")
-def _interfaces(instance: Any) -> list[Any]:
-    """Moto shows the interfaces of a terminated instance for ever; EC2 has deleted them."""
+def _get_interfaces(instance: Any) -> list[Any]:
+    """Return an instance's interfaces. Unlike moto, EC2 deletes them on termination."""
     kept = (
         instance.state != "terminated" or _listener.assumptions.terminated_instances_keep_addresses
     )
     return list(instance.nics.values()) if kept else []
 
 
-@corrects("one-source-destination-check")
-def _checks_packets(instance: Any) -> bool:
-    """Moto has a check of the instance's own beside that of its interface; EC2 has one."""
+def _get_source_dest_check(instance: Any) -> bool:
+    """Return the primary interface's setting. Moto keeps a separate one for the instance."""
     return all(eni.source_dest_check for eni in list(instance.nics.values())[:1])
 
 
-def _check_packets(instance: Any, checks: bool) -> None:
-    for eni in list(getattr(instance, "nics", {}).values())[:1]:  # moto sets it before there is one
-        eni.source_dest_check = checks
+def _set_source_dest_check(instance: Any, enabled: bool) -> None:
+    # Moto first sets this attribute before the instance has any interfaces.
+    for eni in list(getattr(instance, "nics", {}).values())[:1]:
+        eni.source_dest_check = enabled
 
 
-def _state_change(original: Any, states: tuple[str, ...]) -> Any:
-    """Tell the listener, and take the addresses off a terminated instance, which moto forgets."""
+def _wrap_state_change(original: Any, states: tuple[str, ...]) -> Any:
+    """Wrap a moto method that changes instance states so that it notifies the listener.
 
-    @corrects("state-change-events", "terminated-without-address")
-    def changed(self: Any, instance_ids: list[str]) -> Any:
+    The wrapper also disassociates the Elastic IPs of terminated instances, which moto does not do.
+    """
+
+    def change_state(self: Any, instance_ids: list[str]) -> Any:
         before = {i: self.get_instance(i).state for i in instance_ids}
         if (
             states[-1] == "terminated"
             and not _listener.assumptions.terminated_instances_keep_addresses
         ):
             for eip in list(self.addresses):
-                if place_of(eip).instance_id in instance_ids:
-                    _take_off(eip, "TerminateInstances")
+                if _get_association(eip).instance_id in instance_ids:
+                    _remove_association(eip, "TerminateInstances")
         result = original(self, instance_ids)
         for instance_id in instance_ids:
             if before[instance_id] != states[-1]:
-                _listener.instance_changed(instance_id, states)
+                _listener.on_instance_changed(instance_id, states)
         return result
 
-    return changed
+    return change_state

@@ -1,6 +1,6 @@
-"""How the resources of a cluster's own environment are made: network, instances, addresses, secret.
+"""Creation of the example cluster's resources: network, instances, Elastic IPs and secret.
 
-As in `resources`, makers call the embedded AWS's own API, so that its validation applies.
+As in `resources`, each function calls the emulator's API, so that the API's validation applies.
 """
 
 from __future__ import annotations
@@ -9,8 +9,7 @@ import base64
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tools.lab.emulator.assumptions import corrects
-from tools.lab.emulator.deployment import Order, Result
+from tools.lab.emulator.deployment import RefAndAttributes, ResourceRequest
 
 PUBLIC_PARAMETERS: Mapping[str, str] = {
     f"/aws/service/debian/release/{release}/latest/{architecture}": image
@@ -19,242 +18,258 @@ PUBLIC_PARAMETERS: Mapping[str, str] = {
         ("12", "arm64", "ami-1e749f67"),
     )
 }
-"""Public SSM parameters that templates may name, and the image that stands for each."""
+"""Maps the public SSM parameters that templates can use to placeholder image IDs."""
 
-_RULE_RENAMED = {"CidrIp", "CidrIpv6", "SourceSecurityGroupId", "Description"}
-
-
-def _tags(order: Order) -> list[dict[str, str]]:
-    return [dict(tag) for tag in order.properties.get("Tags", [])]
+_NESTED_RULE_FIELDS = {"CidrIp", "CidrIpv6", "SourceSecurityGroupId", "Description"}
 
 
-def _tag(order: Order, made: str) -> None:
-    """Tag what was just made; CloudFormation does it in the same call."""
-    if tags := _tags(order):
-        order.call("ec2", "create_tags", Resources=[made], Tags=tags)
+def _get_tags(request: ResourceRequest) -> list[dict[str, str]]:
+    return [dict(tag) for tag in request.properties.get("Tags", [])]
 
 
-def _vpc(order: Order) -> Result:
-    order.only("CidrBlock", "EnableDnsSupport", "EnableDnsHostnames", "Tags")
-    cidr = order.properties["CidrBlock"]
-    made = order.call("ec2", "create_vpc", CidrBlock=cidr)["Vpc"]["VpcId"]
+def _apply_tags(request: ResourceRequest, resource_id: str) -> None:
+    """Apply the template's tags to a new resource. CloudFormation does this during creation."""
+    if tags := _get_tags(request):
+        request.call("ec2", "create_tags", Resources=[resource_id], Tags=tags)
+
+
+def _create_vpc(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("CidrBlock", "EnableDnsSupport", "EnableDnsHostnames", "Tags")
+    cidr = request.properties["CidrBlock"]
+    vpc_id = request.call("ec2", "create_vpc", CidrBlock=cidr)["Vpc"]["VpcId"]
     for name in ("EnableDnsSupport", "EnableDnsHostnames"):
-        if name in order.properties:
-            wanted = {"VpcId": made, name: {"Value": order.properties[name]}}
-            order.call("ec2", "modify_vpc_attribute", **wanted)
-    _tag(order, made)
-    return made, {"VpcId": made, "CidrBlock": cidr}
+        if name in request.properties:
+            arguments = {"VpcId": vpc_id, name: {"Value": request.properties[name]}}
+            request.call("ec2", "modify_vpc_attribute", **arguments)
+    _apply_tags(request, vpc_id)
+    return vpc_id, {"VpcId": vpc_id, "CidrBlock": cidr}
 
 
-def ipv6_blocks(client: Callable[[str], Any], vpc: str) -> list[str]:
-    """A VPC's IPv6 blocks now: unlike other attributes, they come after the VPC was made."""
-    (found,) = client("ec2").describe_vpcs(VpcIds=[vpc])["Vpcs"]
-    return [each["Ipv6CidrBlock"] for each in found.get("Ipv6CidrBlockAssociationSet", [])]
+def get_ipv6_blocks(client: Callable[[str], Any], vpc: str) -> list[str]:
+    """Return a VPC's current IPv6 blocks. Unlike other attributes, they change after creation."""
+    (description,) = client("ec2").describe_vpcs(VpcIds=[vpc])["Vpcs"]
+    return [block["Ipv6CidrBlock"] for block in description.get("Ipv6CidrBlockAssociationSet", [])]
 
 
-def _vpc_cidr_block(order: Order) -> Result:
-    order.only("VpcId", "AmazonProvidedIpv6CidrBlock")
-    made = order.call("ec2", "associate_vpc_cidr_block", **order.properties)
-    return made["Ipv6CidrBlockAssociation"]["AssociationId"], {}
+def _create_vpc_cidr_block(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("VpcId", "AmazonProvidedIpv6CidrBlock")
+    created = request.call("ec2", "associate_vpc_cidr_block", **request.properties)
+    return created["Ipv6CidrBlockAssociation"]["AssociationId"], {}
 
 
-def _subnet(order: Order) -> Result:
+def _create_subnet(request: ResourceRequest) -> RefAndAttributes:
     settable = "MapPublicIpOnLaunch", "AssignIpv6AddressOnCreation"
-    given = "VpcId", "CidrBlock", "AvailabilityZone"
-    order.only(*given, "Ipv6CidrBlock", *settable, "Tags")
-    known = *given, "Ipv6CidrBlock"
-    wanted = {k: order.properties[k] for k in known if k in order.properties}
-    made = order.call("ec2", "create_subnet", **wanted)["Subnet"]["SubnetId"]
+    required = "VpcId", "CidrBlock", "AvailabilityZone"
+    request.allow_only(*required, "Ipv6CidrBlock", *settable, "Tags")
+    accepted = *required, "Ipv6CidrBlock"
+    arguments = {k: request.properties[k] for k in accepted if k in request.properties}
+    subnet_id = request.call("ec2", "create_subnet", **arguments)["Subnet"]["SubnetId"]
     for name in settable:
-        if name in order.properties:
-            value = {name: {"Value": order.properties[name]}}
-            order.call("ec2", "modify_subnet_attribute", SubnetId=made, **value)
-    _tag(order, made)
-    return made, {"SubnetId": made, "AvailabilityZone": wanted["AvailabilityZone"]}
+        if name in request.properties:
+            value = {name: {"Value": request.properties[name]}}
+            request.call("ec2", "modify_subnet_attribute", SubnetId=subnet_id, **value)
+    _apply_tags(request, subnet_id)
+    return subnet_id, {"SubnetId": subnet_id, "AvailabilityZone": arguments["AvailabilityZone"]}
 
 
-def _internet_gateway(order: Order) -> Result:
-    order.only("Tags")
-    made = order.call("ec2", "create_internet_gateway")["InternetGateway"]["InternetGatewayId"]
-    _tag(order, made)
-    return made, {"InternetGatewayId": made}
+def _create_internet_gateway(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("Tags")
+    gateway_id = request.call("ec2", "create_internet_gateway")["InternetGateway"][
+        "InternetGatewayId"
+    ]
+    _apply_tags(request, gateway_id)
+    return gateway_id, {"InternetGatewayId": gateway_id}
 
 
-def _gateway_attachment(order: Order) -> Result:
-    order.only("VpcId", "InternetGatewayId")
-    order.call("ec2", "attach_internet_gateway", **order.properties)
-    return order.site.generated(order.logical_id), {}
+def _create_gateway_attachment(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("VpcId", "InternetGatewayId")
+    request.call("ec2", "attach_internet_gateway", **request.properties)
+    return request.context.generate_name(request.logical_id), {}
 
 
-def _route_table(order: Order) -> Result:
-    order.only("VpcId", "Tags")
-    wanted = {"VpcId": order.properties["VpcId"]}
-    made = order.call("ec2", "create_route_table", **wanted)["RouteTable"]["RouteTableId"]
-    _tag(order, made)
-    return made, {"RouteTableId": made}
+def _create_route_table(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("VpcId", "Tags")
+    arguments = {"VpcId": request.properties["VpcId"]}
+    table_id = request.call("ec2", "create_route_table", **arguments)["RouteTable"]["RouteTableId"]
+    _apply_tags(request, table_id)
+    return table_id, {"RouteTableId": table_id}
 
 
-def _route(order: Order) -> Result:
-    order.only("RouteTableId", "DestinationCidrBlock", "DestinationIpv6CidrBlock", "GatewayId")
-    order.call("ec2", "create_route", **order.properties)
-    return order.site.generated(order.logical_id), {}
+def _create_route(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only(
+        "RouteTableId", "DestinationCidrBlock", "DestinationIpv6CidrBlock", "GatewayId"
+    )
+    request.call("ec2", "create_route", **request.properties)
+    return request.context.generate_name(request.logical_id), {}
 
 
-def _route_table_association(order: Order) -> Result:
-    order.only("RouteTableId", "SubnetId")
-    made = order.call("ec2", "associate_route_table", **order.properties)["AssociationId"]
-    return made, {"Id": made}
+def _create_route_table_association(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("RouteTableId", "SubnetId")
+    association_id = request.call("ec2", "associate_route_table", **request.properties)[
+        "AssociationId"
+    ]
+    return association_id, {"Id": association_id}
 
 
-def _security_group(order: Order) -> Result:
-    order.only(
+def _create_security_group(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only(
         "GroupName", "GroupDescription", "VpcId", "SecurityGroupIngress",
         "SecurityGroupEgress", "Tags",
     )  # fmt: skip
-    made = order.call(
+    group_id = request.call(
         "ec2",
         "create_security_group",
-        GroupName=order.name("GroupName"),
-        Description=order.properties["GroupDescription"],
-        VpcId=order.properties["VpcId"],
+        GroupName=request.name("GroupName"),
+        Description=request.properties["GroupDescription"],
+        VpcId=request.properties["VpcId"],
     )["GroupId"]
-    for rule in order.properties.get("SecurityGroupIngress", []):
-        _allow(order, made, rule)
-    if "SecurityGroupEgress" in order.properties:
-        (all_out,) = order.call("ec2", "describe_security_groups", GroupIds=[made])[
+    for rule in request.properties.get("SecurityGroupIngress", []):
+        _authorize_rule(request, group_id, rule)
+    if "SecurityGroupEgress" in request.properties:
+        (group,) = request.call("ec2", "describe_security_groups", GroupIds=[group_id])[
             "SecurityGroups"
         ]
-        given = all_out["IpPermissionsEgress"]
-        order.call("ec2", "revoke_security_group_egress", GroupId=made, IpPermissions=given)
-        for rule in order.properties["SecurityGroupEgress"]:
-            _allow(order, made, rule, "egress")
-    _tag(order, made)
-    return made, {"GroupId": made}
+        default_rules = group["IpPermissionsEgress"]
+        request.call(
+            "ec2", "revoke_security_group_egress", GroupId=group_id, IpPermissions=default_rules
+        )
+        for rule in request.properties["SecurityGroupEgress"]:
+            _authorize_rule(request, group_id, rule, "egress")
+    _apply_tags(request, group_id)
+    return group_id, {"GroupId": group_id}
 
 
-def _security_group_ingress(order: Order) -> Result:
-    order.only(
+def _create_security_group_ingress(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only(
         "GroupId", "SourceSecurityGroupId", "CidrIp", "IpProtocol", "FromPort", "ToPort",
         "Description",
     )  # fmt: skip
-    rule = {k: v for k, v in order.properties.items() if k != "GroupId"}
-    _allow(order, order.properties["GroupId"], rule)
-    return order.site.generated(order.logical_id), {}
+    rule = {k: v for k, v in request.properties.items() if k != "GroupId"}
+    _authorize_rule(request, request.properties["GroupId"], rule)
+    return request.context.generate_name(request.logical_id), {}
 
 
-def _allow(order: Order, group: str, rule: Mapping[str, Any], direction: str = "ingress") -> None:
-    about = {"Description": rule["Description"]} if "Description" in rule else {}
-    permission: dict[str, Any] = {k: v for k, v in rule.items() if k not in _RULE_RENAMED}
+def _authorize_rule(
+    request: ResourceRequest, group: str, rule: Mapping[str, Any], direction: str = "ingress"
+) -> None:
+    description = {"Description": rule["Description"]} if "Description" in rule else {}
+    permission: dict[str, Any] = {k: v for k, v in rule.items() if k not in _NESTED_RULE_FIELDS}
     if "CidrIp" in rule:
-        permission["IpRanges"] = [{"CidrIp": rule["CidrIp"], **about}]
+        permission["IpRanges"] = [{"CidrIp": rule["CidrIp"], **description}]
     if "CidrIpv6" in rule:
-        permission["Ipv6Ranges"] = [{"CidrIpv6": rule["CidrIpv6"], **about}]
+        permission["Ipv6Ranges"] = [{"CidrIpv6": rule["CidrIpv6"], **description}]
     if "SourceSecurityGroupId" in rule:
-        permission["UserIdGroupPairs"] = [{"GroupId": rule["SourceSecurityGroupId"], **about}]
-    allow = f"authorize_security_group_{direction}"
-    order.call("ec2", allow, GroupId=group, IpPermissions=[permission])
+        permission["UserIdGroupPairs"] = [{"GroupId": rule["SourceSecurityGroupId"], **description}]
+    operation = f"authorize_security_group_{direction}"
+    request.call("ec2", operation, GroupId=group, IpPermissions=[permission])
 
 
-def _launch_template(order: Order) -> Result:
-    order.only("LaunchTemplateName", "LaunchTemplateData")
-    made = order.call(
+def _create_launch_template(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("LaunchTemplateName", "LaunchTemplateData")
+    created = request.call(
         "ec2",
         "create_launch_template",
-        LaunchTemplateName=order.name("LaunchTemplateName"),
-        LaunchTemplateData=order.properties["LaunchTemplateData"],
+        LaunchTemplateName=request.name("LaunchTemplateName"),
+        LaunchTemplateData=request.properties["LaunchTemplateData"],
     )["LaunchTemplate"]
-    number = str(made["LatestVersionNumber"])
+    number = str(created["LatestVersionNumber"])
     versions = {"LatestVersionNumber": number, "DefaultVersionNumber": number}
-    return made["LaunchTemplateId"], {"LaunchTemplateId": made["LaunchTemplateId"], **versions}
+    return created["LaunchTemplateId"], {
+        "LaunchTemplateId": created["LaunchTemplateId"],
+        **versions,
+    }
 
 
-@corrects("launch-template-is-merged")
-def _instance(order: Order) -> Result:
-    """Merge the launch template in, as EC2 does and moto does in part only.
+def _create_instance(request: ResourceRequest) -> RefAndAttributes:
+    """Launch an instance with all settings of its launch template. Moto applies only some.
 
-    The instance profile is left out: IAM is not simulated.
+    The instance profile is omitted, because stacks do not create real IAM resources.
     """
-    order.only("LaunchTemplate", "SubnetId", "PrivateIpAddress", "SourceDestCheck", "Tags")
-    own = dict(order.properties)
-    named = own.pop("LaunchTemplate")
-    (version,) = order.call(
+    request.allow_only("LaunchTemplate", "SubnetId", "PrivateIpAddress", "SourceDestCheck", "Tags")
+    properties = dict(request.properties)
+    launch_template = properties.pop("LaunchTemplate")
+    (version,) = request.call(
         "ec2",
         "describe_launch_template_versions",
-        LaunchTemplateId=named["LaunchTemplateId"],
-        Versions=[str(named["Version"])],
+        LaunchTemplateId=launch_template["LaunchTemplateId"],
+        Versions=[str(launch_template["Version"])],
     )["LaunchTemplateVersions"]
     data = dict(version["LaunchTemplateData"])
     data.pop("IamInstanceProfile", None)
     if "UserData" in data:
         data["UserData"] = base64.b64decode(data["UserData"]).decode()
     specifications = list(data.pop("TagSpecifications", []))
-    if own.get("Tags"):
-        specifications.append({"ResourceType": "instance", "Tags": _tags(order)})
-    made = order.call(
+    if properties.get("Tags"):
+        specifications.append({"ResourceType": "instance", "Tags": _get_tags(request)})
+    instance = request.call(
         "ec2",
         "run_instances",
-        **{**data, "SubnetId": own["SubnetId"], "PrivateIpAddress": own["PrivateIpAddress"]},
+        **{
+            **data,
+            "SubnetId": properties["SubnetId"],
+            "PrivateIpAddress": properties["PrivateIpAddress"],
+        },
         MinCount=1,
         MaxCount=1,
         TagSpecifications=specifications,
     )["Instances"][0]
     for specification in specifications:
         is_interface = specification["ResourceType"] == "network-interface"
-        if is_interface and order.site.assumptions.launch_template_tags_interfaces:
-            interface = made["NetworkInterfaces"][0]["NetworkInterfaceId"]
-            order.call("ec2", "create_tags", Resources=[interface], Tags=specification["Tags"])
-    if "SourceDestCheck" in own:
-        order.call(
+        if is_interface and request.context.assumptions.launch_template_tags_interfaces:
+            interface = instance["NetworkInterfaces"][0]["NetworkInterfaceId"]
+            request.call("ec2", "create_tags", Resources=[interface], Tags=specification["Tags"])
+    if "SourceDestCheck" in properties:
+        request.call(
             "ec2",
             "modify_instance_attribute",
-            InstanceId=made["InstanceId"],
-            SourceDestCheck={"Value": own["SourceDestCheck"]},
+            InstanceId=instance["InstanceId"],
+            SourceDestCheck={"Value": properties["SourceDestCheck"]},
         )
-    attributes = {"PrivateIp": made["PrivateIpAddress"], "InstanceId": made["InstanceId"]}
-    return made["InstanceId"], attributes
+    attributes = {"PrivateIp": instance["PrivateIpAddress"], "InstanceId": instance["InstanceId"]}
+    return instance["InstanceId"], attributes
 
 
-def _address(order: Order) -> Result:
-    order.only("Domain", "Tags")
-    tags = {"ResourceType": "elastic-ip", "Tags": _tags(order)}
-    made = order.call("ec2", "allocate_address", Domain="vpc", TagSpecifications=[tags])
-    attributes = {"AllocationId": made["AllocationId"], "PublicIp": made["PublicIp"]}
-    return made["PublicIp"], attributes
+def _create_address(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("Domain", "Tags")
+    tags = {"ResourceType": "elastic-ip", "Tags": _get_tags(request)}
+    created = request.call("ec2", "allocate_address", Domain="vpc", TagSpecifications=[tags])
+    attributes = {"AllocationId": created["AllocationId"], "PublicIp": created["PublicIp"]}
+    return created["PublicIp"], attributes
 
 
-def _endpoint(order: Order) -> Result:
-    made = order.call("ec2", "create_vpc_endpoint", **order.properties)["VpcEndpoint"]
-    return made["VpcEndpointId"], {"Id": made["VpcEndpointId"]}
+def _create_endpoint(request: ResourceRequest) -> RefAndAttributes:
+    created = request.call("ec2", "create_vpc_endpoint", **request.properties)["VpcEndpoint"]
+    return created["VpcEndpointId"], {"Id": created["VpcEndpointId"]}
 
 
-def _secret(order: Order) -> Result:
-    order.only("Name", "Description", "GenerateSecretString")
-    wanted = order.properties.get("GenerateSecretString", {})
-    text = order.call("secretsmanager", "get_random_password", **wanted)["RandomPassword"]
-    made = order.call(
+def _create_secret(request: ResourceRequest) -> RefAndAttributes:
+    request.allow_only("Name", "Description", "GenerateSecretString")
+    arguments = request.properties.get("GenerateSecretString", {})
+    password = request.call("secretsmanager", "get_random_password", **arguments)["RandomPassword"]
+    created = request.call(
         "secretsmanager",
         "create_secret",
-        Name=order.name("Name"),
-        Description=order.properties.get("Description", ""),
-        SecretString=text,
+        Name=request.name("Name"),
+        Description=request.properties.get("Description", ""),
+        SecretString=password,
     )
-    return made["ARN"], {"Id": made["ARN"]}
+    return created["ARN"], {"Id": created["ARN"]}
 
 
-EC2_MAKERS: dict[str, Callable[[Order], Result]] = {
-    "AWS::EC2::EIP": _address,
-    "AWS::EC2::Instance": _instance,
-    "AWS::EC2::InternetGateway": _internet_gateway,
-    "AWS::EC2::LaunchTemplate": _launch_template,
-    "AWS::EC2::Route": _route,
-    "AWS::EC2::RouteTable": _route_table,
-    "AWS::EC2::SecurityGroup": _security_group,
-    "AWS::EC2::SecurityGroupIngress": _security_group_ingress,
-    "AWS::EC2::Subnet": _subnet,
-    "AWS::EC2::SubnetRouteTableAssociation": _route_table_association,
-    "AWS::EC2::VPC": _vpc,
-    "AWS::EC2::VPCCidrBlock": _vpc_cidr_block,
-    "AWS::EC2::VPCEndpoint": _endpoint,
-    "AWS::EC2::VPCGatewayAttachment": _gateway_attachment,
-    "AWS::SecretsManager::Secret": _secret,
+EC2_CREATORS: dict[str, Callable[[ResourceRequest], RefAndAttributes]] = {
+    "AWS::EC2::EIP": _create_address,
+    "AWS::EC2::Instance": _create_instance,
+    "AWS::EC2::InternetGateway": _create_internet_gateway,
+    "AWS::EC2::LaunchTemplate": _create_launch_template,
+    "AWS::EC2::Route": _create_route,
+    "AWS::EC2::RouteTable": _create_route_table,
+    "AWS::EC2::SecurityGroup": _create_security_group,
+    "AWS::EC2::SecurityGroupIngress": _create_security_group_ingress,
+    "AWS::EC2::Subnet": _create_subnet,
+    "AWS::EC2::SubnetRouteTableAssociation": _create_route_table_association,
+    "AWS::EC2::VPC": _create_vpc,
+    "AWS::EC2::VPCCidrBlock": _create_vpc_cidr_block,
+    "AWS::EC2::VPCEndpoint": _create_endpoint,
+    "AWS::EC2::VPCGatewayAttachment": _create_gateway_attachment,
+    "AWS::SecretsManager::Secret": _create_secret,
 }

@@ -1,7 +1,7 @@
-"""EventBridge: accepts events, matches them against the rules, hands them to their targets.
+"""EventBridge delivery: accept events, match them against rules and send them to targets.
 
-Buses, rules and targets are kept by moto, so that the API describes them; everything about delivery
-is here. Delivery is asynchronous and at least once, and can be tampered with.
+Moto stores the buses, rules and targets, so that the API can describe them. Delivery is
+asynchronous, and tests can drop, duplicate or delay events.
 """
 
 from __future__ import annotations
@@ -18,15 +18,14 @@ from typing import TYPE_CHECKING, Any
 from moto.events.models import events_backends
 
 from tools.lab.emulator import moto_services, patterns
-from tools.lab.emulator.assumptions import corrects
-from tools.lab.emulator.schedules import Schedules, minutes_of
+from tools.lab.emulator.schedules import Schedules, parse_rate_minutes
 from tools.lab.emulator.tampering import Tampering
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from tools.lab.emulator.functions import Functions, Measure, SendToQueue
+    from tools.lab.emulator.functions import Functions, PutMetric, SendToQueue
     from tools.lab.emulator.scheduler import Scheduler
 
     Event = dict[str, Any]
@@ -45,21 +44,21 @@ class EventBridge:
         account_id: str,
         region: str,
         functions: Functions,
-        later: Scheduler,
+        scheduler: Scheduler,
         *,
         send_to_queue: SendToQueue,
         publish: Callable[[str, str], None],
-        measure: Measure,
+        put_metric: PutMetric,
         minute_seconds: float,
     ) -> None:
         self._account_id = account_id
         self._region = region
         self._functions = functions
-        self._later = later
+        self._scheduler = scheduler
         self._send_to_queue = send_to_queue
         self._publish = publish
-        self._measure = measure
-        self._schedules = Schedules(later, minute_seconds, self._due)
+        self._put_metric = put_metric
+        self._schedules = Schedules(scheduler, minute_seconds, self._fire_schedule)
         self._tamperings: list[Tampering] = []
         self.delivery_seconds: Callable[[], float] = lambda: 0.0
         self._subscribers: list[Callable[[str, Event], None]] = []
@@ -74,36 +73,36 @@ class EventBridge:
         drop: float = 0.0,
         duplicate: float = 0.0,
         delay_seconds: tuple[float, float] = (0.0, 0.0),
-        match: Callable[[Event], bool] = lambda _event: True,
+        match: Callable[[Event], bool] = lambda _build_event: True,
         seed: int = 0,
     ) -> Tampering:
-        """Lose, double or delay deliveries of the events that `match`, repeatably for a seed."""
+        """Drop, duplicate or delay matching events. The same seed gives the same results."""
         tampering = Tampering(drop, duplicate, delay_seconds, match, random.Random(seed))  # noqa: S311
         self._tamperings.append(tampering)
         return tampering
 
     def emit(self, source: str, detail_type: str, detail: Any, resources: list[str]) -> str:
-        """Put an event of an AWS service on the default bus; returns its id."""
-        event = self._event(
+        """Put an AWS service event on the default bus and return its ID."""
+        event = self._build_event(
             {"Source": source, "DetailType": detail_type, "Resources": resources}, detail
         )
         self._accept("default", event)
         return str(event["id"])
 
-    def api(self, request: Request) -> Reply | None:
-        """Answer what moto does not do, or does wrong; None leaves the call to moto.
+    def handle_request(self, request: Request) -> Reply | None:
+        """Handle the operations that moto lacks or gets wrong. Return None to defer to moto.
 
         Raises:
-            WireError: EventBridge would refuse the request, or this engine cannot carry it.
+            WireError: EventBridge would reject the request, or the emulator does not support it.
         """
         body = json.loads(request.body or b"{}")
         match request.operation:
             case "PutEvents":
-                return _reply(self._put_events(body))
+                return _build_reply(self._put_events(body))
             case "TestEventPattern":
                 pattern, event = json.loads(body["EventPattern"]), json.loads(body["Event"])
                 _check_pattern(pattern)
-                return _reply({"Result": patterns.matches(pattern, event)})
+                return _build_reply({"Result": patterns.matches(pattern, event)})
             case "PutRule":
                 self._check_rule(body)
             case "PutTargets":
@@ -111,11 +110,10 @@ class EventBridge:
                     self._check_target(target)
         return None
 
-    @corrects("schedules-fire")
     def _check_rule(self, body: Mapping[str, Any]) -> None:
         if expression := body.get("ScheduleExpression"):
-            if minutes_of(expression) is None or body.get("EventPattern"):
-                raise _unsupported(f"a rule with the schedule {expression}")
+            if parse_rate_minutes(expression) is None or body.get("EventPattern"):
+                raise _build_unsupported_error(f"a rule with the schedule {expression}")
             self._schedules.start(body["Name"], expression)
         else:
             _check_pattern(json.loads(body["EventPattern"]))
@@ -123,45 +121,43 @@ class EventBridge:
     def _check_target(self, target: Mapping[str, Any]) -> None:
         service = target["Arn"].split(":")[2]
         if service not in {"lambda", "sns", "sqs"}:
-            raise _unsupported(f"a target in {service}")
+            raise _build_unsupported_error(f"a target in {service}")
         if unknown := set(target) - _TARGET_FIELDS:
-            raise _unsupported(f"a target with {sorted(unknown)}")
+            raise _build_unsupported_error(f"a target with {sorted(unknown)}")
 
-    @corrects("limits-of-put-events")
     def _put_events(self, body: Mapping[str, Any]) -> dict[str, Any]:
         entries = body.get("Entries", [])
         if not 1 <= len(entries) <= MAX_ENTRIES:
             raise WireError("ValidationException", f"1 to {MAX_ENTRIES} entries are allowed")
-        if sum(map(entry_bytes, entries)) > MAX_BYTES:
+        if sum(map(_count_entry_bytes, entries)) > MAX_BYTES:
             raise WireError("ValidationException", "Total size of the entries is over the limit.")
         results = [self._put_entry(entry) for entry in entries]
         failed = sum("ErrorCode" in result for result in results)
         return {"FailedEntryCount": failed, "Entries": results}
 
-    @corrects("refused-entries", "no-bus-is-no-error")
     def _put_entry(self, entry: Mapping[str, Any]) -> dict[str, str]:
         for name in ("Source", "DetailType", "Detail"):
             if not entry.get(name):
-                return _failed(
+                return _build_failed_entry(
                     "InvalidArgument",
                     f"Parameter {name} is not valid. Reason: {name} is a required argument.",
                 )
         if entry["Source"].startswith("aws."):
-            return _failed("NotAuthorizedForSource", "Not authorized for the source.")
+            return _build_failed_entry("NotAuthorizedForSource", "Not authorized for the source.")
         try:
             detail = json.loads(entry["Detail"])
         except ValueError:
             detail = None
         if not isinstance(detail, dict):
-            return _failed("MalformedDetail", "Detail is malformed.")
+            return _build_failed_entry("MalformedDetail", "Detail is malformed.")
         bus = entry.get("EventBusName", "default").rpartition("/")[2]
-        event = self._event(entry, detail)
-        if bus in self._backend().event_buses:  # else it is dropped, and the sender hears nothing
+        event = self._build_event(entry, detail)
+        # EventBridge drops events for an unknown bus, but still reports success.
+        if bus in self._get_backend().event_buses:
             self._accept(bus, event)
         return {"EventId": str(event["id"])}
 
-    @corrects("envelope-of-an-event")
-    def _event(self, entry: Mapping[str, Any], detail: Any) -> Event:
+    def _build_event(self, entry: Mapping[str, Any], detail: Any) -> Event:
         at = float(entry.get("Time") or time.time())
         return {
             "version": "0",
@@ -175,56 +171,56 @@ class EventBridge:
             "detail": detail,
         }
 
-    def _backend(self) -> Any:
+    def _get_backend(self) -> Any:
         return events_backends[self._account_id][self._region]
 
     def _accept(self, bus: str, event: Event) -> None:
         for subscriber in list(self._subscribers):
             subscriber(bus, event)
-        with moto_services.lock_of("events"):
-            found = [
+        with moto_services.get_lock("events"):
+            deliveries = [
                 (rule.arn, dict(target))
-                for rule in self._backend().event_buses[bus].rules.values()
+                for rule in self._get_backend().event_buses[bus].rules.values()
                 if rule.state == "ENABLED"
                 and rule.scheduled_expression is None
-                and patterns.matches(_pattern(rule.event_pattern.dump()), event)
+                and patterns.matches(_parse_pattern(rule.event_pattern.dump()), event)
                 for target in rule.targets
             ]
-        for rule_arn, target in found:
-            for seconds in self._delays(event):
-                self._later.run(seconds, functools.partial(self._deliver, rule_arn, target, event))
+        for rule_arn, target in deliveries:
+            for seconds in self._draw_delays(event):
+                self._scheduler.run(
+                    seconds, functools.partial(self._deliver, rule_arn, target, event)
+                )
 
-    def _due(self, name: str, expression: str) -> bool:
-        """Deliver what a schedule owes; False where the rule has another schedule, or is gone."""
-        with moto_services.lock_of("events"):
-            rule = self._backend().event_buses["default"].rules.get(name)
+    def _fire_schedule(self, name: str, expression: str) -> bool:
+        """Deliver a scheduled event. Return False if the rule was rescheduled or deleted."""
+        with moto_services.get_lock("events"):
+            rule = self._get_backend().event_buses["default"].rules.get(name)
             if rule is None or rule.scheduled_expression != expression:
                 return False
             targets = [dict(target) for target in rule.targets if rule.state == "ENABLED"]
         entry = {"Source": "aws.events", "DetailType": "Scheduled Event", "Resources": [rule.arn]}
-        event = self._event(entry, {})
+        event = self._build_event(entry, {})
         for target in targets:
             self._deliver(rule.arn, target, event)
         return True
 
-    @corrects("at-least-once")
-    def _delays(self, event: Event) -> list[float]:
-        """Tell when each copy is delivered; each tampering acts on what the ones before it left."""
+    def _draw_delays(self, event: Event) -> list[float]:
+        """Return one delay for each delivery of an event, applying all tamperings in turn."""
         self._tamperings = [t for t in self._tamperings if t.active]
         delays = [self.delivery_seconds()]
         for tampering in self._tamperings:
-            delays = [one + more for one in delays for more in tampering.delays(event)]
+            delays = [delay + extra for delay in delays for extra in tampering.delays(event)]
         return delays
 
-    @corrects("permission-of-a-target")
     def _deliver(self, rule_arn: str, target: Mapping[str, Any], event: Event) -> None:
         arn = target["Arn"]
         try:
             payload = build_target_input(target, event)
         except ValueError:
-            # What EventBridge does with it is not documented. Of the two choices, a crooked text
-            # and none, this is the unkinder one: the target gets nothing.
-            self._give_up(rule_arn, target, event, "INVALID_JSON")
+            # AWS does not document whether the target receives invalid JSON. Assume the worse case,
+            # in which it receives nothing.
+            self._fail_delivery(rule_arn, target, event, "INVALID_JSON")
             return
         match arn.split(":")[2]:
             case "sqs":
@@ -233,57 +229,55 @@ class EventBridge:
             case "sns":
                 self._publish(arn, payload)
                 return
-        problem = self._functions.refusal(arn, "events.amazonaws.com", rule_arn)
-        if problem is None:
+        error_code = self._functions.check_invoke_permission(arn, "events.amazonaws.com", rule_arn)
+        if error_code is None:
             self._functions.invoke_async(arn, payload.encode())
             return
-        self._give_up(rule_arn, target, event, problem)
+        self._fail_delivery(rule_arn, target, event, error_code)
 
-    @corrects("dead-letters-of-a-rule")
-    def _give_up(
-        self, rule_arn: str, target: Mapping[str, Any], event: Event, problem: str
+    def _fail_delivery(
+        self, rule_arn: str, target: Mapping[str, Any], event: Event, error_code: str
     ) -> None:
-        """Sends what no retry would deliver to the target's dead-letter queue, if it has one."""
+        """Count a permanent failure and send the event to the dead-letter queue, if any."""
         arn = target["Arn"]
         *bus, rule = rule_arn.partition(":rule/")[2].split("/")
-        on_bus = {"EventBusName": bus[0]} if bus else {}
-        self._measure("AWS/Events", "FailedInvocations", **on_bus, RuleName=rule)
-        _LOG.warning("event %s is not delivered to %s: %s", event["id"], arn, problem)
+        bus_dimension = {"EventBusName": bus[0]} if bus else {}
+        self._put_metric("AWS/Events", "FailedInvocations", **bus_dimension, RuleName=rule)
+        _LOG.warning("event %s is not delivered to %s: %s", event["id"], arn, error_code)
         if queue_arn := target.get("DeadLetterConfig", {}).get("Arn"):
-            attributes = {"RULE_ARN": rule_arn, "TARGET_ARN": arn, "ERROR_CODE": problem}
+            attributes = {"RULE_ARN": rule_arn, "TARGET_ARN": arn, "ERROR_CODE": error_code}
             self._send_to_queue(queue_arn, json.dumps(event), attributes)
 
 
-@corrects("templates-escape-nothing")
 def build_target_input(target: Mapping[str, Any], event: Event) -> str:
-    """What the target gets: the event, or what the target's own input makes of it.
+    """Return the payload for a target, applying its Input or InputTransformer if it has one.
 
     Raises:
-        ValueError: The values have made a text of the template that is not valid JSON.
+        ValueError: The transformed payload is not valid JSON.
     """
     transformer = target.get("InputTransformer")
     if transformer is None:
         return str(target.get("Input") or json.dumps(event))
     values: dict[str, Any] = {}
     for name, path in transformer.get("InputPathsMap", {}).items():
-        found: Any = event
+        field: Any = event
         for key in path.removeprefix("$.").split("."):
-            found = found.get(key, "") if isinstance(found, dict) else ""
-        values[name] = found
+            field = field.get(key, "") if isinstance(field, dict) else ""
+        values[name] = field
     template = str(transformer["InputTemplate"])
 
-    def shown(place: re.Match[str]) -> str:
-        """Within quotes a text stands as it is: EventBridge escapes nothing."""
-        value = values.get(place[1], place[0])
-        quoted = template[: place.start()].replace('\\"', "").count('"') % 2
+    def substitute(placeholder: re.Match[str]) -> str:
+        """Return a placeholder's value. EventBridge does not escape strings inside quotes."""
+        value = values.get(placeholder[1], placeholder[0])
+        quoted = template[: placeholder.start()].replace('\\"', "").count('"') % 2
         return value if quoted and isinstance(value, str) else json.dumps(value)
 
-    text = re.sub(r"<([A-Za-z0-9_.-]+)>", shown, template)
+    text = re.sub(r"<([A-Za-z0-9_.-]+)>", substitute, template)
     json.loads(text)
     return text
 
 
-def entry_bytes(entry: Mapping[str, Any]) -> int:
+def _count_entry_bytes(entry: Mapping[str, Any]) -> int:
     """Return the size of an entry as EventBridge counts it.
 
     https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-putevent-size.html
@@ -294,7 +288,7 @@ def entry_bytes(entry: Mapping[str, Any]) -> int:
 
 
 @functools.lru_cache
-def _pattern(text: str) -> dict[str, Any]:
+def _parse_pattern(text: str) -> dict[str, Any]:
     pattern: dict[str, Any] = json.loads(text)
     return pattern
 
@@ -306,13 +300,13 @@ def _check_pattern(pattern: Any) -> None:
         raise WireError("InvalidEventPatternException", str(error)) from error
 
 
-def _unsupported(what: str) -> WireError:
-    return WireError("NotImplemented", f"{what} is not supported by the embedded AWS", 501)
+def _build_unsupported_error(feature: str) -> WireError:
+    return WireError("NotImplemented", f"{feature} is not supported by the emulator", 501)
 
 
-def _failed(code: str, message: str) -> dict[str, str]:
+def _build_failed_entry(code: str, message: str) -> dict[str, str]:
     return {"ErrorCode": code, "ErrorMessage": message}
 
 
-def _reply(body: Any) -> Reply:
+def _build_reply(body: Any) -> Reply:
     return Reply(200, {"Content-Type": "application/x-amz-json-1.1"}, json.dumps(body).encode())

@@ -1,6 +1,6 @@
-"""Faults that can be switched on between a caller and the embedded AWS.
+"""Faults that tests can inject between a caller and the emulator.
 
-Only the switch lives here; the server carries a fault out.
+This module tracks which faults are active. `server` applies them to requests.
 """
 
 from __future__ import annotations
@@ -11,11 +11,9 @@ import time
 from fnmatch import fnmatchcase
 from typing import Literal
 
-from tools.lab.emulator.assumptions import corrects
-
 Mode = Literal["refuse", "blackhole", "error", "throttle", "slow", "lost_reply"]
 
-# The code each service answers with when it throttles, and its HTTP status.
+# The error code and HTTP status that each service returns when it throttles a request.
 THROTTLE_CODES = {
     "ec2": ("RequestLimitExceeded", 503),
     "dynamodb": ("ThrottlingException", 400),
@@ -26,7 +24,7 @@ THROTTLE_DEFAULT = ("ThrottlingException", 400)
 
 @dataclasses.dataclass(eq=False)
 class Fault:
-    """One fault that is on; `clear()` ends it."""
+    """A fault that stays active until `clear()`. See `FaultSwitch.set` for the fields."""
 
     mode: Mode
     principal: str
@@ -37,38 +35,39 @@ class Fault:
     status: int
     seconds: float
     remaining: int | None
-    """How many more calls it hits; None means all."""
+    """The number of calls that the fault will still affect, or None for no limit."""
     retry_after_ms: int | None = None
-    """What the answer's `x-amz-retry-after` asks for; botocore then waits up to 5 s more."""
+    """The value of the `x-amz-retry-after` header, which makes botocore wait up to 5 s longer."""
     hits: int = 0
     ended: threading.Event = dataclasses.field(default_factory=threading.Event)
 
-    @corrects("codes-of-throttling")
-    def answer_to(self, service: str) -> tuple[str, int]:
-        """Return the code and the HTTP status that a call to a service is answered with."""
+    def get_error(self, service: str) -> tuple[str, int]:
+        """Return the error code and HTTP status for a call to `service`."""
         if self.mode == "throttle":
             return THROTTLE_CODES.get(service, THROTTLE_DEFAULT)
         return self.code, self.status
 
     def clear(self) -> None:
-        """End the fault; calls that hang in it lose their connection."""
+        """End the fault. Calls that are stuck in a blackhole have their connections reset."""
         self.ended.set()
 
 
 class FaultSwitch:
-    """The faults in force. The first one set that matches a call wins."""
+    """The active faults. If several match a call, the oldest one applies."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._faults: list[Fault] = []
         self._broken_at: dict[str, float] = {}
-        self._usual_describe_lag_seconds = self.describe_lag_seconds = 0.0
+        self._default_describe_lag_seconds = 0.0
+        self.describe_lag_seconds = 0.0
+        """How far EC2's Describe calls lag behind the actual state."""
         self.describe_as_of: float | None = None
-        """How far EC2's descriptions of associations are behind what is in force."""
+        """If set, Describe calls stay frozen at this monotonic time instead."""
 
     def set_default_describe_lag(self, seconds: float) -> None:
-        """EC2's descriptions are so far behind when there is no fault at all."""
-        self._usual_describe_lag_seconds = self.describe_lag_seconds = seconds
+        """Set the lag of EC2's Describe calls, and keep that lag after `clear()`."""
+        self._default_describe_lag_seconds = self.describe_lag_seconds = seconds
 
     def set(
         self,
@@ -84,22 +83,22 @@ class FaultSwitch:
         times: int | None = None,
         retry_after_ms: int | None = None,
     ) -> Fault:
-        """Switch a fault on for the calls that match the shell patterns.
+        """Activate a fault for all calls that match the given glob patterns.
 
         Args:
-            mode: "refuse" resets the connection before anything is done; "blackhole" never answers;
-                "error" answers `code` with HTTP `status`; "throttle" answers as the service does
-                when it throttles; "slow" waits `seconds` and then does it; "lost_reply" does it,
-                then resets the connection.
-            principal: Who calls, as in the journal.
-            service: As in the journal, for example "ec2".
-            operation: As in the journal, for example "AssociateAddress".
-            resource: What the call is about, as `wire.Request` has it: for EC2 one route table.
-            code: For "error" only; "" for an answer without a body.
-            status: For "error" only.
-            seconds: For "slow" only.
-            times: Hit only that many calls; None means until cleared.
-            retry_after_ms: For "error" and "throttle": the wait that the answer asks for.
+            mode: "refuse" resets the connection without running the call. "blackhole" never
+                responds. "error" returns `code` and `status`. "throttle" returns the service's
+                throttling error. "slow" runs the call after `seconds`. "lost_reply" runs the call
+                and then resets the connection.
+            principal: The caller, as named in the journal.
+            service: The service, for example "ec2".
+            operation: The operation, for example "AssociateAddress".
+            resource: The Lambda function name or EC2 route table ID.
+            code: The error code in "error" mode, or "" for a response without a body.
+            status: The HTTP status in "error" mode.
+            seconds: The delay in "slow" mode.
+            times: The number of calls to affect, or None to continue until cleared.
+            retry_after_ms: The retry delay that an "error" or "throttle" response requests.
         """
         fault = Fault(
             mode,
@@ -119,7 +118,7 @@ class FaultSwitch:
 
     def clear(self) -> None:
         """End every fault."""
-        self.describe_lag_seconds = self._usual_describe_lag_seconds
+        self.describe_lag_seconds = self._default_describe_lag_seconds
         self.describe_as_of = None
         with self._lock:
             for fault in self._faults:
@@ -127,19 +126,19 @@ class FaultSwitch:
             self._faults.clear()
 
     def break_connections(self, principal: str) -> None:
-        """From now on nothing answers on the connections that this caller has open."""
+        """Stop responding on all connections that `principal` currently has open."""
         with self._lock:
             self._broken_at[principal] = time.monotonic()
 
     def is_broken(self, principal: str, opened_at: float) -> bool:
-        """Whether a connection that was opened then (monotonic) is dead for this caller."""
+        """Return True if the caller's connections were broken after monotonic time `opened_at`."""
         with self._lock:
             return opened_at < self._broken_at.get(principal, 0.0)
 
     def take(
         self, principal: str, service: str, operation: str, resource: str = ""
     ) -> Fault | None:
-        """Return the fault that this call meets, and count the hit."""
+        """Return the fault that applies to a call, if any, and count the hit."""
         with self._lock:
             self._faults = [f for f in self._faults if not f.ended.is_set() and f.remaining != 0]
             for fault in self._faults:

@@ -1,7 +1,8 @@
-"""A function's URL: a signed HTTP request in, an invocation that is waited for, its answer out.
+"""Lambda function URLs, which turn a signed HTTP request into a synchronous invocation.
 
-The payload has Lambda's format 2.0. There is one host here, so one function can have a URL. IAM is
-not evaluated; who signed is told as Lambda tells it.
+Events use payload format 2.0 and identify the signer, but IAM policies are not evaluated. The
+emulator has a single host name, so only one function can have a URL.
+
 https://docs.aws.amazon.com/lambda/latest/dg/urls-invocation.html
 """
 
@@ -12,7 +13,6 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
@@ -21,22 +21,21 @@ if TYPE_CHECKING:
 OPERATION = "InvokeFunctionUrl"
 
 
-@corrects("requests-to-a-url")
-def answer(functions: Functions, request: Request, account: str, signer_arn: str) -> Reply:
-    """Invokes the function that has the URL, and answers as Lambda does.
+def handle_request(functions: Functions, request: Request, account: str, signer_arn: str) -> Reply:
+    """Invoke the function that has the URL and convert its result to an HTTP response.
 
     Args:
-        functions: all functions, one of which has a URL.
-        request: what came.
-        account: the account of the function and of whoever signed.
-        signer_arn: whose credentials signed the request.
+        functions: All deployed functions.
+        request: The HTTP request.
+        account: The account ID of both the function and the signer.
+        signer_arn: The principal that signed the request.
 
     Raises:
-        WireError: no function has a URL, or it is throttled.
+        WireError: No function has a URL, or the function is throttled.
     """
     if functions.url_function_arn is None:
         raise WireError("ResourceNotFoundException", "No function has a URL.", 404)
-    event = _event(request, account, signer_arn)
+    event = _build_event(request, account, signer_arn)
     invocation = functions.invoke(functions.url_function_arn, json.dumps(event).encode())
     if invocation.error is not None:
         return Reply(502, {"Content-Type": "application/json"}, b"Internal Server Error")
@@ -49,7 +48,7 @@ def answer(functions: Functions, request: Request, account: str, signer_arn: str
     return Reply(int(result["statusCode"]), result.get("headers", {}), body)
 
 
-def _event(request: Request, account: str, signer_arn: str) -> dict[str, Any]:
+def _build_event(request: Request, account: str, signer_arn: str) -> dict[str, Any]:
     now, host = time.time(), request.headers.get("host", "")
     is_text = request.headers.get("content-type", "").startswith(("text/", "application/json"))
     body = request.body.decode() if is_text else base64.b64encode(request.body).decode()

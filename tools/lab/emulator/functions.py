@@ -1,4 +1,4 @@
-"""Lambda around its environments: pools, concurrency, asynchronous invocation and the API."""
+"""The Lambda control plane: the API, asynchronous invocation, retries and failure destinations."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import time
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.pool import Function, ThrottledError
 from tools.lab.emulator.wire import Reply, Request, WireError
 
@@ -19,62 +18,63 @@ if TYPE_CHECKING:
     from tools.lab.emulator.scheduler import Scheduler
 
     SendToQueue = Callable[[str, str, Mapping[str, str]], None]
-    Measure = Callable[..., None]
-    """Counts one of AWS's own metrics: namespace, name, perhaps a value, and the dimensions."""
+    PutMetric = Callable[..., None]
+    """Records an AWS metric, given its namespace, name, optional value and dimensions."""
 
 THROTTLE_SECONDS = (1.0, 2.0, 4.0, 8.0, 16.0)
 """Lambda backs off "from 1 second to a maximum of 5 minutes" for a throttled asynchronous event."""
 
 
-_LOOK_SECONDS = 0.5
+_STALL_POLL_SECONDS = 0.5
 
 
 class Functions:
-    """Every function, and what Lambda does around them.
+    """The Lambda service with all deployed functions.
 
     Args:
-        later: Runs asynchronous invocations.
-        send_to_queue: Sends a body with attributes to the queue with an ARN.
-        retry_seconds: The waits before the retries of an asynchronous event that failed.
-        measure: Counts a metric that Lambda writes.
+        scheduler: Runs asynchronous invocations.
+        send_to_queue: Sends an SQS message, given the queue ARN, body and attributes.
+        retry_seconds: The delay before each retry of a failed asynchronous invocation.
+        put_metric: Records the metrics that Lambda publishes.
     """
 
     def __init__(
         self,
-        later: Scheduler,
+        scheduler: Scheduler,
         send_to_queue: SendToQueue,
         retry_seconds: Sequence[float],
-        measure: Measure,
+        put_metric: PutMetric,
     ) -> None:
         self.by_name: dict[str, Function] = {}
         self.url_function_arn: str | None = None
         """The function that has a URL."""
         self.invocations: list[Invocation] = []
         self.async_queue_stalled = False
-        """Asynchronous events wait, as on 20 October 2025; what waits for its answer goes on."""
-        self._later = later
+        """If True, asynchronous events stay queued while synchronous invocations still work, as in
+        the AWS outage of October 20, 2025."""
+        self._scheduler = scheduler
         self._send_to_queue = send_to_queue
         self._retry_seconds = retry_seconds
-        self._measure = measure
+        self._put_metric = put_metric
         self._subscribers: list[Callable[[Invocation], None]] = []
 
     def subscribe(self, callback: Callable[[Invocation], None]) -> None:
-        """Call `callback` with every invocation that ends, on the invocation's thread."""
+        """Call `callback` with each completed invocation, on the invocation's thread."""
         self._subscribers.append(callback)
 
     def get(self, name: str) -> Function:
-        """Find a function by logical id, name or ARN.
+        """Find a function by logical ID, name or ARN.
 
         Raises:
-            WireError: There is none.
+            WireError: The function does not exist.
         """
         for function in self.by_name.values():
             if name in {function.spec.logical_id, function.spec.name, function.spec.arn}:
                 return function
         raise WireError("ResourceNotFoundException", f"Function not found: {name}", 404)
 
-    def refusal(self, arn: str, principal: str, source_arn: str) -> str | None:
-        """Tell why an AWS service may not invoke a function: no such function, or no permission."""
+    def check_invoke_permission(self, arn: str, principal: str, source_arn: str) -> str | None:
+        """Return an error code if an AWS service cannot invoke the function, or None if it can."""
         function = next((f for f in self.by_name.values() if f.spec.arn == arn), None)
         if function is None:
             return "RESOURCE_NOT_FOUND"
@@ -82,37 +82,36 @@ class Functions:
         return None if allowed else "NO_PERMISSIONS"
 
     def invoke(self, name: str, payload: bytes) -> Invocation:
-        """Invoke and wait.
+        """Invoke a function synchronously.
 
         Raises:
-            WireError: No such function, or it is throttled.
+            WireError: The function does not exist or is throttled.
         """
         function = self.get(name)
         try:
             invocation = function.invoke(payload)
         except ThrottledError as error:
-            self._measure("AWS/Lambda", "Throttles", FunctionName=function.spec.name)
+            self._put_metric("AWS/Lambda", "Throttles", FunctionName=function.spec.name)
             raise WireError("TooManyRequestsException", "Rate Exceeded.", 429) from error
-        self._measure("AWS/Lambda", "Invocations", FunctionName=function.spec.name)
+        self._put_metric("AWS/Lambda", "Invocations", FunctionName=function.spec.name)
         failed = int(invocation.error is not None)
-        self._measure("AWS/Lambda", "Errors", failed, FunctionName=function.spec.name)
+        self._put_metric("AWS/Lambda", "Errors", failed, FunctionName=function.spec.name)
         self.invocations.append(invocation)
         for subscriber in list(self._subscribers):
             subscriber(invocation)
         return invocation
 
-    @corrects("asynchronous-retries")
     def invoke_async(self, name: str, payload: bytes) -> None:
-        """Queue an event for a function; retries and the destination for failures follow."""
-        function, since = self.get(name), time.monotonic()
-        self._later.run(0.0, lambda: self._attempt(function, payload, since, 0, 0))
+        """Queue an event. Failed invocations are retried, then sent to the failure destination."""
+        function, queued_at = self.get(name), time.monotonic()
+        self._scheduler.run(0.0, lambda: self._attempt(function, payload, queued_at, 0, 0))
 
     def _attempt(
-        self, function: Function, payload: bytes, since: float, failures: int, throttles: int
+        self, function: Function, payload: bytes, queued_at: float, failures: int, throttles: int
     ) -> None:
         if self.async_queue_stalled:
-            later = lambda: self._attempt(function, payload, since, failures, throttles)  # noqa: E731
-            self._later.run(_LOOK_SECONDS, later)
+            retry = lambda: self._attempt(function, payload, queued_at, failures, throttles)  # noqa: E731
+            self._scheduler.run(_STALL_POLL_SECONDS, retry)
             return
         policy = function.async_policy
         try:
@@ -129,16 +128,15 @@ class Functions:
             exhausted = failures > policy.max_retry_attempts
             wait = self._retry_seconds[min(failures, len(self._retry_seconds)) - 1]
         if exhausted:
-            self._give_up(function, payload, "RetriesExhausted", failures, error)
-        elif time.monotonic() + wait - since > policy.max_event_age_seconds:
-            self._give_up(function, payload, "EventAgeExceeded", failures, error)
+            self._discard_event(function, payload, "RetriesExhausted", failures, error)
+        elif time.monotonic() + wait - queued_at > policy.max_event_age_seconds:
+            self._discard_event(function, payload, "EventAgeExceeded", failures, error)
         else:
-            self._later.run(
-                wait, lambda: self._attempt(function, payload, since, failures, throttles)
+            self._scheduler.run(
+                wait, lambda: self._attempt(function, payload, queued_at, failures, throttles)
             )
 
-    @corrects("destination-on-failure")
-    def _give_up(
+    def _discard_event(
         self,
         function: Function,
         payload: bytes,
@@ -146,9 +144,9 @@ class Functions:
         attempts: int,
         error: dict[str, Any],
     ) -> None:
-        """Send what failed to the destination (the whole record) and the dead-letter queue."""
+        """Send a record to the failure destination and the payload to the dead-letter queue."""
         request_id = str(uuid.uuid4())
-        self._measure("AWS/Lambda", "AsyncEventsDropped", FunctionName=function.spec.name)
+        self._put_metric("AWS/Lambda", "AsyncEventsDropped", FunctionName=function.spec.name)
         if function.async_policy.on_failure_arn:
             record = {
                 "version": "1.0",
@@ -177,23 +175,25 @@ class Functions:
             self._send_to_queue(function.spec.dead_letter_arn, payload.decode(), attributes)
 
     def kill(self) -> None:
-        """End every environment."""
+        """Kill the execution environments of all functions."""
         for function in self.by_name.values():
             function.kill()
 
-    @corrects("answers-of-invoke")
-    def api(self, request: Request) -> Reply:
-        """Answer Lambda's API: Invoke and GetFunctionConfiguration.
+    def handle_request(self, request: Request) -> Reply:
+        """Handle Invoke and GetFunctionConfiguration.
+
+        As on AWS, Invoke returns HTTP 200 even if the function fails, and flags that in a header.
 
         Raises:
-            WireError: Another operation, no such function, or a payload that is no JSON.
+            WireError: The operation is not supported, the function does not exist, or the payload
+                is not JSON.
         """
         if request.operation == "GetFunctionConfiguration":
-            return _configuration(self.get(request.resource).spec)
+            return _describe_configuration(self.get(request.resource).spec)
         if request.operation != "Invoke":
             raise WireError(
                 "NotImplemented",
-                f"lambda: {request.operation} is not supported by the embedded AWS",
+                f"lambda: {request.operation} is not supported by the emulator",
                 501,
             )
         payload = request.body or b"{}"
@@ -201,11 +201,11 @@ class Functions:
             json.loads(payload)
         except ValueError as error:
             raise WireError("InvalidRequestContentException", str(error)) from error
-        kind = request.headers.get("x-amz-invocation-type", "RequestResponse")
+        invocation_type = request.headers.get("x-amz-invocation-type", "RequestResponse")
         name = self.get(request.resource).spec.arn
-        if kind == "DryRun":
+        if invocation_type == "DryRun":
             return Reply(204, {}, b"")
-        if kind == "Event":
+        if invocation_type == "Event":
             self.invoke_async(name, payload)
             return Reply(202, {}, b"")
         invocation = self.invoke(name, payload)
@@ -223,7 +223,7 @@ class Functions:
         return Reply(200, headers, invocation.response or b"null")
 
 
-def _configuration(spec: FunctionSpec) -> Reply:
+def _describe_configuration(spec: FunctionSpec) -> Reply:
     body = {
         "FunctionName": spec.name,
         "FunctionArn": spec.arn,

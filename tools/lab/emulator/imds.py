@@ -1,11 +1,13 @@
-"""The instance metadata service of one node, version 2 only.
+"""The instance metadata service (IMDSv2 only) for one node.
 
-It reads everything from a JSON file, again at every request, so that it can run inside the network
-namespace of a node that is cut from the embedded AWS, as the real one keeps answering there.
-Standard library only, and quick to start: `python -m tools.lab.emulator.imds --metadata FILE`.
+Usage: `python -m tools.lab.emulator.imds --metadata FILE`
 
-The file holds: instance_id, account_id, region, availability_zone, local_ipv4, private_ips, mac,
-interface_id, role, access_key_id, secret_access_key, and public_ips (private address -> public).
+The server rereads a JSON file on every request instead of calling the emulator. Like the real
+service, it therefore keeps working on a node that cannot reach AWS. It uses only the standard
+library, so that it starts quickly.
+
+The file contains instance_id, account_id, region, availability_zone, local_ipv4, private_ips, mac,
+interface_id, role, access_key_id, secret_access_key, and public_ips (keyed by private IP).
 """
 
 from __future__ import annotations
@@ -20,69 +22,71 @@ from pathlib import Path
 from typing import Any
 
 TOKEN_PATH = "/latest/api/token"
-_TOKEN_SECONDS_LIMIT = 21_600
+_MAX_TOKEN_SECONDS = 21_600
 _TOKEN_HEADER = "X-aws-ec2-metadata-token"
 _CREDENTIALS_SECONDS = 6 * 3600
 
 
-def answers(facts: dict[str, Any], now: float) -> dict[str, str]:
-    """Return every path under `/latest/` with its text. A path that is absent is a 404.
+def build_responses(metadata: dict[str, Any], now: float) -> dict[str, str]:
+    """Return the response body for every path that exists under `/latest/`.
 
     Args:
-        facts: The file's content.
-        now: The wall clock in seconds, for the credentials' dates.
+        metadata: The contents of the metadata file.
+        now: Seconds since the epoch, used for the timestamps of the credentials.
     """
-    mac, role, public = facts["mac"], facts["role"], facts["public_ips"]
+    mac, role, public = metadata["mac"], metadata["role"], metadata["public_ips"]
     interface = f"meta-data/network/interfaces/macs/{mac}"
     identity = {
-        "accountId": facts["account_id"],
+        "accountId": metadata["account_id"],
         "architecture": "x86_64",
-        "availabilityZone": facts["availability_zone"],
-        "instanceId": facts["instance_id"],
-        "privateIp": facts["local_ipv4"],
-        "region": facts["region"],
+        "availabilityZone": metadata["availability_zone"],
+        "instanceId": metadata["instance_id"],
+        "privateIp": metadata["local_ipv4"],
+        "region": metadata["region"],
         "version": "2017-09-30",
     }
     credentials = {
         "Code": "Success",
         "Type": "AWS-HMAC",
-        "LastUpdated": _date(now),
-        "AccessKeyId": facts["access_key_id"],
-        "SecretAccessKey": facts["secret_access_key"],
+        "LastUpdated": _format_time(now),
+        "AccessKeyId": metadata["access_key_id"],
+        "SecretAccessKey": metadata["secret_access_key"],
         "Token": "local",
-        "Expiration": _date(now + _CREDENTIALS_SECONDS),
+        "Expiration": _format_time(now + _CREDENTIALS_SECONDS),
     }
-    found = {
+    responses = {
         "dynamic/instance-identity/document": json.dumps(identity, indent=1),
-        "meta-data/instance-id": facts["instance_id"],
-        "meta-data/local-ipv4": facts["local_ipv4"],
+        "meta-data/instance-id": metadata["instance_id"],
+        "meta-data/local-ipv4": metadata["local_ipv4"],
         "meta-data/mac": mac,
         "meta-data/network/interfaces/macs": f"{mac}/",
-        "meta-data/placement/availability-zone": facts["availability_zone"],
-        "meta-data/placement/region": facts["region"],
+        "meta-data/placement/availability-zone": metadata["availability_zone"],
+        "meta-data/placement/region": metadata["region"],
         "meta-data/services/partition": "aws",
         "meta-data/services/domain": "amazonaws.com",
         "meta-data/iam/security-credentials": role,
         f"meta-data/iam/security-credentials/{role}": json.dumps(credentials, indent=1),
         f"{interface}/device-number": "0",
-        f"{interface}/interface-id": facts["interface_id"],
-        f"{interface}/local-ipv4s": "\n".join(facts["private_ips"]),
+        f"{interface}/interface-id": metadata["interface_id"],
+        f"{interface}/local-ipv4s": "\n".join(metadata["private_ips"]),
         f"{interface}/mac": mac,
     }
     if public:
-        found[f"{interface}/public-ipv4s"] = "\n".join(public.values())
-        found[f"{interface}/ipv4-associations"] = "\n".join(f"{ip}/" for ip in public.values())
+        responses[f"{interface}/public-ipv4s"] = "\n".join(public.values())
+        responses[f"{interface}/ipv4-associations"] = "\n".join(f"{ip}/" for ip in public.values())
     for private_ip, public_ip in public.items():
-        found[f"{interface}/ipv4-associations/{public_ip}"] = private_ip
-    if facts["local_ipv4"] in public:
-        found["meta-data/public-ipv4"] = public[facts["local_ipv4"]]
-    found[interface] = "\n".join(
-        sorted({p.removeprefix(f"{interface}/").partition("/")[0] for p in found if interface in p})
+        responses[f"{interface}/ipv4-associations/{public_ip}"] = private_ip
+    if metadata["local_ipv4"] in public:
+        responses["meta-data/public-ipv4"] = public[metadata["local_ipv4"]]
+    responses[interface] = "\n".join(
+        sorted(
+            {p.removeprefix(f"{interface}/").partition("/")[0] for p in responses if interface in p}
+        )
     )
-    return found
+    return responses
 
 
-def _date(seconds: float) -> str:
+def _format_time(seconds: float) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
@@ -96,10 +100,10 @@ class MetadataServer(http.server.ThreadingHTTPServer):
         super().__init__((bind, port), _Handler)
         self.metadata = metadata
         self.tokens: dict[str, float] = {}
-        """Token -> `time.monotonic()` at which it ends."""
+        """Maps each token to its expiry time on the monotonic clock."""
 
     def server_bind(self) -> None:
-        """Bind without HTTPServer's reverse name look-up, which can hang without DNS."""
+        """Bind without HTTPServer's reverse DNS lookup, which can hang if DNS is unavailable."""
         super(http.server.HTTPServer, self).server_bind()
         self.server_name, self.server_port = str(self.server_address[0]), self.server_address[1]
 
@@ -111,31 +115,31 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     server: MetadataServer
 
     def log_message(self, *_args: object) -> None:
-        """Stay silent: a node asks every few seconds."""
+        """Suppress the access log, because nodes poll every few seconds."""
 
     def do_PUT(self) -> None:
-        """Give out a session token."""
+        """Issue a session token."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         if self.path.rstrip("/") != TOKEN_PATH:
             self._send(404, "")
             return
-        asked = self.headers.get("X-aws-ec2-metadata-token-ttl-seconds", "")
-        if not asked.isdigit() or not 1 <= int(asked) <= _TOKEN_SECONDS_LIMIT:
+        ttl = self.headers.get("X-aws-ec2-metadata-token-ttl-seconds", "")
+        if not ttl.isdigit() or not 1 <= int(ttl) <= _MAX_TOKEN_SECONDS:
             self._send(400, "")
             return
         token = secrets.token_urlsafe(40)
-        self.server.tokens[token] = time.monotonic() + int(asked)
-        self._send(200, token, {"X-aws-ec2-metadata-token-ttl-seconds": asked})
+        self.server.tokens[token] = time.monotonic() + int(ttl)
+        self._send(200, token, {"X-aws-ec2-metadata-token-ttl-seconds": ttl})
 
     def do_GET(self) -> None:
-        """Answer from the file, to those who hold a token."""
+        """Return the requested metadata if the session token is valid."""
         token = self.headers.get(_TOKEN_HEADER, "")
         if self.server.tokens.get(token, 0.0) <= time.monotonic():
             self._send(401, "")
             return
-        facts = json.loads(self.server.metadata.read_text())
+        metadata = json.loads(self.server.metadata.read_text())
         path = self.path.partition("?")[0].removeprefix("/latest/").strip("/")
-        text = answers(facts, time.time()).get(path)
+        text = build_responses(metadata, time.time()).get(path)
         self._send(404, "") if text is None else self._send(200, text)
 
     def _send(self, status: int, text: str, headers: dict[str, str] | None = None) -> None:

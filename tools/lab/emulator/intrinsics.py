@@ -1,6 +1,6 @@
-"""CloudFormation's intrinsic functions, resolved against what has been made so far.
+"""Evaluation of CloudFormation's intrinsic functions.
 
-Pure: looking a reference up is the caller's business. A function that is not known is an error.
+This module does no I/O. The caller supplies callbacks that look up references.
 """
 
 from __future__ import annotations
@@ -14,26 +14,24 @@ import operator
 import re
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.assumptions import corrects
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
 _PLACEHOLDER = re.compile(r"\$\{(!?)([^}]+)\}")
 NO_VALUE = object()
-"""What `AWS::NoValue` resolves to: the property or item that holds it disappears."""
+"""The value of `AWS::NoValue`. A property or list item with this value is removed."""
 
 
-def _cidr(arguments: list[Any]) -> list[str]:
-    """So many subnets of a block; their size is in bits of host addresses."""
+def _split_cidr(arguments: list[Any]) -> list[str]:
+    """Evaluate `Fn::Cidr`, whose arguments are a block, a subnet count and the host bits."""
     block, count, bits = ipaddress.ip_network(arguments[0]), int(arguments[1]), int(arguments[2])
     subnets = block.subnets(new_prefix=block.max_prefixlen - bits)
     return [str(subnet) for subnet in itertools.islice(subnets, count)]
 
 
-# Those whose arguments are resolved first and which need nothing else.
+# Functions that depend only on their resolved arguments.
 _PLAIN_FUNCTIONS: Mapping[str, Callable[[Any], Any]] = {
-    "Fn::Cidr": _cidr,
+    "Fn::Cidr": _split_cidr,
     "Fn::Join": lambda a: a[0].join(str(item) for item in a[1]),
     "Fn::Split": lambda a: a[1].split(a[0]),
     "Fn::Select": lambda a: a[1][int(a[0])],
@@ -47,19 +45,19 @@ _PLAIN_FUNCTIONS: Mapping[str, Callable[[Any], Any]] = {
 
 
 class TemplateError(Exception):
-    """The template cannot be used; the message says why."""
+    """The template is invalid or uses a feature that the emulator does not support."""
 
 
-@corrects("intrinsic-functions")
 class Resolver:
-    """Resolves values of a template.
+    """Resolves the intrinsic functions in a template's values.
 
     Args:
-        ref: Returns what `Ref` of a name gives; raises KeyError for an unknown name.
-        get_att: Returns what `Fn::GetAtt` of a name and an attribute gives; raises KeyError.
+        ref: Evaluates `Ref` for a name. Raises KeyError if the name is unknown.
+        get_att: Evaluates `Fn::GetAtt` for a name and attribute. Raises KeyError if unknown.
         mappings: The template's Mappings.
-        conditions: The template's Conditions, unresolved.
-        of_the_account: Functions of one resolved argument that the account answers.
+        conditions: The template's unresolved Conditions.
+        account_functions: Additional functions that depend on the account, such as
+            `Fn::ImportValue`. Each receives its resolved argument.
     """
 
     def __init__(
@@ -68,16 +66,16 @@ class Resolver:
         get_att: Callable[[str, str], Any],
         mappings: Mapping[str, Any],
         conditions: Mapping[str, Any],
-        of_the_account: Mapping[str, Callable[[Any], Any]] | None = None,
+        account_functions: Mapping[str, Callable[[Any], Any]] | None = None,
     ) -> None:
         self._ref = ref
         self._get_att = get_att
         self._mappings = mappings
         self._conditions = conditions
-        self._functions = {**_PLAIN_FUNCTIONS, **(of_the_account or {})}
+        self._functions = {**_PLAIN_FUNCTIONS, **(account_functions or {})}
 
     def resolve(self, value: Any) -> Any:
-        """Return the value with every intrinsic function in it carried out.
+        """Return `value` with all intrinsic functions evaluated.
 
         Raises:
             TemplateError: An unknown function, name or attribute.
@@ -94,32 +92,32 @@ class Resolver:
             if name == "Condition" and isinstance(argument, str):
                 return self.condition(argument)
             if name.startswith("Fn::"):
-                return self._function(name, argument)
+                return self._evaluate_function(name, argument)
         resolved = {key: self.resolve(item) for key, item in value.items()}
         return {key: item for key, item in resolved.items() if item is not NO_VALUE}
 
     def condition(self, name: str) -> bool:
-        """Tell whether a condition of the template holds."""
+        """Evaluate one of the template's conditions."""
         if name not in self._conditions:
             raise TemplateError(f"there is no condition {name!r}")
         return bool(self.resolve(self._conditions[name]))
 
-    def _look_up(self, look: Callable[[], Any], what: str) -> Any:
+    def _look_up(self, lookup: Callable[[], Any], reference: str) -> Any:
         try:
-            return look()
+            return lookup()
         except KeyError as error:
-            raise TemplateError(f"{what}: there is no such thing") from error
+            raise TemplateError(f"{reference}: not found") from error
 
-    def _function(self, name: str, argument: Any) -> Any:
+    def _evaluate_function(self, name: str, argument: Any) -> Any:
         match name:
             case "Fn::GetAtt":
                 path = argument.split(".", 1) if isinstance(argument, str) else argument
                 return self._look_up(lambda: self._get_att(*path), f"GetAtt {'.'.join(path)}")
             case "Fn::Sub":
-                return self._sub(argument)
+                return self._substitute(argument)
             case "Fn::If":
-                condition, yes, no = argument
-                return self.resolve(yes if self.condition(condition) else no)
+                condition, if_true, if_false = argument
+                return self.resolve(if_true if self.condition(condition) else if_false)
             case "Fn::FindInMap":
                 keys = [self.resolve(key) for key in argument]
                 return self._look_up(
@@ -127,14 +125,14 @@ class Resolver:
                     f"FindInMap {keys}",
                 )
         if name not in self._functions:
-            raise TemplateError(f"{name} is not supported by the embedded AWS")
+            raise TemplateError(f"{name} is not supported by the emulator")
         return self._functions[name](self.resolve(argument))
 
-    def _sub(self, argument: Any) -> str:
+    def _substitute(self, argument: Any) -> str:
         text, names = (argument, {}) if isinstance(argument, str) else argument
 
-        def replace(found: re.Match[str]) -> str:
-            literal, name = found.groups()
+        def replace(placeholder: re.Match[str]) -> str:
+            literal, name = placeholder.groups()
             if literal:
                 return "${" + name + "}"
             if name in names:

@@ -1,7 +1,4 @@
-"""What happened at the embedded AWS: every API call, every move of an address, every new route.
-
-Only facts live here, in the order in which they became true; nothing in here decides anything.
-"""
+"""A chronological record of the emulator's API calls, Elastic IP moves and route changes."""
 
 from __future__ import annotations
 
@@ -19,10 +16,10 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Call:
-    """One AWS API call, told when it ended.
+    """An AWS API call, recorded when it completes.
 
     `outcome` is "ok", an AWS error code, "FunctionError", "partial:N" (PutEvents with N failed
-    entries), or "fault:MODE" where a fault was met.
+    entries), or "fault:MODE" if an injected fault affected the call.
     """
 
     at: float
@@ -38,14 +35,14 @@ class Call:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Move:
-    """One change of an Elastic IP's association, as EC2 carried it out."""
+    """A change to an Elastic IP's association."""
 
     at: float
     wall: float
     principal: str
     operation: str
-    """AssociateAddress, DisassociateAddress, ReleaseAddress, TerminateInstances, or Displaced (by
-    another address that took the private address)."""
+    """AssociateAddress, DisassociateAddress, TerminateInstances, or Displaced if another Elastic IP
+    was associated with the same private IP."""
     allocation_id: str
     public_ip: str
     from_interface: str
@@ -58,7 +55,7 @@ class Move:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Reroute:
-    """One change of a route, as EC2 carried it out; an empty interface is no route."""
+    """A change to a route. The interface ID is empty if the route did not or does not exist."""
 
     at: float
     wall: float
@@ -87,7 +84,7 @@ class Journal:
         self._file: TextIO | None = path.open("a", buffering=1) if path else None
 
     def append(self, entry: Entry) -> None:
-        """Record an entry and hand it to the subscribers, in order."""
+        """Record an entry and pass it to each subscriber."""
         with self._lock:
             self._entries.append(entry)
             if self._file:
@@ -98,7 +95,7 @@ class Journal:
             subscriber(entry)
 
     def subscribe(self, callback: Callable[[Entry], None]) -> None:
-        """Call `callback` with every later entry, on the thread of the call. It must not block."""
+        """Call `callback` with each new entry, on the API call's thread. It must not block."""
         with self._lock:
             self._subscribers.append(callback)
 
@@ -111,7 +108,7 @@ class Journal:
         operation: str = "*",
         outcome: str = "*",
     ) -> list[Call]:
-        """Return the calls since monotonic `since` that match the shell patterns."""
+        """Return the calls since monotonic `since` that match the glob patterns."""
         with self._lock:
             entries = list(self._entries)
         return [
@@ -126,7 +123,7 @@ class Journal:
         ]
 
     def moves(self, *, since: float = 0.0, allocation_id: str = "*") -> list[Move]:
-        """Return the changes of association at or after monotonic `since`."""
+        """Return the association changes at or after monotonic time `since`."""
         with self._lock:
             entries = list(self._entries)
         return [
@@ -136,13 +133,13 @@ class Journal:
         ]
 
     def reroutes(self, *, since: float = 0.0) -> list[Reroute]:
-        """Return the changes of routes at or after monotonic `since`."""
+        """Return the route changes at or after monotonic time `since`."""
         with self._lock:
             entries = list(self._entries)
         return [e for e in entries if isinstance(e, Reroute) and e.at >= since]
 
     def now(self) -> float:
-        """Return the clock that `since` is compared with."""
+        """Return the current monotonic time, for use as a `since` argument."""
         return time.monotonic()
 
     def close(self) -> None:

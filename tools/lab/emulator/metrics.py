@@ -1,6 +1,6 @@
-"""CloudWatch's metrics: data points by period, each of which counts once it has arrived.
+"""Storage and aggregation of CloudWatch metrics.
 
-Times are seconds since the epoch and always given, so that a test sees an hour in a moment.
+Callers pass every timestamp, in seconds since the epoch, so that tests do not have to wait.
 """
 
 from __future__ import annotations
@@ -10,8 +10,6 @@ import dataclasses
 import statistics
 import threading
 from typing import TYPE_CHECKING, Any
-
-from tools.lab.emulator.assumptions import corrects
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -27,7 +25,7 @@ STATISTICS: Mapping[str, Callable[[Sequence[float]], float]] = {
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Metric:
-    """A metric by all that names it; another set of dimensions is another metric."""
+    """The identity of a metric. Each set of dimensions is a separate metric."""
 
     namespace: str
     name: str
@@ -35,13 +33,13 @@ class Metric:
 
     @classmethod
     def of(cls, namespace: str, name: str, **dimensions: str) -> Metric:
-        """The metric of these dimensions."""
+        """Create a metric with the keyword arguments as its dimensions."""
         return cls(namespace, name, frozenset(dimensions.items()))
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Point:
-    """One value, of `at`, which CloudWatch knows from `arrives_at` on."""
+    """A data point with the timestamp `at`, which becomes visible at `arrives_at`."""
 
     at: float
     arrives_at: float
@@ -49,35 +47,33 @@ class Point:
 
 
 class Metrics:
-    """Every metric of the account.
+    """All metrics in the account.
 
-    `late_seconds` says, by namespace, how long a value takes from now on until it counts: none,
-    unless a test says otherwise.
+    Attributes:
+        delay_seconds: The time until a new data point becomes visible, by namespace. The default is
+            0. On AWS, the delay ranges from seconds to minutes.
     """
 
     def __init__(self) -> None:
-        self.late_seconds: dict[str, float] = {}
+        self.delay_seconds: dict[str, float] = {}
         self._points: dict[Metric, list[Point]] = collections.defaultdict(list)
         self._lock = threading.Lock()
 
-    @corrects("data-points-come-late")
     def put(self, metric: Metric, value: float, at: float) -> None:
-        """Keep a value of that time."""
-        point = Point(at, at + self.late_seconds.get(metric.namespace, 0.0), value)
+        """Store a data point with the timestamp `at`."""
+        point = Point(at, at + self.delay_seconds.get(metric.namespace, 0.0), value)
         with self._lock:
             self._points[metric].append(point)
 
-    @corrects("printed-metrics")
-    def put_embedded(self, line: Mapping[str, Any], at: float | None = None) -> None:
-        """Keep the metrics that a printed line has embedded, as of its own time or of `at`."""
+    def put_embedded(self, line: Mapping[str, Any]) -> None:
+        """Store the metrics of a log line in embedded metric format, at the line's timestamp."""
         embedded = line.get("_aws", {})
-        if at is None:
-            at = float(embedded.get("Timestamp", 0)) / 1000
+        at = float(embedded.get("Timestamp", 0)) / 1000
         for directive in embedded.get("CloudWatchMetrics", ()):
             for names in directive["Dimensions"]:
                 dimensions = {name: str(line[name]) for name in names}
-                for described in directive["Metrics"]:
-                    name = described["Name"]
+                for definition in directive["Metrics"]:
+                    name = definition["Name"]
                     values = line[name] if isinstance(line[name], list) else [line[name]]
                     for value in values:
                         self.put(Metric.of(directive["Namespace"], name, **dimensions), value, at)
@@ -85,11 +81,11 @@ class Metrics:
     def values(
         self, metric: Metric, statistic: str, periods: Sequence[tuple[float, float]], now: float
     ) -> list[float | None]:
-        """The statistic of each period as it is known by `now`, None where nothing came."""
+        """Return each period's statistic as visible at `now`, or None if it has no data."""
         with self._lock:
-            known = [point for point in self._points[metric] if point.arrives_at <= now]
-        found: list[float | None] = []
-        for begin, end in periods:
-            values = [point.value for point in known if begin <= point.at < end]
-            found.append(float(STATISTICS[statistic](values)) if values else None)
-        return found
+            visible = [point for point in self._points[metric] if point.arrives_at <= now]
+        results: list[float | None] = []
+        for start, end in periods:
+            values = [point.value for point in visible if start <= point.at < end]
+            results.append(float(STATISTICS[statistic](values)) if values else None)
+        return results

@@ -1,7 +1,7 @@
-"""The services that moto simulates: one call in, one answer out.
+"""Forwarding of requests to the services that moto implements.
 
-Moto is not written for threads, so each service is under a lock of its own; that also makes
-DynamoDB's conditional writes atomic, as they are at AWS.
+Moto is not thread-safe, so each service has a lock. The lock also makes DynamoDB's conditional
+writes atomic, as they are on AWS.
 """
 
 from __future__ import annotations
@@ -18,11 +18,10 @@ from moto.core.botocore_stubber import BotocoreStubber
 from moto.core.model_instances import reset_model_data
 from moto.core.serialize import BaseJSONSerializer
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
-# What is simulated, and under which host moto knows it. Everything else is refused; so is STS,
-# whose stand-in names somebody else as the caller.
+# Maps each supported service to its host name prefix in moto. STS is left out on purpose, because
+# moto would return the wrong caller identity.
 SERVICES = {
     "cloudwatch": "monitoring",
     "dynamodb": "dynamodb",
@@ -43,50 +42,50 @@ _stubber = BotocoreStubber()
 _caller = threading.local()
 
 
-_serialize_structure: Any = BaseJSONSerializer._serialize_type_structure  # noqa: SLF001
+_original_serialize_structure: Any = BaseJSONSerializer._serialize_type_structure  # noqa: SLF001
 
 
-def _structure(self: Any, serialized: Any, value: Any, shape: Any, key: str) -> None:
-    """Pass a DynamoDB attribute value on as it is: moto has it in its wire form already.
+def _serialize_structure_fast(self: Any, serialized: Any, value: Any, shape: Any, key: str) -> None:
+    """Serialize a structure, passing DynamoDB attribute values through unchanged.
 
-    Moto looks each of its keys up under every name that it could have, which was 10 of the 17 ms of
-    an UpdateItem that returns a state item. Binary values would fail here, loudly.
+    These values are already in wire format. Moto would look up each key under all possible names,
+    which took 10 of the 17 ms of an UpdateItem that returns a state item. Binary values are not
+    supported and raise an exception.
     """
     if shape.name == "AttributeValue" and isinstance(value, dict):
         serialized[key] = value
     else:
-        _serialize_structure(self, serialized, value, shape, key)
+        _original_serialize_structure(self, serialized, value, shape, key)
 
 
 _serializer: Any = BaseJSONSerializer
-_serializer._serialize_type_structure = _structure  # noqa: SLF001
+_serializer._serialize_type_structure = _serialize_structure_fast  # noqa: SLF001
 
 
-def lock_of(service: str) -> threading.RLock:
-    """Return the lock under which a service's state may be read or changed."""
+def get_lock(service: str) -> threading.RLock:
+    """Return the lock that protects a service's state in moto."""
     return _locks[service]
 
 
 def current_principal() -> str:
-    """Tell on whose behalf this thread is inside a simulated service."""
+    """Return the principal whose request this thread is handling, or "lab" if there is none."""
     return str(getattr(_caller, "principal", "lab"))
 
 
 def reset() -> None:
-    """Forget everything that moto holds; its state belongs to the process."""
+    """Clear moto's state, which is global to the process."""
     for service in SERVICES:
         backends: Any = get_backend(service)  # type: ignore[call-overload]
-        with lock_of(service):
+        with get_lock(service):
             backends.reset()
     reset_model_data()
 
 
-@corrects("conditional-writes-are-atomic")
 def call(request: Request, account_id: str) -> Reply:
-    """Let moto carry out a call.
+    """Forward a request to moto.
 
     Raises:
-        WireError: Moto does not know the operation.
+        WireError: Moto does not implement the operation.
     """
     host = f"https://{SERVICES[request.service]}.{request.region}.amazonaws.com"
     headers = HTTPHeaders()
@@ -94,27 +93,26 @@ def call(request: Request, account_id: str) -> Reply:
         if name != "host":
             headers[name] = value
     headers["x-moto-account-id"] = account_id
-    # Botocore's own declaration says a dict; moto and botocore both take the object.
+    # Botocore declares the headers as a dict, but both it and moto accept HTTPHeaders.
     prepared = AWSPreparedRequest(
         request.method, host + request.path, headers, request.body, stream_output=False
     )
     unsupported = WireError(
         "NotImplemented",
-        f"{request.service}:{request.operation} is not supported by the embedded AWS",
+        f"{request.service}:{request.operation} is not supported by the emulator",
         501,
     )
-    with lock_of(request.service):
+    with get_lock(request.service):
         _caller.principal = request.principal
         try:
-            answer = _stubber.process_request(prepared)
+            response = _stubber.process_request(prepared)
         except NotImplementedError as error:
-            # Nothing of ours is left undone: moto raises this for an operation that it lacks, and
-            # the caller is to get an error of AWS's form that names it, not a broken connection.
+            # Moto lacks this operation. Return an AWS error that names it.
             raise unsupported from error
         finally:
             _caller.principal = "lab"
-    if answer is None:
+    if response is None:
         raise unsupported
-    status, answer_headers, body = answer
+    status, response_headers, body = response
     raw = body.encode() if isinstance(body, str) else body
-    return Reply(int(status), {k: str(v) for k, v in answer_headers.items()}, raw)
+    return Reply(int(status), {k: str(v) for k, v in response_headers.items()}, raw)

@@ -1,4 +1,4 @@
-"""Not every zone offers every instance type: EC2 refuses there, and moto does not."""
+"""A moto patch that, like EC2, rejects instance types that an Availability Zone does not offer."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models.instance_types import INSTANCE_TYPE_OFFERINGS
 from moto.ec2.models.instances import InstanceBackend
 
-from tools.lab.emulator.assumptions import corrects
-
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -19,33 +17,38 @@ _original_run: Any = InstanceBackend.run_instances
 
 
 def install() -> None:
-    """Put the correction in force."""
+    """Apply the patch."""
     InstanceBackend.run_instances = _run_instances  # type: ignore[method-assign]
 
 
 @contextlib.contextmanager
 def not_offered(instance_type: str, *zones: str) -> Iterator[None]:
-    """These zones of one region lack the type for a while, as us-east-1e lacks t4g.micro."""
+    """Temporarily remove an instance type from some zones of one Region.
+
+    For example, the real us-east-1e does not offer t4g.micro.
+    """
     region = zones[0][:-1]
-    usual = _BY_REGION[region]
+    original = _BY_REGION[region]
     _BY_REGION[region] = [
-        o for o in usual if o["InstanceType"] != instance_type or o["Location"] not in zones
+        o for o in original if o["InstanceType"] != instance_type or o["Location"] not in zones
     ]
     try:
         yield
     finally:
-        _BY_REGION[region] = usual
+        _BY_REGION[region] = original
 
 
-@corrects("type-not-in-every-zone")
-def _run_instances(self: Any, *given: Any, **named: Any) -> Any:
-    if named.get("subnet_id") and not named.get("is_instance_type_default"):
-        wanted, zone = named["instance_type"], self.get_subnet(named["subnet_id"]).availability_zone
+def _run_instances(self: Any, *args: Any, **kwargs: Any) -> Any:
+    if kwargs.get("subnet_id") and not kwargs.get("is_instance_type_default"):
+        instance_type, zone = (
+            kwargs["instance_type"],
+            self.get_subnet(kwargs["subnet_id"]).availability_zone,
+        )
         offered = _BY_REGION[self.region_name]
-        if not any(o["InstanceType"] == wanted and o["Location"] == zone for o in offered):
+        if not any(o["InstanceType"] == instance_type and o["Location"] == zone for o in offered):
             raise EC2ClientError(
                 "Unsupported",
-                f"Your requested instance type ({wanted}) is not supported in your requested "
-                f"Availability Zone ({zone}).",
+                f"Your requested instance type ({instance_type}) is not supported in your "
+                f"requested Availability Zone ({zone}).",
             )
-    return _original_run(self, *given, **named)
+    return _original_run(self, *args, **kwargs)

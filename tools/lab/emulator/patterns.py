@@ -1,12 +1,10 @@
-"""Event patterns as EventBridge matches them. Pure; an operator that is not known is an error."""
+"""Validation and matching of EventBridge event patterns."""
 
 from __future__ import annotations
 
 import operator
 import re
 from typing import TYPE_CHECKING, Any
-
-from tools.lab.emulator.assumptions import corrects
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -25,44 +23,43 @@ _FIELDS = {
 
 
 class PatternError(ValueError):
-    """The pattern is not one that EventBridge, or this stand-in for it, takes."""
+    """The pattern is invalid or uses an operator that the emulator does not support."""
 
 
 def check(pattern: Any) -> None:
-    """Refuse a pattern that is malformed or uses an operator that is not supported here.
+    """Validate an event pattern.
 
     Raises:
-        PatternError: Says what is wrong with it.
+        PatternError: The pattern is malformed or uses an unsupported operator.
     """
     if not isinstance(pattern, dict) or not pattern:
-        raise PatternError("an event pattern is an object that is not empty")
+        raise PatternError("an event pattern must be a non-empty object")
     if unknown := set(pattern) - _FIELDS - {"$or"}:
-        raise PatternError(f"no event has a field {sorted(unknown)}")
+        raise PatternError(f"unknown event fields: {sorted(unknown)}")
     _check_object(pattern, "")
 
 
 def _check_object(pattern: Mapping[str, Any], path: str) -> None:
     for key, rule in pattern.items():
-        where = f"{path}.{key}" if path else key
+        field_path = f"{path}.{key}" if path else key
         if key == "$or":
             if not isinstance(rule, list):
-                raise PatternError(f"{where} must be a list")
+                raise PatternError(f"{field_path} must be a list")
             for alternative in rule:
-                _check_object(alternative, where)
+                _check_object(alternative, field_path)
         elif isinstance(rule, dict):
-            _check_object(rule, where)
+            _check_object(rule, field_path)
         elif not isinstance(rule, list) or not rule:
-            raise PatternError(f"{where} must be an object or a list that is not empty")
+            raise PatternError(f"{field_path} must be an object or a non-empty list")
         else:
             for item in rule:
-                _matches_rule(item, "")  # raises for what it does not know
+                _matches_rule(item, "")  # Raises PatternError for an unknown operator.
                 if isinstance(item, list):
-                    raise PatternError(f"{where} holds a list in a list")
+                    raise PatternError(f"{field_path} contains a nested list")
 
 
-@corrects("event-patterns")
 def matches(pattern: Mapping[str, Any], event: Any) -> bool:
-    """Tell whether the event matches: every field must, by at least one of its rules."""
+    """Return True if, for every field in the pattern, the event matches at least one rule."""
     return all(_matches_field(key, rule, event) for key, rule in pattern.items())
 
 
@@ -74,59 +71,59 @@ def _matches_field(key: str, rule: Any, event: Any) -> bool:
         members = value if isinstance(value, list) else [value]
         return any(matches(rule, member) for member in members)
     values = value if isinstance(value, list) and value else [value]
-    return any(_matches_rule(item, one) for item in rule for one in values)
+    return any(_matches_rule(item, element) for item in rule for element in values)
 
 
 def _matches_rule(rule: Any, value: Any) -> bool:
     if not isinstance(rule, dict):
         return type(rule) is type(value) and bool(rule == value)
     if len(rule) != 1:
-        raise PatternError(f"{rule} must hold exactly one operator")
-    [(name, wanted)] = rule.items()
+        raise PatternError(f"{rule} must contain exactly one operator")
+    [(name, operand)] = rule.items()
     text = value if isinstance(value, str) else None
     match name:
         case "exists":
-            return bool(wanted) == (value is not _ABSENT)
+            return bool(operand) == (value is not _ABSENT)
         case "prefix" | "suffix" | "equals-ignore-case" | "wildcard":
-            return text is not None and _matches_text(name, wanted, text)
+            return text is not None and _matches_text(name, operand, text)
         case "numeric":
-            return _matches_numeric(wanted, value)
+            return _matches_numeric(operand, value)
         case "anything-but":
-            return value is not _ABSENT and not _matches_any(wanted, value)
-    raise PatternError(f"the operator {name!r} is not supported by the embedded AWS")
+            return value is not _ABSENT and not _matches_any(operand, value)
+    raise PatternError(f"the operator {name!r} is not supported by the emulator")
 
 
-def _matches_any(wanted: Any, value: Any) -> bool:
-    if isinstance(wanted, dict):
-        [(name, texts)] = wanted.items()
-        listed = texts if isinstance(texts, list) else [texts]
-        return any(_matches_rule({name: item}, value) for item in listed)
-    return value in (wanted if isinstance(wanted, list) else [wanted])
+def _matches_any(operand: Any, value: Any) -> bool:
+    if isinstance(operand, dict):
+        [(name, texts)] = operand.items()
+        alternatives = texts if isinstance(texts, list) else [texts]
+        return any(_matches_rule({name: item}, value) for item in alternatives)
+    return value in (operand if isinstance(operand, list) else [operand])
 
 
-def _matches_text(name: str, wanted: Any, text: str) -> bool:
-    if isinstance(wanted, dict):
-        if set(wanted) != {"equals-ignore-case"} or name not in {"prefix", "suffix"}:
-            raise PatternError(f"{name}: {wanted} is not supported by the embedded AWS")
-        wanted, text = wanted["equals-ignore-case"].lower(), text.lower()
-    if not isinstance(wanted, str):
-        raise PatternError(f"{name} takes a text, not {wanted!r}")
+def _matches_text(name: str, operand: Any, text: str) -> bool:
+    if isinstance(operand, dict):
+        if set(operand) != {"equals-ignore-case"} or name not in {"prefix", "suffix"}:
+            raise PatternError(f"{name}: {operand} is not supported by the emulator")
+        operand, text = operand["equals-ignore-case"].lower(), text.lower()
+    if not isinstance(operand, str):
+        raise PatternError(f"{name} requires a string, not {operand!r}")
     match name:
         case "prefix":
-            return text.startswith(wanted)
+            return text.startswith(operand)
         case "suffix":
-            return text.endswith(wanted)
+            return text.endswith(operand)
         case "equals-ignore-case":
-            return text.lower() == wanted.lower()
-    return re.fullmatch(".*".join(map(re.escape, wanted.split("*"))), text, re.DOTALL) is not None
+            return text.lower() == operand.lower()
+    return re.fullmatch(".*".join(map(re.escape, operand.split("*"))), text, re.DOTALL) is not None
 
 
-def _matches_numeric(wanted: Any, value: Any) -> bool:
-    if not isinstance(wanted, list) or len(wanted) % 2 or not wanted:
-        raise PatternError(f"numeric takes pairs of a comparison and a number, not {wanted}")
-    pairs = list(zip(wanted[::2], wanted[1::2], strict=True))
+def _matches_numeric(operand: Any, value: Any) -> bool:
+    if not isinstance(operand, list) or len(operand) % 2 or not operand:
+        raise PatternError(f"numeric takes pairs of a comparison and a number, not {operand}")
+    pairs = list(zip(operand[::2], operand[1::2], strict=True))
     if unknown := [name for name, _ in pairs if name not in _COMPARISONS]:
-        raise PatternError(f"numeric does not know {unknown}")
+        raise PatternError(f"numeric does not support {unknown}")
     if isinstance(value, bool) or not isinstance(value, int | float):
         return False
     return all(_COMPARISONS[name](value, number) for name, number in pairs)

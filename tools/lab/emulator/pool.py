@@ -1,4 +1,4 @@
-"""One Lambda function: its environments, as many as its invocations need and this machine bears."""
+"""The pool of execution environments for one Lambda function."""
 
 from __future__ import annotations
 
@@ -7,20 +7,19 @@ import os
 import threading
 from typing import TYPE_CHECKING
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.runtime import Environment, FunctionSpec, Invocation
 from tools.lab.emulator.wire import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-STARTS_AT_ONCE = max(2, os.cpu_count() or 1)
-"""Lambda starts each environment on a machine that has room for it. Here they share one: where each
-report of a busy second starts another, none of them is ever ready."""
+MAX_CONCURRENT_STARTS = max(2, os.cpu_count() or 1)
+"""Unlike on Lambda, all environments share one machine. Without this limit, a burst of reports
+would cause so many cold starts that none of them would finish."""
 
-MOST_ENVIRONMENTS = 3 * STARTS_AT_ONCE
-"""The same for those that are there: once they take longer together than apart, each report that
-waits would start one more, and the machine would do nothing else."""
+MAX_ENVIRONMENTS = 3 * MAX_CONCURRENT_STARTS
+"""Without this limit, an overloaded machine would start another environment for each waiting
+report, which would slow it down further."""
 
 
 class ThrottledError(Exception):
@@ -43,26 +42,25 @@ class Function:
         self.spec = spec
         self.async_policy = AsyncPolicy()
         self.permissions: list[tuple[str, str]] = []
-        """(principal, source ARN) of each AWS::Lambda::Permission."""
+        """The principal and source ARN of each AWS::Lambda::Permission."""
         self._variables = variables
         self._lock = threading.Condition()
         self._idle: list[Environment] = []
         self._busy: set[Environment] = set()
         self._starting = 0
-        self._ended = False
+        self._closed = False
 
-    @corrects("environments-are-reused")
     def invoke(self, payload: bytes) -> Invocation:
         """Run one invocation in an idle environment, or in a new one.
 
         Raises:
             ThrottledError: The reserved concurrency is used up.
-            WireError: The embedded AWS has ended, and nothing may start any more.
+            WireError: The emulator has shut down.
         """
         with self._lock:
-            self._lock.wait_for(self._has_room)
-            if self._ended:
-                raise WireError("ServiceException", "The embedded AWS has ended.", 500)
+            self._lock.wait_for(self._has_capacity)
+            if self._closed:
+                raise WireError("ServiceException", "The emulator has shut down.", 500)
             limit = self.spec.reserved_concurrency
             if limit is not None and len(self._busy) >= limit:
                 raise ThrottledError(self.spec.name)
@@ -71,56 +69,56 @@ class Function:
             self._starting += cold
             self._busy.add(environment)
         try:
-            return environment.invoke(payload, started=self._has_started if cold else None)
+            return environment.invoke(payload, on_init_done=self._on_init_done if cold else None)
         finally:
             with self._lock:
                 self._busy.discard(environment)
-                current = spec is self.spec
-                if environment.alive and current:
+                is_spec_current = spec is self.spec
+                if environment.alive and is_spec_current:
                     self._idle.append(environment)
                 self._lock.notify_all()
-            if not current:
+            if not is_spec_current:
                 environment.kill()
 
-    def _has_room(self) -> bool:
-        """Whether an invocation need not wait: for a free environment, or to start one."""
+    def _has_capacity(self) -> bool:
+        """Return True if an invocation can proceed without waiting for an environment."""
         self._idle = [e for e in self._idle if e.alive]
-        may_start = self._starting < STARTS_AT_ONCE and len(self._busy) < MOST_ENVIRONMENTS
-        return self._ended or bool(self._idle) or may_start
+        may_start = self._starting < MAX_CONCURRENT_STARTS and len(self._busy) < MAX_ENVIRONMENTS
+        return self._closed or bool(self._idle) or may_start
 
-    def _has_started(self) -> None:
+    def _on_init_done(self) -> None:
         with self._lock:
             self._starting -= 1
             self._lock.notify_all()
 
     def update(self, spec: FunctionSpec, variables: Mapping[str, str]) -> None:
-        """Take another configuration: what runs ends as it began, what comes finds the new one."""
+        """Apply a new configuration. Running invocations finish with the old configuration."""
         with self._lock:
             self.spec, self._variables = spec, variables
         self.recycle()
 
     def environments(self) -> list[Environment]:
-        """Return the living environments, for tests that kill or stall one."""
+        """Return the running environments, so that tests can kill or suspend them."""
         with self._lock:
             return [e for e in [*self._idle, *self._busy] if e.alive]
 
     @property
     def is_busy(self) -> bool:
-        """Whether an invocation runs."""
+        """True while an invocation is running."""
         with self._lock:
             return bool(self._busy)
 
     def recycle(self) -> None:
-        """End the idle environments, so that the next invocation is a cold start."""
+        """Kill the idle environments, so that the next invocation is a cold start."""
         with self._lock:
             idle, self._idle = self._idle, []
         for environment in idle:
             environment.kill()
 
     def kill(self) -> None:
-        """End every environment; there will be no other."""
+        """Kill all environments and reject further invocations."""
         with self._lock:
-            self._ended = True
+            self._closed = True
             self._lock.notify_all()
         for environment in self.environments():
             environment.kill()

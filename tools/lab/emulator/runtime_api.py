@@ -1,4 +1,4 @@
-"""Lambda's Runtime API (2018-06-01), over which the runtime client fetches its work.
+"""The Lambda Runtime API (2018-06-01), from which the runtime client fetches invocations.
 
 https://docs.aws.amazon.com/lambda/latest/dg/runtimes-api.html
 """
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
 Work = tuple[dict[str, str], bytes] | None
-"""The headers and the payload of an invocation; None ends the conversation."""
+"""The headers and payload of an invocation, or None to close the connection."""
 
 
 class RuntimeApi(http.server.ThreadingHTTPServer):
@@ -27,11 +27,12 @@ class RuntimeApi(http.server.ThreadingHTTPServer):
     def __init__(
         self,
         work: queue.SimpleQueue[Work],
-        news: queue.SimpleQueue[tuple[str, Any]],
+        messages: queue.SimpleQueue[tuple[str, Any]],
     ) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.work = work
-        self.news = news
+        self.messages = messages
+        self.is_initialized = False
         threading.Thread(target=self.serve_forever, args=(0.5,), daemon=True).start()
 
     def close(self) -> None:
@@ -40,7 +41,7 @@ class RuntimeApi(http.server.ThreadingHTTPServer):
         self.server_close()
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Say what broke, unless it is only a client that was killed."""
+        """Print the exception, unless the client was killed and dropped the connection."""
         if not isinstance(sys.exc_info()[1], ConnectionError):
             super().handle_error(request, client_address)  # type: ignore[arg-type]
 
@@ -55,10 +56,10 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         pass
 
     def do_GET(self) -> None:
-        """Serve `invocation/next`: the first one says that the init phase is over."""
-        if not hasattr(self.server, "asked"):
-            self.server.asked = True  # type: ignore[attr-defined]
-            self.server.news.put(("ready", b""))
+        """Serve `invocation/next`. The first request marks the end of the init phase."""
+        if not self.server.is_initialized:
+            self.server.is_initialized = True
+            self.server.messages.put(("ready", b""))
         work = self.server.work.get()
         if work is None:
             self.close_connection = True
@@ -67,12 +68,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self._send(200, payload, headers)
 
     def do_POST(self) -> None:
-        """Take a response, an error, or an error of the init phase."""
+        """Accept an invocation response, an invocation error or an init error."""
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         if self.headers.get("Transfer-Encoding") == "chunked":
             body = _read_chunks(self.rfile.readline, self.rfile.read)
         kind = "init_error" if self.path.endswith("/init/error") else self.path.rpartition("/")[2]
-        self.server.news.put((kind, body))  # before the answer, after which the process may exit
+        # Queue the result first, because the process can exit as soon as it gets the response.
+        self.server.messages.put((kind, body))
         self._send(202, b"", {})
 
     def _send(self, status: int, body: bytes, headers: Mapping[str, str]) -> None:

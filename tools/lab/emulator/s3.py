@@ -1,4 +1,4 @@
-"""A fake of S3, as far as `eip-arbiter join` and its link use it. Buckets are named in the path."""
+"""A fake S3 with the operations that `eip-arbiter join` needs. It uses path-style URLs."""
 
 from __future__ import annotations
 
@@ -9,15 +9,14 @@ from urllib.parse import parse_qsl, urlsplit
 from xml.etree import ElementTree as ET
 from xml.sax.saxutils import escape
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
-_LONGEST_LINK_SECONDS = 7 * 86_400
+_MAX_EXPIRY_SECONDS = 7 * 86_400
 
 
 @dataclasses.dataclass
 class Bucket:
-    """One of another `owner` lets everybody write, as a squatter's would."""
+    """An S3 bucket. If another account owns it, it is publicly writable, like a squatted bucket."""
 
     owner: str
     lifecycle: bytes = b""
@@ -26,19 +25,18 @@ class Bucket:
 
 
 class FakeS3:
-    """`clock_offset_seconds` sets its clock ahead, so that a link ends."""
+    """In-memory S3. Tests can increase `clock_offset_seconds` to make presigned URLs expire."""
 
     def __init__(self, account_id: str) -> None:
         self._account_id = account_id
         self.buckets: dict[str, Bucket] = {}
         self.clock_offset_seconds = 0.0
 
-    @corrects("buckets-and-links")
-    def api(self, request: Request) -> Reply:
-        """One call.
+    def handle_request(self, request: Request) -> Reply:
+        """Handle an S3 request.
 
         Raises:
-            WireError: as S3's, or for an operation that it lacks.
+            WireError: S3 would reject the request, or the operation is not supported.
         """
         url = urlsplit(request.path)
         name, _, key = url.path.removeprefix("/").partition("/")
@@ -50,12 +48,12 @@ class FakeS3:
         if request.headers.get("x-amz-expected-bucket-owner", bucket.owner) != bucket.owner:
             raise WireError("AccessDenied", "Access Denied", 403)
         if not key:
-            return Reply(200, {}, _answer_configuration_call(bucket, request))
+            return Reply(200, {}, _handle_configuration_call(bucket, request))
         if request.operation == "PutObject":
             bucket.objects[key] = request.body
         elif request.operation != "GetObject":
             raise WireError("NotImplemented", f"s3:{request.operation} is not supported", 501)
-        elif self._has_ended(dict(parse_qsl(url.query))):
+        elif self._has_expired(dict(parse_qsl(url.query))):
             raise WireError("AccessDenied", "Request has expired", 403)
         elif key not in bucket.objects:
             raise WireError("NoSuchKey", "The specified key does not exist.", 404)
@@ -66,9 +64,9 @@ class FakeS3:
         is_default_region = request.region == "us-east-1"
         expected_location = None if is_default_region else request.region
         if configuration.findtext("{*}LocationConstraint") != expected_location:
-            raise WireError("IllegalLocationConstraintException", "It is not this region.")
-        if there := self.buckets.get(name):
-            is_own = there.owner == self._account_id
+            raise WireError("IllegalLocationConstraintException", "The region does not match.")
+        if existing := self.buckets.get(name):
+            is_own = existing.owner == self._account_id
             if is_own and is_default_region:
                 return Reply(200, {}, b"")  # S3 reports success there, and resets the bucket's ACL.
             raise WireError("BucketAlreadyOwnedByYou" if is_own else "BucketAlreadyExists", "", 409)
@@ -79,16 +77,16 @@ class FakeS3:
         self.buckets[name] = Bucket(self._account_id, tags=tags)
         return Reply(200, {}, b"")
 
-    def _has_ended(self, link: dict[str, str]) -> bool:
-        if "X-Amz-Date" not in link:
+    def _has_expired(self, query: dict[str, str]) -> bool:
+        if "X-Amz-Date" not in query:
             return False
-        age = time.time() - datetime.fromisoformat(link["X-Amz-Date"]).timestamp()
+        age = time.time() - datetime.fromisoformat(query["X-Amz-Date"]).timestamp()
         return age + self.clock_offset_seconds > min(
-            int(link["X-Amz-Expires"]), _LONGEST_LINK_SECONDS
+            int(query["X-Amz-Expires"]), _MAX_EXPIRY_SECONDS
         )
 
 
-def _answer_configuration_call(bucket: Bucket, request: Request) -> bytes:
+def _handle_configuration_call(bucket: Bucket, request: Request) -> bytes:
     """Read or write a bucket's configuration, and return the response body."""
     if request.operation == "PutBucketLifecycleConfiguration":
         bucket.lifecycle = request.body  # As on S3, this replaces all existing rules.

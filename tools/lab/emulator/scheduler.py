@@ -1,4 +1,4 @@
-"""Work on other threads, at once or after a delay."""
+"""Background tasks that run immediately or after a delay."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ if TYPE_CHECKING:
 
 
 class Scheduler:
-    """Runs things on threads of its own, at once or after a delay, until it is closed."""
+    """Runs tasks on a thread pool until it is closed."""
 
     def __init__(self) -> None:
-        self._pool = concurrent.futures.ThreadPoolExecutor(64, "embedded-later")
+        self._pool = concurrent.futures.ThreadPoolExecutor(64, "emulator-scheduler")
         self._lock = threading.Lock()
         self._timers: set[threading.Timer] = set()
         self._closed = False
 
-    def run(self, seconds: float, what: Callable[[], None]) -> None:
-        """Run `what` after `seconds`; a failure of it is printed by the thread."""
+    def run(self, seconds: float, task: Callable[[], None]) -> None:
+        """Run `task` after `seconds`. Exceptions are passed to `threading.excepthook`."""
         if seconds <= 0:
-            self._submit(what)
+            self._submit(task)
             return
 
         def fire() -> None:
             with self._lock:
                 self._timers.discard(timer)
-            self._submit(what)
+            self._submit(task)
 
         timer = threading.Timer(seconds, fire)
         timer.daemon = True
@@ -38,13 +38,13 @@ class Scheduler:
             self._timers.add(timer)
         timer.start()
 
-    def _submit(self, what: Callable[[], None]) -> None:
+    def _submit(self, task: Callable[[], None]) -> None:
         with self._lock:
             if not self._closed:
-                self._pool.submit(what).add_done_callback(self._tell)
+                self._pool.submit(task).add_done_callback(self._report_exception)
 
-    def _tell(self, done: concurrent.futures.Future[None]) -> None:
-        if not done.cancelled() and (error := done.exception()) and not self._closed:
+    def _report_exception(self, future: concurrent.futures.Future[None]) -> None:
+        if not future.cancelled() and (error := future.exception()) and not self._closed:
             threading.excepthook(
                 threading.ExceptHookArgs(
                     (type(error), error, error.__traceback__, threading.current_thread())
@@ -52,7 +52,7 @@ class Scheduler:
             )
 
     def close(self) -> None:
-        """Forget what has not begun."""
+        """Cancel all tasks that have not started."""
         with self._lock:
             self._closed = True
             timers = list(self._timers)

@@ -1,8 +1,4 @@
-"""Rules with a schedule: when the next one is due.
-
-Only rates are known here, `rate(1 minute)` and the like. What a rule does when it is due is the
-caller's business.
-"""
+"""Timers for scheduled EventBridge rules. Only `rate(...)` expressions are supported."""
 
 from __future__ import annotations
 
@@ -18,36 +14,37 @@ _RATE = re.compile(r"rate\((?P<number>[1-9][0-9]*) (?P<unit>minute|hour|day)s?\)
 _MINUTES = {"minute": 1, "hour": 60, "day": 1440}
 
 
-def minutes_of(expression: str) -> int | None:
-    """Return how many minutes lie between two events; None for anything but a rate."""
-    found = _RATE.fullmatch(expression)
-    return int(found["number"]) * _MINUTES[found["unit"]] if found else None
+def parse_rate_minutes(expression: str) -> int | None:
+    """Return the interval of a rate expression in minutes, or None for any other expression."""
+    rate = _RATE.fullmatch(expression)
+    return int(rate["number"]) * _MINUTES[rate["unit"]] if rate else None
 
 
 class Schedules:
-    """Calls `due(rule, expression)` again and again, until it answers False.
+    """Fires each scheduled rule at its interval.
 
     Args:
-        later: Runs what is due.
-        minute_seconds: How long a minute of a schedule takes; 0 stands still.
-        due: Carries a rule out; False where the rule has another schedule by now, or is gone.
+        scheduler: Runs the timers.
+        minute_seconds: The real duration of one scheduled minute. 0 disables all schedules.
+        fire: Called with the rule's name and expression. It returns False to stop the timer if the
+            rule was rescheduled or deleted.
     """
 
     def __init__(
-        self, later: Scheduler, minute_seconds: float, due: Callable[[str, str], bool]
+        self, scheduler: Scheduler, minute_seconds: float, fire: Callable[[str, str], bool]
     ) -> None:
-        self._later = later
+        self._scheduler = scheduler
         self._minute_seconds = minute_seconds
-        self._due = due
+        self._fire = fire
 
     def start(self, rule: str, expression: str) -> None:
-        """Begin; the first event comes after one period, as EventBridge's does."""
-        seconds = (minutes_of(expression) or 0) * self._minute_seconds
+        """Start a rule's timer. The first event fires after one interval."""
+        seconds = (parse_rate_minutes(expression) or 0) * self._minute_seconds
         if seconds <= 0:
             return
 
         def tick() -> None:
-            if self._due(rule, expression):
-                self._later.run(seconds, tick)
+            if self._fire(rule, expression):
+                self._scheduler.run(seconds, tick)
 
-        self._later.run(seconds, tick)
+        self._scheduler.run(seconds, tick)

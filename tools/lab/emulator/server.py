@@ -1,7 +1,7 @@
-"""The one HTTP endpoint of the embedded AWS: reads calls, meets faults, keeps the journal.
+"""The emulator's HTTP server, which parses requests, applies faults and records each call.
 
-What an operation does lives elsewhere; a `Dispatch` answers. HTTP/1.1 with kept-alive connections,
-as AWS's own endpoints, because every connection set-up would be measured as the project's latency.
+A `Dispatch` callback implements the operations. Like AWS, the server keeps connections alive.
+Otherwise, connection setup would inflate the latencies that the lab measures.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from tools.lab.emulator.wire import (
     Reply,
     Request,
     WireError,
-    error_reply,
+    build_error_reply,
     guess_protocol,
-    outcome_of,
+    parse_outcome,
     parse_request,
 )
 
@@ -42,18 +42,18 @@ _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
 class PortError(Exception):
-    """A port that somebody asked for cannot be had; the message is for them."""
+    """A requested port is unavailable. The message is intended for the user."""
 
 
 @contextlib.contextmanager
 def explain_bind_errors(bind: str, port: int) -> Iterator[None]:
-    """Says in one line why it cannot be listened there."""
+    """Convert an OSError from binding a port to a PortError with a one-line message."""
     try:
         yield
     except OSError as error:
-        known = {errno.EADDRINUSE: "is in use already", errno.EACCES: "is for root alone"}
-        why = known.get(error.errno or 0, f"cannot be had: {error.strerror}")
-        raise PortError(f"port {port} of {bind} {why}; choose another one") from error
+        reasons = {errno.EADDRINUSE: "is in use already", errno.EACCES: "requires root"}
+        reason = reasons.get(error.errno or 0, f"is unavailable: {error.strerror}")
+        raise PortError(f"port {port} of {bind} {reason}; choose another one") from error
 
 
 class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
@@ -73,11 +73,11 @@ class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
         self.faults = faults
         self.closing = threading.Event()
         self._thread = threading.Thread(
-            target=self.serve_forever, args=(_POLL_SECONDS,), name="embedded-aws", daemon=True
+            target=self.serve_forever, args=(_POLL_SECONDS,), name="aws-emulator", daemon=True
         )
 
     def server_bind(self) -> None:
-        """Bind without HTTPServer's reverse name look-up, which can hang without a network."""
+        """Bind without HTTPServer's reverse DNS lookup, which can hang if DNS is unavailable."""
         socketserver.TCPServer.server_bind(self)
         host, self.server_port = self.server_address[:2]
         self.server_name = str(host)
@@ -88,17 +88,17 @@ class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
         return f"http://{self.server_name}:{self.server_port}"
 
     def start(self) -> None:
-        """Serve on a thread of its own."""
+        """Start serving on a background thread."""
         self._thread.start()
 
     def close(self) -> None:
-        """Stop serving and let hanging calls go."""
+        """Stop serving and release all blocked calls."""
         self.closing.set()
         self.shutdown()
         self.server_close()
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Say what broke, unless it is only a client that went away."""
+        """Print the exception, unless the client merely disconnected."""
         if not isinstance(sys.exc_info()[1], ConnectionError):
             super().handle_error(request, client_address)  # type: ignore[arg-type]
 
@@ -106,44 +106,44 @@ class Server(socketserver.ThreadingMixIn, http.server.HTTPServer):
 class _Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
-    wbufsize = -1  # one packet for an answer instead of one for each header
+    wbufsize = -1  # Buffer the output, so that a response is sent in one packet.
     server: Server
 
     def setup(self) -> None:
-        """Note when the connection was opened."""
+        """Record when the connection was opened."""
         self.opened_at = time.monotonic()
         super().setup()
 
     def log_message(self, *_args: object) -> None:
-        """Stay silent: the journal is the log."""
+        """Suppress the access log, because the journal records every call."""
 
     def handle_expect_100(self) -> bool:
-        """S3's clients wait for this before they send a body."""
+        """Send `100 Continue` immediately. S3 clients wait for it before they send the body."""
         super().handle_expect_100()
         self.wfile.flush()
         return True
 
-    def _answer(self) -> None:
+    def _handle_request(self) -> None:
         arrived, wall = time.monotonic(), time.time()
         length = int(self.headers.get("Content-Length") or 0)
         if len(body := self.rfile.read(length)) < length:
-            raise ConnectionAbortedError("the client went away in the middle of its request")
+            raise ConnectionAbortedError("the client disconnected before it sent the whole body")
         headers = {name.lower(): value for name, value in self.headers.items()}
         request: Request | None = None
         outcome = ""
         reply: Reply | None
         try:
             request = parse_request(self.command, self.path, headers, body)
-            reply, outcome = self._carry_out(request)
+            reply, outcome = self._dispatch_with_faults(request)
         except WireError as error:
             protocol = request.protocol if request else guess_protocol(headers)
-            reply = error_reply(protocol, error.code, error.message, error.status)
-        except Exception:  # noqa: BLE001 - the top of a thread: what broke must become an answer
+            reply = build_error_reply(protocol, error.code, error.message, error.status)
+        except Exception:  # noqa: BLE001 - Any emulator bug must become an HTTP 500.
             text = traceback.format_exc()
-            if not self.server.closing.is_set():  # then much is gone that a late call needs
-                print(f"embedded AWS failed inside {request}:\n{text}", file=sys.stderr)
+            if not self.server.closing.is_set():  # Errors are expected during shutdown.
+                print(f"emulator failed to handle {request}:\n{text}", file=sys.stderr)
             protocol = request.protocol if request else guess_protocol(headers)
-            reply = error_reply(protocol, "AwsEmulatorBroke", text[-2000:], 500)
+            reply = build_error_reply(protocol, "EmulatorInternalError", text[-2000:], 500)
         call = Call(
             at=arrived,
             wall=wall,
@@ -151,7 +151,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             principal=request.principal if request else "?",
             service=request.service if request else "?",
             operation=request.operation if request else f"{self.command} {self.path}",
-            outcome=outcome or (outcome_of(reply) if reply else "?"),
+            outcome=outcome or (parse_outcome(reply) if reply else "?"),
         )
         self.server.journal.append(call)
         if reply is None:
@@ -159,10 +159,15 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         else:
             self._send(reply)
 
-    do_GET = do_POST = do_PUT = do_DELETE = do_HEAD = _answer  # noqa: N815 - http.server's names
+    do_GET = do_POST = do_PUT = do_DELETE = do_HEAD = _handle_request  # noqa: N815 - http.server's names
 
-    def _carry_out(self, request: Request) -> tuple[Reply | None, str]:
-        """Do the call under the fault it meets; no reply means: reset the connection."""
+    def _dispatch_with_faults(self, request: Request) -> tuple[Reply | None, str]:
+        """Run a request, applying any fault that matches it.
+
+        Returns:
+            The reply, or None to reset the connection, and the outcome for the journal. An empty
+            outcome means that it should be parsed from the reply.
+        """
         if self.server.faults.is_broken(request.principal, self.opened_at):
             self._hang(threading.Event())
             return None, "fault:dead connection"
@@ -171,29 +176,29 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         )
         if fault is None:
             return self.server.dispatch(request), ""
-        told = f"fault:{fault.mode}"
+        outcome = f"fault:{fault.mode}"
         if fault.mode == "slow":
             fault.ended.wait(fault.seconds)
             return self.server.dispatch(dataclasses.replace(request, is_delayed=True)), ""
         if fault.mode == "lost_reply":
-            return None, f"{told}:{outcome_of(self.server.dispatch(request))}"
+            return None, f"{outcome}:{parse_outcome(self.server.dispatch(request))}"
         if fault.mode in {"error", "throttle"}:
-            code, status = fault.answer_to(request.service)
-            reply = error_reply(request.protocol, code, "A fault set by the lab.", status)
+            code, status = fault.get_error(request.service)
+            reply = build_error_reply(request.protocol, code, "Injected fault.", status)
             if fault.retry_after_ms is not None:
-                pause = {"x-amz-retry-after": str(fault.retry_after_ms)}
-                reply = dataclasses.replace(reply, headers={**reply.headers, **pause})
-            return reply, f"{told}:{code}"
+                retry_header = {"x-amz-retry-after": str(fault.retry_after_ms)}
+                reply = dataclasses.replace(reply, headers={**reply.headers, **retry_header})
+            return reply, f"{outcome}:{code}"
         if fault.mode == "blackhole":
             self._hang(fault.ended)
-        return None, told
+        return None, outcome
 
     def _hang(self, ended: threading.Event) -> None:
         """Wait until the client gives up, the fault ends or the server closes."""
-        heard = select.poll()
-        heard.register(self.connection, select.POLLIN)
+        poller = select.poll()
+        poller.register(self.connection, select.POLLIN)
         while not ended.is_set() and not self.server.closing.is_set():
-            if heard.poll(_POLL_SECONDS * 1000):
+            if poller.poll(_POLL_SECONDS * 1000):
                 with contextlib.suppress(ConnectionError):
                     if self.connection.recv(1, socket.MSG_PEEK):
                         time.sleep(_POLL_SECONDS)
@@ -203,11 +208,11 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def _reset(self) -> None:
         self.close_connection = True
         self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-        # socketserver would shut the connection down in good order; closing it here resets it.
+        # socketserver would shut down gracefully. Closing the socket first sends a TCP reset.
         self.rfile.close()
         self.wfile.close()
         self.connection.close()
-        raise ConnectionAbortedError("reset by a fault")  # so that http.server lets go of it
+        raise ConnectionAbortedError("reset by a fault")  # Stop http.server from using it.
 
     def _send(self, reply: Reply) -> None:
         self.send_response(reply.status)

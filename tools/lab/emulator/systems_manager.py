@@ -1,4 +1,4 @@
-"""A fake of Systems Manager's Run Command. No instance is managed unless a test says so."""
+"""A fake of Systems Manager Run Command."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import threading
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 if TYPE_CHECKING:
@@ -16,54 +15,62 @@ if TYPE_CHECKING:
 
 
 class FakeSystemsManager:
-    """`shells`: by instance, what runs a script there as root; None for a lost connection."""
+    """Runs commands on the instances that a test has registered.
+
+    Attributes:
+        shells: Maps each managed instance ID to a function that runs a script there as root, or to
+            None if the instance has lost its connection.
+    """
 
     def __init__(self) -> None:
         self.shells: dict[str, Callable[[str], CompletedProcess[str]] | None] = {}
         self._invocations: dict[str, dict[str, str]] = {}
-        self._asked_for: set[str] = set()
+        self._queried: set[str] = set()
 
-    @corrects("commands-on-instances")
-    def api(self, request: Request) -> Reply:
-        """One call.
+    def handle_request(self, request: Request) -> Reply:
+        """Handle a Systems Manager request.
+
+        As on AWS, a new command is not visible immediately: the first status query fails.
 
         Raises:
-            WireError: as the service's, or for an operation that it lacks.
+            WireError: The service would reject the request, or the operation is not supported.
         """
-        asked, answer = json.loads(request.body), dict[str, Any]()
+        params, response = json.loads(request.body), dict[str, Any]()
         if request.operation == "DescribeInstanceInformation":
-            answer["InstanceInformationList"] = [
-                {"InstanceId": each, "PingStatus": "Online" if shell else "ConnectionLost"}
-                for each, shell in self.shells.items()
-                if all(each in by["Values"] for by in asked.get("Filters", ()))
+            response["InstanceInformationList"] = [
+                {"InstanceId": instance_id, "PingStatus": "Online" if shell else "ConnectionLost"}
+                for instance_id, shell in self.shells.items()
+                if all(
+                    instance_id in condition["Values"] for condition in params.get("Filters", ())
+                )
             ]
         elif request.operation == "SendCommand":
-            answer["Command"] = {"CommandId": self._send(asked)}
+            response["Command"] = {"CommandId": self._send_command(params)}
         elif request.operation != "GetCommandInvocation":
             raise WireError("NotImplemented", f"ssm:{request.operation} is not supported", 501)
-        elif asked["CommandId"] in self._asked_for:
-            answer |= self._invocations[asked["CommandId"]]
+        elif params["CommandId"] in self._queried:
+            response |= self._invocations[params["CommandId"]]
         else:
-            self._asked_for.add(asked["CommandId"])
-            raise WireError("InvocationDoesNotExist", "As at AWS, it is not known at once.")
-        return Reply(200, {}, json.dumps(answer).encode())
+            self._queried.add(params["CommandId"])
+            raise WireError("InvocationDoesNotExist", "The command is not visible yet.")
+        return Reply(200, {}, json.dumps(response).encode())
 
-    def _send(self, asked: dict[str, Any]) -> str:
-        (instance,), command = asked["InstanceIds"], str(uuid.uuid4())
+    def _send_command(self, params: dict[str, Any]) -> str:
+        (instance,), command = params["InstanceIds"], str(uuid.uuid4())
         if not (shell := self.shells.get(instance)):
             raise WireError("InvalidInstanceId", "Instances not in a valid state for account")
-        if asked["DocumentName"] != "AWS-RunShellScript":
-            raise WireError("InvalidDocument", "The fake has one document.")
+        if params["DocumentName"] != "AWS-RunShellScript":
+            raise WireError("InvalidDocument", "Only AWS-RunShellScript is supported.")
         self._invocations[command] = {"Status": "InProgress", "StatusDetails": "InProgress"}
 
         def run() -> None:
-            done = shell("\n".join(asked["Parameters"]["commands"]))
-            status = "Failed" if done.returncode else "Success"
+            process = shell("\n".join(params["Parameters"]["commands"]))
+            status = "Failed" if process.returncode else "Success"
             self._invocations[command] = {
                 "Status": status,
                 "StatusDetails": status,
-                "StandardOutputContent": done.stdout[:24_000],
-                "StandardErrorContent": done.stderr[:8_000],
+                "StandardOutputContent": process.stdout[:24_000],
+                "StandardErrorContent": process.stderr[:8_000],
             }
 
         threading.Thread(target=run, daemon=True).start()

@@ -1,7 +1,7 @@
-"""The one part of IAM that is simulated: which addresses a function may move, and where to.
+"""Evaluation of the IAM policies that restrict which Elastic IPs a function can move, and where.
 
-The statements are those of the function's role in the template. AWS does not say which resources of
-a call EC2 asks IAM about, so `Assumptions` does.
+The statements come from the function's role in the template. AWS does not document which resources
+EC2 authorizes for each form of the call, so `Assumptions` configures that.
 """
 
 from __future__ import annotations
@@ -14,65 +14,63 @@ from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models import ec2_backends
 
 from tools.lab.emulator import moto_services
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.wire import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from tools.lab.emulator.assumptions import Assumptions
-    from tools.lab.emulator.deployment import Site
+    from tools.lab.emulator.deployment import StackContext
     from tools.lab.emulator.wire import Request
 
 _TAG = "aws:ResourceTag/"
 
 
-@corrects("tags-restrict-moves")
-def authorize(request: Request, site: Site) -> None:
-    """Refuse a function's call that its role does not allow. Everybody else may do anything.
+def authorize(request: Request, context: StackContext) -> None:
+    """Check an Elastic IP call against the function's role. Other callers are not restricted.
 
     Raises:
         WireError: `UnauthorizedOperation`.
     """
-    role = site.function_roles.get(request.headers.get("x-amz-security-token", ""))
+    role = context.function_roles.get(request.headers.get("x-amz-security-token", ""))
     if role is None or request.operation not in {"AssociateAddress", "DisassociateAddress"}:
         return
-    policies = site.policies[role]
+    policies = context.policies[role]
     statements = [each for policy in policies for each in policy["PolicyDocument"]["Statement"]]
-    backend: Any = ec2_backends[site.account_id][site.region]
-    with moto_services.lock_of("ec2"):
+    backend: Any = ec2_backends[context.account_id][context.region]
+    with moto_services.get_lock("ec2"):
         try:
-            resources = _resources(
-                backend, dict(parse_qsl(request.body.decode())), site.assumptions
+            resources = _list_resources(
+                backend, dict(parse_qsl(request.body.decode())), context.assumptions
             )
         except EC2ClientError:
-            return  # The call itself says what does not exist.
+            return  # Let the operation itself report the missing resource.
         for resource in resources:
-            found = backend.describe_tags({"resource-id": [resource.partition("/")[2]]})
-            tags = {tag["key"]: tag["value"] for tag in found}
-            arn = site.arn("ec2", resource)
+            descriptions = backend.describe_tags({"resource-id": [resource.partition("/")[2]]})
+            tags = {tag["key"]: tag["value"] for tag in descriptions}
+            arn = context.arn("ec2", resource)
             if not any(_allows(s, f"ec2:{request.operation}", arn, tags) for s in statements):
-                text = f"You are not authorized to perform this operation on resource: {arn}"
-                raise WireError("UnauthorizedOperation", text, 403)
+                message = f"You are not authorized to perform this operation on resource: {arn}"
+                raise WireError("UnauthorizedOperation", message, 403)
 
 
-def _resources(backend: Any, given: Mapping[str, str], assumptions: Assumptions) -> list[str]:
-    if "AssociationId" in given:
-        address = backend.address_by_association([given["AssociationId"]])[0]
+def _list_resources(backend: Any, params: Mapping[str, str], assumptions: Assumptions) -> list[str]:
+    if "AssociationId" in params:
+        address = backend.address_by_association([params["AssociationId"]])[0]
         return [f"elastic-ip/{address.allocation_id}", f"network-interface/{address.eni.id}"]
-    address = backend.address_by_allocation([given["AllocationId"]])[0]
-    found = [f"elastic-ip/{address.allocation_id}"]
-    if "InstanceId" in given:
-        instance = backend.get_instance(given["InstanceId"])
-        found.append(f"instance/{instance.id}")
+    address = backend.address_by_allocation([params["AllocationId"]])[0]
+    resources = [f"elastic-ip/{address.allocation_id}"]
+    if "InstanceId" in params:
+        instance = backend.get_instance(params["InstanceId"])
+        resources.append(f"instance/{instance.id}")
         if assumptions.by_instance_checks_interface:
-            found.append(f"network-interface/{instance.nics[0].id}")
-        return found
-    interface = backend.get_network_interface(given["NetworkInterfaceId"])
-    found.append(f"network-interface/{interface.id}")
+            resources.append(f"network-interface/{instance.nics[0].id}")
+        return resources
+    interface = backend.get_network_interface(params["NetworkInterfaceId"])
+    resources.append(f"network-interface/{interface.id}")
     if assumptions.by_interface_checks_instance and interface.instance:
-        found.append(f"instance/{interface.instance.id}")
-    return found
+        resources.append(f"instance/{interface.instance.id}")
+    return resources
 
 
 def _allows(statement: Mapping[str, Any], action: str, arn: str, tags: Mapping[str, str]) -> bool:
@@ -84,14 +82,16 @@ def _allows(statement: Mapping[str, Any], action: str, arn: str, tags: Mapping[s
     if not (matches("Action", action) and matches("Resource", arn)):
         return False
     return all(
-        _holds(operator, key, str(wanted), tags)
+        _is_condition_met(operator, key, str(expected), tags)
         for operator, keys in statement.get("Condition", {}).items()
-        for key, wanted in keys.items()
+        for key, expected in keys.items()
     )
 
 
-def _holds(operator: str, key: str, wanted: str, tags: Mapping[str, str]) -> bool:
+def _is_condition_met(operator: str, key: str, expected: str, tags: Mapping[str, str]) -> bool:
     if not key.startswith(_TAG) or operator not in {"Null", "StringEqualsIfExists"}:
-        raise WireError("NotImplemented", f"the embedded AWS cannot judge {operator} of {key}", 501)
+        raise WireError("NotImplemented", f"the emulator cannot evaluate {operator} of {key}", 501)
     value = tags.get(key.removeprefix(_TAG))
-    return (value is None) == (wanted == "true") if operator == "Null" else value in {None, wanted}
+    return (
+        (value is None) == (expected == "true") if operator == "Null" else value in {None, expected}
+    )

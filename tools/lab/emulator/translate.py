@@ -1,7 +1,7 @@
-"""From the SAM template to CloudFormation, offline, with the checks that AWS makes at deploy time.
+"""Offline translation of a SAM template to CloudFormation, including parameter validation.
 
-Nothing is created in here. `python -m tools.lab.emulator.translate template.yaml` prints the translated
-template, for cfn-lint: linting only the untranslated one misses most mistakes.
+`python -m tools.lab.emulator.translate template.yaml` prints the result for cfn-lint, which misses
+most mistakes if it checks only the SAM template.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
 LOCAL_BUCKET = "local-code"
-"""The bucket named in translated templates; it stands for folders on this machine."""
+"""A placeholder bucket name that represents local directories in translated templates."""
 _CODE_PROPERTY = {
     "AWS::Serverless::Function": "CodeUri",
     "AWS::Serverless::LayerVersion": "ContentUri",
@@ -44,10 +44,11 @@ _MANAGED_POLICIES = {
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Code:
-    """Where the code of a function or a layer is on this machine.
+    """The local code of a function or layer.
 
-    `path` is what goes on `PYTHONPATH`; it is None for a layer that only a build fills, from an
-    index of packages: the caller's own Python environment stands in for it.
+    Attributes:
+        path: The directory to add to `PYTHONPATH`. It is None for a layer whose build downloads
+            packages, in which case the packages installed in the caller's environment are used.
     """
 
     path: Path | None
@@ -57,7 +58,10 @@ class Code:
 class Translation:
     """A translated template.
 
-    `parameters` are the values in force, lists as lists; `code` is by the S3 key in the template.
+    Attributes:
+        template: The CloudFormation template.
+        parameters: The effective parameter values. List parameters are split into lists.
+        code: The local code for each S3 key in the template.
     """
 
     template: dict[str, Any]
@@ -66,8 +70,8 @@ class Translation:
 
 
 @functools.lru_cache(maxsize=8)
-def _parsed(text: str) -> Any:
-    """Parsing takes longer than deploying, and the tests deploy one template a hundred times."""
+def _parse_yaml(text: str) -> Any:
+    """Parse a template. The result is cached, because parsing takes longer than deploying."""
     return yaml_parse(text)
 
 
@@ -77,13 +81,13 @@ def translate(
     """Translate a SAM template with its parameters.
 
     Raises:
-        TemplateError: The template, a parameter or one of the template's Rules forbids it; the
-            message names every problem found at that stage.
+        TemplateError: The template or a parameter is invalid, or one of the template's Rules
+            fails. The message lists all problems found by the first check that failed.
     """
-    source = copy.deepcopy(_parsed(path.read_text()))
+    source = copy.deepcopy(_parse_yaml(path.read_text()))
     values = parameter_values(source.get("Parameters", {}), parameters or {})
     check_rules(source.get("Rules", {}), values)
-    code = _take_code(source, path.resolve().parent)
+    code = _extract_code(source, path.resolve().parent)
     translator = Translator(_MANAGED_POLICIES, Parser(), boto_session=Session(region_name=region))
     as_text = {k: ",".join(v) if isinstance(v, list) else str(v) for k, v in values.items()}
     logging.getLogger("samtranslator").setLevel(logging.CRITICAL)
@@ -95,16 +99,16 @@ def translate(
     return Translation(json.loads(json.dumps(template)), values, code)
 
 
-def parameter_values(declared: Mapping[str, Any], given: Mapping[str, str]) -> dict[str, Any]:
-    """Return every parameter's value, checked as CloudFormation checks it.
+def parameter_values(declared: Mapping[str, Any], overrides: Mapping[str, str]) -> dict[str, Any]:
+    """Return the value of every parameter, validated as CloudFormation would validate it.
 
     Raises:
-        TemplateError: With every problem in one message.
+        TemplateError: At least one value is invalid. The message lists all problems.
     """
-    problems = [f"parameter {name} is not declared" for name in given if name not in declared]
+    problems = [f"parameter {name} is not declared" for name in overrides if name not in declared]
     values: dict[str, Any] = {}
     for name, declaration in declared.items():
-        value = given.get(name, declaration.get("Default"))
+        value = overrides.get(name, declaration.get("Default"))
         if value is None:
             problems.append(f"parameter {name} has no value")
             continue
@@ -113,62 +117,65 @@ def parameter_values(declared: Mapping[str, Any], given: Mapping[str, str]) -> d
             values[name] = [item.strip() for item in str(value).split(",")]
         elif kind == "AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>":
             if value not in PUBLIC_PARAMETERS:
-                problems.append(f"parameter {name}: the embedded AWS has no SSM parameter {value}")
+                problems.append(f"parameter {name}: the emulator has no SSM parameter {value}")
             values[name] = PUBLIC_PARAMETERS.get(value, "")
             continue
         elif kind.startswith("AWS::SSM::"):
-            problems.append(f"parameter {name}: {kind} is not supported by the embedded AWS")
+            problems.append(f"parameter {name}: {kind} is not supported by the emulator")
         else:
             values[name] = str(value)
         items = values.get(name, [])
         for item in items if isinstance(items, list) else [items]:
-            problems += [f"parameter {name}: {why}" for why in _misfits(item, declaration)]
+            problems += [
+                f"parameter {name}: {violation}"
+                for violation in _find_violations(item, declaration)
+            ]
     if problems:
         raise TemplateError("; ".join(problems))
     return values
 
 
-def _misfits(value: str, declaration: Mapping[str, Any]) -> list[str]:
-    found = []
+def _find_violations(value: str, declaration: Mapping[str, Any]) -> list[str]:
+    violations = []
     allowed = [str(item) for item in declaration.get("AllowedValues", [value])]
     if value not in allowed:
-        found.append(f"{value!r} is not one of {allowed}")
+        violations.append(f"{value!r} is not one of {allowed}")
     pattern = declaration.get("AllowedPattern")
     if pattern and not re.fullmatch(pattern, value):
-        found.append(f"{value!r} does not match {pattern}")
+        violations.append(f"{value!r} does not match {pattern}")
     if len(value) < int(declaration.get("MinLength", 0)):
-        found.append(f"{value!r} is too short")
+        violations.append(f"{value!r} is too short")
     if len(value) > int(declaration.get("MaxLength", len(value))):
-        found.append(f"{value!r} is too long")
+        violations.append(f"{value!r} is too long")
     if declaration["Type"] in {"Number", "List<Number>"}:
         try:
             number = float(value)
         except ValueError:
-            return [*found, f"{value!r} is not a number"]
+            return [*violations, f"{value!r} is not a number"]
         if number < float(declaration.get("MinValue", number)):
-            found.append(f"{value} is below {declaration['MinValue']}")
+            violations.append(f"{value} is below {declaration['MinValue']}")
         if number > float(declaration.get("MaxValue", number)):
-            found.append(f"{value} is above {declaration['MaxValue']}")
-    return found
+            violations.append(f"{value} is above {declaration['MaxValue']}")
+    return violations
 
 
 def check_rules(rules: Mapping[str, Any], values: Mapping[str, Any]) -> None:
-    """Evaluate the template's Rules, which CloudFormation checks before it makes anything.
+    """Evaluate the template's Rules, as CloudFormation does before it creates any resource.
 
     Raises:
-        TemplateError: With the description of every assertion that does not hold.
+        TemplateError: At least one assertion is false. The message describes each of them.
     """
-    broken = []
+    failures = []
     for name, rule in rules.items():
-        if "RuleCondition" in rule and not _rule_value(rule["RuleCondition"], values):
+        if "RuleCondition" in rule and not _evaluate_rule(rule["RuleCondition"], values):
             continue
-        broken += [
+        failures += [
             f"rule {name}: {assertion.get('AssertDescription', assertion['Assert'])}"
             for assertion in rule["Assertions"]
-            if not _rule_value(assertion["Assert"], values)
+            if not _evaluate_rule(assertion["Assert"], values)
         ]
-    if broken:
-        raise TemplateError("; ".join(broken))
+    if failures:
+        raise TemplateError("; ".join(failures))
 
 
 _RULE_FUNCTIONS: Mapping[str, Callable[[Any], Any]] = {
@@ -182,46 +189,46 @@ _RULE_FUNCTIONS: Mapping[str, Callable[[Any], Any]] = {
 }
 
 
-def _rule_value(expression: Any, values: Mapping[str, Any]) -> Any:
+def _evaluate_rule(expression: Any, values: Mapping[str, Any]) -> Any:
     if isinstance(expression, list):
-        return [_rule_value(item, values) for item in expression]
+        return [_evaluate_rule(item, values) for item in expression]
     if not isinstance(expression, dict):
         return str(expression)
     [(name, argument)] = expression.items()
     if name == "Ref":
         if argument not in values:
-            raise TemplateError(f"a rule refers to {argument}, which is no parameter")
+            raise TemplateError(f"a rule refers to {argument}, which is not a parameter")
         return values[argument]
     if name not in _RULE_FUNCTIONS:
-        raise TemplateError(f"{name} in Rules is not supported by the embedded AWS")
-    return _RULE_FUNCTIONS[name](_rule_value(argument, values))
+        raise TemplateError(f"{name} in Rules is not supported by the emulator")
+    return _RULE_FUNCTIONS[name](_evaluate_rule(argument, values))
 
 
-def _take_code(source: dict[str, Any], folder: Path) -> dict[str, Code]:
-    """Replace local code locations by S3 locations, which is all that the translator takes."""
+def _extract_code(source: dict[str, Any], folder: Path) -> dict[str, Code]:
+    """Replace local code paths with the S3 URIs that the translator requires. Return the code."""
     code: dict[str, Code] = {}
-    shared = source.get("Globals", {}).get("Function", {}).pop("CodeUri", None)
+    default_location = source.get("Globals", {}).get("Function", {}).pop("CodeUri", None)
     for logical_id, resource in source.get("Resources", {}).items():
         name = _CODE_PROPERTY.get(resource.get("Type", ""))
         properties = resource.setdefault("Properties", {})
         if name is None or "InlineCode" in properties:
             continue
-        location = properties.get(name, shared if name == "CodeUri" else None)
+        location = properties.get(name, default_location if name == "CodeUri" else None)
         if not isinstance(location, str) or location.startswith("s3://"):
             raise TemplateError(f"{logical_id}: {name} must be a local folder, not {location!r}")
         if not (folder / location).is_dir():
             raise TemplateError(f"{logical_id}: there is no folder {location}")
-        made_by = resource.get("Metadata", {}).get("BuildMethod")
-        code[logical_id] = Code(_import_folder(folder / location, made_by))
+        build_method = resource.get("Metadata", {}).get("BuildMethod")
+        code[logical_id] = Code(_find_import_folder(folder / location, build_method))
         properties[name] = f"s3://{LOCAL_BUCKET}/{logical_id}"
     return code
 
 
-def _import_folder(folder: Path, build_method: str | None) -> Path | None:
-    """Return the folder to import from, without a build.
+def _find_import_folder(folder: Path, build_method: str | None) -> Path | None:
+    """Return the directory from which code can be imported without building it.
 
-    `python/` is laid out as in Lambda, `src/` is what a makefile copies there; a makefile without
-    `src/` fetches packages; anything else is copied as it is.
+    `python/` already has Lambda's layout, and our makefiles copy `src/` there. A makefile without
+    `src/` downloads packages, so the result is None. SAM copies any other directory unchanged.
     """
     for name in ("python", "src"):
         if (folder / name).is_dir():
@@ -236,9 +243,9 @@ def main() -> int:
     parser.add_argument("--parameter", action="append", default=[], metavar="NAME=VALUE")
     parser.add_argument("--region", default="eu-central-1")
     arguments = parser.parse_args()
-    given = dict(item.split("=", 1) for item in arguments.parameter)
+    overrides = dict(item.split("=", 1) for item in arguments.parameter)
     try:
-        translation = translate(arguments.template, given, arguments.region)
+        translation = translate(arguments.template, overrides, arguments.region)
     except TemplateError as error:
         print(error, file=sys.stderr)
         return 1

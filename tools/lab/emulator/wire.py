@@ -1,7 +1,4 @@
-"""How AWS's protocols look on the wire: who calls what, and how an error is written.
-
-Pure functions over requests and bytes; no sockets and no moto in here.
-"""
+"""Pure functions that parse AWS requests and encode errors for each wire protocol."""
 
 from __future__ import annotations
 
@@ -17,11 +14,11 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 KEY_PREFIX = "LOCALKEY-"
-"""An access key id is this and the principal's name, so that the journal knows who called."""
+"""An access key ID is this prefix plus the principal's name, which identifies the caller."""
 
 _CREDENTIAL = re.compile(r"Credential=([^/]+)/\d+/([^/]+)/([^/]+)/aws4_request")
 _SERVICE_NAMES = {"monitoring": "cloudwatch"}
-"""The signing name where it differs from the name that people and IAM use."""
+"""Maps a signing name to the service name if the two differ."""
 _LAMBDA_ROUTES = (
     ("POST", re.compile(r"^/2015-03-31/functions/(?P<name>[^/]+)/invocations/?$"), "Invoke"),
     ("GET", re.compile(r"^/2015-03-31/functions/(?P<name>[^/]+)/configuration/?$"),
@@ -39,7 +36,7 @@ _PRINCIPAL = re.compile(r"^[A-Za-z0-9_-]+$")
 
 
 class WireError(Exception):
-    """An answer that is an AWS error."""
+    """An error that is returned to the client as an AWS error response."""
 
     def __init__(self, code: str, message: str, status: int = 400) -> None:
         super().__init__(message)
@@ -50,7 +47,7 @@ class WireError(Exception):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Request:
-    """One AWS API call as it arrived."""
+    """A parsed AWS API request."""
 
     principal: str
     service: str
@@ -63,14 +60,14 @@ class Request:
     body: bytes
     region: str
     resource: str = ""
-    """For Lambda the function's name from the path, for EC2 the route table that it is about."""
+    """The function name for Lambda, or the route table ID for EC2."""
     is_delayed: bool = False
-    """A fault has said how long it takes."""
+    """True if a "slow" fault has delayed the request, so the normal latency does not apply."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Reply:
-    """One answer, ready to be sent."""
+    """An HTTP response."""
 
     status: int
     headers: Mapping[str, str]
@@ -78,32 +75,33 @@ class Reply:
 
 
 def access_key_id(principal: str) -> str:
-    """Return the access key id of a principal.
+    """Return the access key ID of a principal.
 
     Raises:
-        ValueError: The name holds something other than letters, digits, "-" and "_".
+        ValueError: The name contains characters other than letters, digits, "-" and "_".
     """
     if not _PRINCIPAL.match(principal):
-        raise ValueError(f"principal {principal!r} is not letters, digits, '-' and '_'")
+        raise ValueError(f"principal {principal!r} may contain only letters, digits, '-' and '_'")
     return KEY_PREFIX + principal
 
 
 def parse_request(method: str, path: str, headers: Mapping[str, str], body: bytes) -> Request:
-    """Tell who calls which operation. `headers` must have lower-case names.
+    """Identify the caller and operation of a request. Header names must be lowercase.
 
     Raises:
-        WireError: Unsigned, signed with a key that is not ours, or a protocol we do not know.
+        WireError: The request is unsigned, or its access key or protocol is unknown.
     """
-    scope = _CREDENTIAL.search(headers.get("authorization") or unquote(path))  # or a signed link
+    # A presigned URL has the credential scope in its query string instead of a header.
+    scope = _CREDENTIAL.search(headers.get("authorization") or unquote(path))
     if not scope or not scope[1].startswith(KEY_PREFIX):
         raise WireError(
             "UnrecognizedClientException",
-            "The embedded AWS takes only requests signed with an access key that it gave out.",
+            "The emulator accepts only requests signed with an access key that it issued.",
             403,
         )
     signing_name = scope[3]
     service = _SERVICE_NAMES.get(signing_name, signing_name)
-    protocol, operation, resource = _operation(service, method, path, headers, body)
+    protocol, operation, resource = _identify_operation(service, method, path, headers, body)
     return Request(
         principal=scope[1].removeprefix(KEY_PREFIX),
         service=service,
@@ -119,7 +117,7 @@ def parse_request(method: str, path: str, headers: Mapping[str, str], body: byte
 
 
 def guess_protocol(headers: Mapping[str, str]) -> str:
-    """Tell how an error must be written for a request that could not be read."""
+    """Choose the protocol for the error response to a request that could not be parsed."""
     if headers.get("smithy-protocol") == "rpc-v2-cbor":
         return "cbor"
     if headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
@@ -127,7 +125,7 @@ def guess_protocol(headers: Mapping[str, str]) -> str:
     return "json"
 
 
-def _operation(
+def _identify_operation(
     service: str, method: str, path: str, headers: Mapping[str, str], body: bytes
 ) -> tuple[str, str, str]:
     if target := headers.get("x-amz-target"):
@@ -135,25 +133,25 @@ def _operation(
     if headers.get("smithy-protocol") == "rpc-v2-cbor":
         return "cbor", path.rpartition("/")[2], ""
     if service == "s3":
-        place, _, query = path.partition("?")
-        what = "Object" if "/" in place.strip("/") else f"Bucket?{query}"
-        return "rest-xml", _S3_ROUTES.get(f"{method} {what}", f"{method} {path}"), ""
+        location, _, query = path.partition("?")
+        route = "Object" if "/" in location.strip("/") else f"Bucket?{query}"
+        return "rest-xml", _S3_ROUTES.get(f"{method} {route}", f"{method} {path}"), ""
     if service == "lambda":
         for verb, pattern, operation in _LAMBDA_ROUTES:
-            found = pattern.match(path.partition("?")[0])
-            if found and verb == method:
-                return "rest-json", operation, unquote(found["name"])
+            match = pattern.match(path.partition("?")[0])
+            if match and verb == method:
+                return "rest-json", operation, unquote(match["name"])
         is_url = path.partition("?")[0] == "/"
         return "rest-json", "InvokeFunctionUrl" if is_url else f"{method} {path}", ""
-    asked = parse_qs(body.decode("utf-8", "replace"))
-    if "Action" in asked:
+    params = parse_qs(body.decode("utf-8", "replace"))
+    if "Action" in params:
         protocol = "ec2" if service == "ec2" else "query"
-        return protocol, asked["Action"][0], asked.get("RouteTableId", [""])[0]
+        return protocol, params["Action"][0], params.get("RouteTableId", [""])[0]
     raise WireError("UnknownOperationException", f"{service}: {method} {path} names no operation")
 
 
-def error_reply(protocol: str, code: str, message: str, status: int) -> Reply:
-    """Write an error as the protocol's clients expect it; without a code, a front end's."""
+def build_error_reply(protocol: str, code: str, message: str, status: int) -> Reply:
+    """Encode an error for a protocol. Without a code, the body is empty, as from a proxy."""
     if not code:
         return Reply(status, {}, b"")
     request_id = str(uuid.uuid4())
@@ -175,7 +173,7 @@ def error_reply(protocol: str, code: str, message: str, status: int) -> Reply:
         return Reply(status, {"Content-Type": "application/xml"}, body.encode())
     if protocol == "cbor":
         pairs = (("__type", code), ("message", message))
-        cbor = b"\xa2" + b"".join(_cbor_text(text) for pair in pairs for text in pair)
+        cbor = b"\xa2" + b"".join(_encode_cbor_text(text) for pair in pairs for text in pair)
         headers = {"Content-Type": "application/cbor", "smithy-protocol": "rpc-v2-cbor"}
         return Reply(status, headers, cbor)
     headers = {
@@ -186,21 +184,21 @@ def error_reply(protocol: str, code: str, message: str, status: int) -> Reply:
     return Reply(status, headers, json.dumps({"__type": code, "message": message}).encode())
 
 
-def _cbor_text(text: str) -> bytes:
+def _encode_cbor_text(text: str) -> bytes:
     """Encode one CBOR text string of at most 65,535 bytes (RFC 8949, major type 3)."""
     raw = text.encode()
     return b"\x79" + len(raw).to_bytes(2, "big") + raw
 
 
-def outcome_of(reply: Reply) -> str:
-    """Tell "ok" or the error code of an answer, whatever the protocol."""
+def parse_outcome(reply: Reply) -> str:
+    """Return a reply's outcome in the format of `journal.Call.outcome`, for any protocol."""
     if reply.status < 300:  # noqa: PLR2004
         if reply.headers.get("X-Amz-Function-Error"):
             return "FunctionError"
         failed = re.search(rb'"FailedEntryCount": ?([1-9]\d*)', reply.body)
         return f"partial:{failed[1].decode()}" if failed else "ok"
     text = reply.body.decode("utf-8", "replace")
-    found = re.search(r"<Code>([^<]+)</Code>", text) or re.search(r'"__type": ?"([^"]+)"', text)
-    if found:
-        return found[1].rpartition("#")[2]
+    match = re.search(r"<Code>([^<]+)</Code>", text) or re.search(r'"__type": ?"([^"]+)"', text)
+    if match:
+        return match[1].rpartition("#")[2]
     return reply.headers.get("x-amzn-ErrorType", f"HTTP {reply.status}")

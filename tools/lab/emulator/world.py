@@ -1,6 +1,6 @@
-"""The classic environment at the embedded AWS: a VPC, a node in each zone, tagged addresses.
+"""The EC2 resources of a test cluster: a VPC, one instance per node, and tagged floating IPs.
 
-It also keeps each node's metadata file true, from which `tools.lab.emulator.imds` answers.
+This module also maintains each node's metadata file, which `imds` serves.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
 from tools.lab.emulator import overlays as routes
-from tools.lab.emulator.assumptions import corrects
 from tools.lab.emulator.connectivity import NO_LAG, AutoAssignedIps, Layout
 from tools.lab.emulator.journal import Entry, Move, Reroute
 from tools.lab.emulator.overlays import Overlay
@@ -29,15 +28,15 @@ CLUSTER_TAG = "eip-arbiter:cluster"
 RESOURCE_TAG = "eip-arbiter:resource"
 PRIVATE_IP_INDEX_TAG = "eip-arbiter:private-ip-index"
 NODE_ROLE = "eip-arbiter-node"
-_IMAGE_ID = "ami-12c6146b"  # it is never booted
+_IMAGE_ID = "ami-12c6146b"  # A placeholder. No instance is ever booted.
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Node:
-    """One EC2 instance of the cluster.
+    """An EC2 instance in the cluster.
 
-    `principal` calls AWS for the node. At AWS that would be a session of the role that all nodes
-    share; here each node has an access key of its own, so that the journal tells them apart.
+    `principal` is the identity with which the node calls AWS. Real nodes share a role. In the
+    emulator, each node has its own access key, so that the journal can distinguish them.
     """
 
     name: str
@@ -45,7 +44,7 @@ class Node:
     arn: str
     interface_id: str
     private_ip: str
-    """The primary one."""
+    """The primary private IP."""
     private_ips: tuple[str, ...]
     mac: str
     availability_zone: str
@@ -63,20 +62,20 @@ class Address:
 
 
 class World:
-    """The environment of one cluster, made in `aws` when it is built.
+    """The EC2 resources of one cluster. The constructor creates them in the emulator.
 
     Args:
-        aws: A running embedded AWS.
-        metadata_dir: Where each node's metadata file is kept.
-        cluster_id: The value of the tag `eip-arbiter:cluster`.
-        node_names: One node each, in zones a, b, c in turn.
-        resources: One address each. The first is for the primary private address of a node; each
-            further one gets a secondary private address on every node.
-        overlays: By resource, an address outside the VPC, to which a route in each table leads.
-        tables: So many route tables carry them, each with a subnet of its own.
-        instance_tags: Further tags by node name, for example `eip-arbiter:priority`.
-        macs: The hardware addresses that the nodes have; by default those that EC2 tells.
-        layout: How the nodes reach AWS, and how late EC2 and the metadata service tell of a move.
+        aws: A running emulator.
+        metadata_dir: The directory for the nodes' metadata files.
+        cluster_id: The value of the `eip-arbiter:cluster` tag.
+        node_names: The nodes, which are placed in zones a, b and c in turn.
+        resources: The Pacemaker resources that get an Elastic IP. The first uses each node's
+            primary private IP, and each of the others uses a secondary private IP.
+        overlays: Maps Pacemaker resources to overlay IPs, which initially route to the first node.
+        tables: The number of route tables for the overlay IPs. Each has its own subnet.
+        instance_tags: Additional tags by node name, for example `eip-arbiter:priority`.
+        macs: MAC addresses by node name. The default is the address that EC2 assigns.
+        layout: How the nodes reach AWS, and how far EC2 and instance metadata lag behind a move.
     """
 
     nodes: dict[str, Node]
@@ -99,7 +98,7 @@ class World:
         macs: Mapping[str, str] | None = None,
         layout: Layout = NO_LAG,
     ) -> None:
-        self._begin(aws, metadata_dir, cluster_id, layout)
+        self._initialize(aws, metadata_dir, cluster_id, layout)
         self._macs = macs or {}
         vpc_id = self._ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
         gateway = self._ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
@@ -112,20 +111,21 @@ class World:
             for index, zone in enumerate(zones)
         ]
         self._subnets, self._instance_tags = subnets, instance_tags or {}
-        self._resources = max(len(resources), 1)
-        self.nodes = {name: self._node(name, index) for index, name in enumerate(node_names)}
+        self._private_ip_count = max(len(resources), 1)
+        self.nodes = {name: self._launch_node(name, index) for index, name in enumerate(node_names)}
         self.addresses = {
-            resource: self._address(resource, index) for index, resource in enumerate(resources)
+            resource: self._allocate_address(resource, index)
+            for index, resource in enumerate(resources)
         }
-        self._watch()
+        self._start_tracking()
         if overlays:
-            carrying = routes.make_tables(self._ec2, vpc_id, subnets, tables)
+            table_ids = routes.create_tables(self._ec2, vpc_id, subnets, tables)
             first = next(iter(self.nodes.values())).interface_id
             for resource, ip in overlays.items():
-                self.overlays[resource] = Overlay(resource, ip, carrying)
+                self.overlays[resource] = Overlay(resource, ip, table_ids)
                 routes.declare(self._ec2, self.overlays[resource], cluster_id, first)
 
-    def _begin(
+    def _initialize(
         self,
         aws: AwsEmulator,
         metadata_dir: Path,
@@ -138,62 +138,64 @@ class World:
         self.nodes = {}
         self.addresses = {}
         self.overlays = {}
-        self._leads: dict[tuple[str, str], str] = {}
+        self._route_interfaces: dict[tuple[str, str], str] = {}
         self._macs = {}
         self._aws = aws
         self._ec2 = aws.client("ec2", "lab")
         self._lock = threading.Lock()
-        self._replaced = 0
+        self._replacement_count = 0
         self._versions = itertools.count(1)
-        self._written = 0
-        self._places: dict[str, tuple[str, str, str]] = {}
-        self.auto_ips = AutoAssignedIps(layout, aws.scheduler, self._rewrite)
+        self._written_version = 0
+        # Maps each allocation ID to its interface ID, private IP and public IP.
+        self._associations: dict[str, tuple[str, str, str]] = {}
+        self.auto_ips = AutoAssignedIps(layout, aws.scheduler, self._refresh_metadata)
         self._metadata_dir = metadata_dir
         metadata_dir.mkdir(parents=True, exist_ok=True)
 
-    def _watch(self) -> None:
-        """From now on every node's metadata file follows what EC2 does."""
-        self.auto_ips.begin(self.nodes)
-        self._aws.journal.subscribe(self._note)
-        self._write(self._next_version(), dict(self._places))
+    def _start_tracking(self) -> None:
+        """Write the metadata files and keep them in sync with EC2 from now on."""
+        self.auto_ips.assign_initial(self.nodes)
+        self._aws.journal.subscribe(self._on_journal_entry)
+        self._write_metadata(self._next_version(), dict(self._associations))
 
-    def subscribe_to_connectivity(self, change: Callable[[str, bool], None]) -> None:
-        """Whenever a node's way to AWS is gone, its connections are dead, and `change` is told.
+    def subscribe_to_connectivity(self, callback: Callable[[str, bool], None]) -> None:
+        """Break a node's connections whenever it loses its path to AWS, and notify `callback`.
 
         Args:
-            change: takes a node's name, and whether it has a way (again).
+            callback: Receives the node's name and whether the node can now reach AWS.
         """
 
-        def changed(node: str, works: bool) -> None:
-            if not works:
+        def on_change(node: str, is_online: bool) -> None:
+            if not is_online:
                 self._aws.faults.break_connections(self.nodes[node].principal)
-            change(node, works)
+            callback(node, is_online)
 
-        self.auto_ips.on_connectivity_change = changed
+        self.auto_ips.on_connectivity_change = on_change
 
     def replace(self, name: str) -> Node:
-        """Terminate a node's instance and make another one under its name, as a repair would.
+        """Terminate a node's instance and launch a replacement with the same node name.
 
         Returns:
-            The new one. Its private addresses are others, its disk is whatever the cluster keeps.
+            The new node, which has different private IPs. The node's files are not affected.
         """
         self._ec2.terminate_instances(InstanceIds=[self.nodes[name].instance_id])
         # The emulator does not free the private addresses of a terminated instance.
-        node = self._node(name, list(self.nodes).index(name), taken=100 + 5 * self._replaced)
-        self._replaced += 1
+        node = self._launch_node(
+            name, list(self.nodes).index(name), ip_offset=100 + 5 * self._replacement_count
+        )
+        self._replacement_count += 1
         with self._lock:
             self.nodes[name] = node
-            version, places = self._next_version(), dict(self._places)
-        self._write(version, places)
+            version, associations = self._next_version(), dict(self._associations)
+        self._write_metadata(version, associations)
         return node
 
-    @corrects("tags-at-launch")
-    def _node(self, name: str, index: int, taken: int = 0) -> Node:
+    def _launch_node(self, name: str, index: int, ip_offset: int = 0) -> Node:
         zone = index % len(self._subnets)
-        subnet_id, first = self._subnets[zone], 10 + taken + index
-        private_ips = [f"10.0.{zone}.{first + 20 * n}" for n in range(self._resources)]
+        subnet_id, first = self._subnets[zone], 10 + ip_offset + index
+        private_ips = [f"10.0.{zone}.{first + 20 * n}" for n in range(self._private_ip_count)]
         tags = {"Name": name, CLUSTER_TAG: self.cluster_id, **self._instance_tags.get(name, {})}
-        made = self._ec2.run_instances(
+        instance = self._ec2.run_instances(
             ImageId=_IMAGE_ID,
             MinCount=1,
             MaxCount=1,
@@ -201,77 +203,80 @@ class World:
             SubnetId=subnet_id,
             PrivateIpAddress=private_ips[0],
             TagSpecifications=[
-                {"ResourceType": kind, "Tags": _tags(tags)}
+                {"ResourceType": kind, "Tags": _format_tags(tags)}
                 for kind in ("instance", "network-interface")
             ],
         )["Instances"][0]
-        instance_id, attached = made["InstanceId"], made["NetworkInterfaces"][0]
-        # As EC2 would have with the specification, and moto does not.
-        self._ec2.create_tags(Resources=[attached["NetworkInterfaceId"]], Tags=_tags(tags))
+        instance_id, interface = instance["InstanceId"], instance["NetworkInterfaces"][0]
+        # Unlike EC2, moto does not apply TagSpecifications to the interface.
+        self._ec2.create_tags(Resources=[interface["NetworkInterfaceId"]], Tags=_format_tags(tags))
         self._ec2.modify_instance_attribute(
             InstanceId=instance_id, SourceDestCheck={"Value": False}
         )
         if private_ips[1:]:
             self._ec2.assign_private_ip_addresses(
-                NetworkInterfaceId=attached["NetworkInterfaceId"],
+                NetworkInterfaceId=interface["NetworkInterfaceId"],
                 PrivateIpAddresses=private_ips[1:],
             )
-        return self._known(name, made, private_ips)
+        return self._register_node(name, instance, private_ips)
 
-    def _known(self, name: str, made: Mapping[str, Any], private_ips: Sequence[str]) -> Node:
-        """What is told of an instance that EC2 describes so."""
-        instance_id, attached = made["InstanceId"], made["NetworkInterfaces"][0]
+    def _register_node(
+        self, name: str, instance: Mapping[str, Any], private_ips: Sequence[str]
+    ) -> Node:
+        """Register the role session for an EC2 instance description and return its `Node`."""
+        instance_id, interface = instance["InstanceId"], instance["NetworkInterfaces"][0]
         self._aws.sessions[name] = f"{NODE_ROLE}/{instance_id}"
         return Node(
             name=name,
             instance_id=instance_id,
             arn=f"arn:aws:ec2:{self._aws.region}:{self._aws.account_id}:instance/{instance_id}",
-            interface_id=attached["NetworkInterfaceId"],
+            interface_id=interface["NetworkInterfaceId"],
             private_ip=private_ips[0],
             private_ips=tuple(private_ips),
-            mac=self._macs.get(name, attached["MacAddress"]),
-            availability_zone=made["Placement"]["AvailabilityZone"],
+            mac=self._macs.get(name, interface["MacAddress"]),
+            availability_zone=instance["Placement"]["AvailabilityZone"],
             principal=name,
             metadata_file=self._metadata_dir / f"{name}.json",
         )
 
-    def _address(self, resource: str, index: int) -> Address:
+    def _allocate_address(self, resource: str, index: int) -> Address:
         tags = {CLUSTER_TAG: self.cluster_id, RESOURCE_TAG: resource}
         tags[PRIVATE_IP_INDEX_TAG] = str(index)
-        made = self._ec2.allocate_address(
+        address = self._ec2.allocate_address(
             Domain="vpc",
-            TagSpecifications=[{"ResourceType": "elastic-ip", "Tags": _tags(tags)}],
+            TagSpecifications=[{"ResourceType": "elastic-ip", "Tags": _format_tags(tags)}],
         )
-        return Address(resource, made["AllocationId"], made["PublicIp"])
+        return Address(resource, address["AllocationId"], address["PublicIp"])
 
     @property
     def resources(self) -> tuple[str, ...]:
-        """What there is an address for, of either kind."""
+        """The names of all resources that have an Elastic IP or an overlay IP."""
         return (*self.addresses, *self.overlays)
 
     def route_targets(self, resource: str) -> dict[str, str]:
-        """By route table, the node to which an overlay address leads by it, "" for none of ours."""
+        """Map each route table of an overlay IP to its target node, or to "" if there is none."""
         overlay = self.overlays[resource]
         names = {node.interface_id: node.name for node in self.nodes.values()}
         with self._lock:
-            leads = {
-                table: self._leads.get((table, overlay.destination)) for table in overlay.tables
+            interfaces = {
+                table: self._route_interfaces.get((table, overlay.destination))
+                for table in overlay.tables
             }
-        return {table: names.get(interface or "", "") for table, interface in leads.items()}
+        return {table: names.get(interface or "", "") for table, interface in interfaces.items()}
 
     def moves(self, resource: str, since: float = 0.0) -> list[Move]:
-        """What became of an address at or after monotonic `since`; see `overlays.as_moves`."""
+        """Return a floating IP's moves since a monotonic time. See `overlays.as_moves`."""
         journal = self._aws.journal
         if resource in self.addresses:
             allocation_id = self.addresses[resource].allocation_id
             return journal.moves(since=since, allocation_id=allocation_id)
         overlay = self.overlays[resource]
         instances = {node.interface_id: node.instance_id for node in self.nodes.values()}
-        found = routes.as_moves(overlay, journal.reroutes(), instances)
-        return [move for move in found if move.at >= since]
+        moves = routes.as_moves(overlay, journal.reroutes(), instances)
+        return [move for move in moves if move.at >= since]
 
     def tag(self, node: str, name: str, value: str | None) -> None:
-        """Gives a node's instance a tag, or takes it away."""
+        """Set a tag on a node's instance, or delete the tag if `value` is None."""
         ids = [self.nodes[node].instance_id]
         if value is None:
             self._ec2.delete_tags(Resources=ids, Tags=[{"Key": name}])
@@ -279,11 +284,11 @@ class World:
             self._ec2.create_tags(Resources=ids, Tags=[{"Key": name, "Value": value}])
 
     def make_unmanaged(self, role: str = NODE_ROLE) -> None:
-        """Makes it a cluster that has not joined: no tag of ours, and a role without our policy."""
+        """Prepare for `eip-arbiter join`: delete our tags and attach a role with no policies."""
         iam, policy = self._aws.client("iam", "lab"), self._aws.outputs["NodePolicyArn"]
-        # IAM judges nothing here, so what the documents say does not matter.
-        allows = {"Effect": "Allow", "Action": "events:PutEvents", "Resource": "*"}
-        document = json.dumps({"Version": "2012-10-17", "Statement": [allows]})
+        # The emulator does not evaluate these documents, so their content does not matter.
+        statement = {"Effect": "Allow", "Action": "events:PutEvents", "Resource": "*"}
+        document = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
         with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
             iam.create_policy(PolicyName=policy.rpartition("/")[2], PolicyDocument=document)
         profile = f"profile-of-{role}"
@@ -298,15 +303,15 @@ class World:
             self._ec2.associate_iam_instance_profile(
                 InstanceId=node.instance_id, IamInstanceProfile={"Name": profile}
             )
-        found = self._ec2.describe_tags(Filters=[{"Name": "resource-id", "Values": ids}])["Tags"]
-        keys = {tag["Key"] for tag in found if tag["Key"].startswith("eip-arbiter:")}
+        tags = self._ec2.describe_tags(Filters=[{"Name": "resource-id", "Values": ids}])["Tags"]
+        keys = {tag["Key"] for tag in tags if tag["Key"].startswith("eip-arbiter:")}
         self._ec2.delete_tags(Resources=ids, Tags=[{"Key": key} for key in keys])
 
     def associate(self, node: str, resource: str = "eip") -> str:
-        """Put an address on a node, as the operator did before there was an arbiter.
+        """Associate an Elastic IP with a node directly, bypassing the arbiter.
 
         Returns:
-            The association id.
+            The association ID.
         """
         index = list(self.addresses).index(resource)
         association_id: str = self._ec2.associate_address(
@@ -317,74 +322,89 @@ class World:
         return association_id
 
     def holder(self, resource: str = "eip") -> str | None:
-        """Return the name of the node that EC2 has the address on; no API call is made.
+        """Return the name of the node that actually has a floating IP, without calling the API.
 
-        An overlay address is on a node where all of its tables lead there.
+        A node has an overlay IP only if all of its route tables point to that node.
         """
         if resource in self.overlays:
-            led = set(self.route_targets(resource).values())
-            return led.pop() or None if len(led) == 1 else None
+            targets = set(self.route_targets(resource).values())
+            return targets.pop() or None if len(targets) == 1 else None
         with self._lock:
-            place = self._places.get(self.addresses[resource].allocation_id)
+            association = self._associations.get(self.addresses[resource].allocation_id)
         return next(
-            (n.name for n in self.nodes.values() if place and n.interface_id == place[0]), None
+            (
+                n.name
+                for n in self.nodes.values()
+                if association and n.interface_id == association[0]
+            ),
+            None,
         )
 
-    @corrects("late-metadata")
-    def _note(self, entry: Entry) -> None:
+    def _on_journal_entry(self, entry: Entry) -> None:
+        """Track a move or route change. The metadata files follow after the configured lag."""
         if isinstance(entry, Reroute):
             with self._lock:
-                self._leads[entry.table_id, entry.destination] = entry.to_interface
+                self._route_interfaces[entry.table_id, entry.destination] = entry.to_interface
         if not isinstance(entry, Move):
             return
         with self._lock:
-            before = self._places.get(entry.allocation_id)
+            before = self._associations.get(entry.allocation_id)
             if entry.to_interface:
-                place = (entry.to_interface, entry.to_private_ip, entry.public_ip)
-                self._places[entry.allocation_id] = place
+                association = (entry.to_interface, entry.to_private_ip, entry.public_ip)
+                self._associations[entry.allocation_id] = association
             else:
-                self._places.pop(entry.allocation_id, None)
-            version, places = self._next_version(), dict(self._places)
-        self._note_ways(before, (entry.to_interface, entry.to_private_ip))
+                self._associations.pop(entry.allocation_id, None)
+            version, associations = self._next_version(), dict(self._associations)
+        self._update_connectivity(before, (entry.to_interface, entry.to_private_ip))
         if self.metadata_lag_seconds:
-            self._aws.scheduler.run(self.metadata_lag_seconds, lambda: self._write(version, places))
+            self._aws.scheduler.run(
+                self.metadata_lag_seconds, lambda: self._write_metadata(version, associations)
+            )
         else:
-            self._write(version, places)
+            self._write_metadata(version, associations)
 
-    def _note_ways(self, before: tuple[str, str, str] | None, after: tuple[str, str]) -> None:
-        """Who gained or lost an Elastic IP on its primary private address."""
-        was = before[:2] if before else ("", "")
-        if was == after:
+    def _update_connectivity(
+        self, before: tuple[str, str, str] | None, after: tuple[str, str]
+    ) -> None:
+        """Notify `auto_ips` of each node whose primary private IP gained or lost an Elastic IP."""
+        previous = before[:2] if before else ("", "")
+        if previous == after:
             return
         for node in self.nodes.values():
             primary = (node.interface_id, node.private_ip)
-            if primary == was:
-                self.auto_ips.lost(node.name)
+            if primary == previous:
+                self.auto_ips.on_eip_removed(node.name)
             if primary == after:
-                self.auto_ips.gained(node.name)
+                self.auto_ips.on_eip_associated(node.name)
 
-    def _rewrite(self) -> None:
+    def _refresh_metadata(self) -> None:
         with self._lock:
-            version, places = self._next_version(), dict(self._places)
-        self._write(version, places)
+            version, associations = self._next_version(), dict(self._associations)
+        self._write_metadata(version, associations)
 
     def _next_version(self) -> int:
         return next(self._versions)
 
-    def _write(self, version: int, places: Mapping[str, tuple[str, str, str]]) -> None:
-        """Write every node's file, unless a later state has been written already."""
+    def _write_metadata(
+        self, version: int, associations: Mapping[str, tuple[str, str, str]]
+    ) -> None:
+        """Write every node's metadata file, unless a newer version has already been written."""
         with self._lock:
-            if version < self._written:
+            if version < self._written_version:
                 return
-            self._written = version
+            self._written_version = version
             for node in self.nodes.values():
                 key, secret = self._aws.credentials(node.principal)
-                mine = [place for place in places.values() if place[0] == node.interface_id]
-                public = {private: public for _, private, public in mine}
-                own = self.auto_ips.of(node.name)
-                if own and node.private_ip not in public:
-                    public[node.private_ip] = own
-                facts = {
+                on_node = [
+                    association
+                    for association in associations.values()
+                    if association[0] == node.interface_id
+                ]
+                public = {private: public for _, private, public in on_node}
+                auto_ip = self.auto_ips.get(node.name)
+                if auto_ip and node.private_ip not in public:
+                    public[node.private_ip] = auto_ip
+                metadata = {
                     "instance_id": node.instance_id,
                     "account_id": self._aws.account_id,
                     "region": self._aws.region,
@@ -398,18 +418,21 @@ class World:
                     "secret_access_key": secret,
                     "public_ips": public,
                 }
-                # Atomically: the metadata service may read at any moment.
-                draft = node.metadata_file.with_suffix(".new")
-                draft.write_text(json.dumps(facts, indent=1))
-                draft.replace(node.metadata_file)
+                # Replace the file atomically, because the server can read it at any time.
+                temp_file = node.metadata_file.with_suffix(".new")
+                temp_file.write_text(json.dumps(metadata, indent=1))
+                temp_file.replace(node.metadata_file)
 
 
-def _tags(tags: Mapping[str, str]) -> list[dict[str, str]]:
+def _format_tags(tags: Mapping[str, str]) -> list[dict[str, str]]:
     return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
 class StackWorld(World):
-    """An environment that a stack has made: its instances by name, its addresses by their tags."""
+    """A `World` whose resources were created by a stack.
+
+    `instances` maps node names to instance IDs. The floating IPs are discovered by their tags.
+    """
 
     def __init__(
         self,
@@ -419,18 +442,24 @@ class StackWorld(World):
         instances: Mapping[str, str],
         layout: Layout = NO_LAG,
     ) -> None:
-        self._begin(aws, metadata_dir, cluster_id, layout)
-        found = self._ec2.describe_instances(InstanceIds=list(instances.values()))
-        by_id = {made["InstanceId"]: made for r in found["Reservations"] for made in r["Instances"]}
+        self._initialize(aws, metadata_dir, cluster_id, layout)
+        response = self._ec2.describe_instances(InstanceIds=list(instances.values()))
+        by_id = {
+            instance["InstanceId"]: instance
+            for r in response["Reservations"]
+            for instance in r["Instances"]
+        }
         for name, instance_id in instances.items():
-            made = by_id[instance_id]
-            listed = made["NetworkInterfaces"][0]["PrivateIpAddresses"]
+            instance = by_id[instance_id]
+            listed = instance["NetworkInterfaces"][0]["PrivateIpAddresses"]
             private_ips = sorted((p["PrivateIpAddress"] for p in listed), key=IPv4Address)
-            self.nodes[name] = self._known(name, made, private_ips)
-        mine = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}]
-        for made in self._ec2.describe_addresses(Filters=mine)["Addresses"]:
-            tags = {tag["Key"]: tag["Value"] for tag in made["Tags"]}
+            self.nodes[name] = self._register_node(name, instance, private_ips)
+        filters = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}]
+        for address in self._ec2.describe_addresses(Filters=filters)["Addresses"]:
+            tags = {tag["Key"]: tag["Value"] for tag in address["Tags"]}
             resource = tags.get(RESOURCE_TAG, "eip")
-            self.addresses[resource] = Address(resource, made["AllocationId"], made["PublicIp"])
-        self.overlays = routes.declared(self._ec2, cluster_id)
-        self._watch()
+            self.addresses[resource] = Address(
+                resource, address["AllocationId"], address["PublicIp"]
+            )
+        self.overlays = routes.discover(self._ec2, cluster_id)
+        self._start_tracking()

@@ -1,6 +1,6 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Transform: AWS::Serverless-2016-10-31
-Description: A small control plane with one of everything that the embedded AWS must carry.
+Description: A small stack that exercises the main resource types of the emulator.
 
 Parameters:
   Stage: {Type: String, Default: test, AllowedValues: [test, live]}
@@ -129,7 +129,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
 
-  Board:
+  Dashboard:
     Type: AWS::CloudWatch::Dashboard
     Properties:
       DashboardName: !Sub "${AWS::StackName}"

@@ -1,4 +1,4 @@
-"""Writes each event it receives into the table, and misbehaves where the event asks for it."""
+"""A function that stores each event in the table, or fails if the event requests it."""
 
 import json
 import os
@@ -8,23 +8,23 @@ from typing import Any
 
 import boto3
 from botocore.config import Config
-from shared_words import GREETING  # type: ignore[import-not-found]
+from shared_module import GREETING  # type: ignore[import-not-found]
 
 _CONFIG = Config(connect_timeout=1, read_timeout=1, retries={"total_max_attempts": 1})
 _TABLE = boto3.client("dynamodb", config=_CONFIG)
 
 
 def lambda_handler(event: dict[str, Any], _context: object) -> dict[str, Any]:
-    """Do what `detail.do` says."""
+    """Perform the action in `detail.do`."""
     detail = event.get("detail", {})
     line = json.dumps({"level": "INFO", "message": GREETING, "id": event.get("id", "")})
     sys.stdout.write(line + "\n")
-    wish = detail.get("do", "write")
-    if wish == "raise":
-        raise ValueError("as asked")
-    if wish == "crash":
+    action = detail.get("do", "write")
+    if action == "raise":
+        raise ValueError("requested failure")
+    if action == "crash":
         os._exit(7)
-    if wish == "sleep":
+    if action == "sleep":
         time.sleep(detail["seconds"])
     _TABLE.put_item(
         TableName=os.environ["TABLE"],

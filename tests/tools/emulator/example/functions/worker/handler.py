@@ -1,4 +1,4 @@
-"""Answers with what it was given."""
+"""A function that echoes its event, or fails or waits if the event requests it."""
 
 import os
 import time
@@ -7,9 +7,9 @@ from typing import Any
 
 
 def lambda_handler(event: dict[str, Any], context: Any) -> dict[str, Any]:
-    """Return the event and where it ran."""
+    """Return the event, the process ID and the function name."""
     if event.get("do") == "raise":
-        raise ValueError("as asked")
+        raise ValueError("requested failure")
     if event.get("do") == "crash":
         os._exit(7)
     if event.get("do") == "segfault":

@@ -1,0 +1,3 @@
+"""A module that the functions import from a layer."""
+
+GREETING = "from the layer"

@@ -1,3 +1,0 @@
-"""Stands for a layer's package."""
-
-GREETING = "from the layer"
