@@ -55,7 +55,7 @@ class Overlaid:
 
     def answered(self) -> set[str]:
         """Who answers the clients: one name where all reach the same node."""
-        return set(self.clients.ask(OVERLAY_IP, PORT).values())
+        return set(self.clients.fetch(OVERLAY_IP, PORT).values())
 
     def address(self) -> dict[str, Any]:
         """What the arbiter's `status` says of it."""
@@ -234,7 +234,7 @@ def test_a_route_that_a_person_changed_is_put_back_by_the_watch(
         NetworkInterfaceId=overlaid.world.nodes[other_than(overlaid, active)].interface_id,
     )
     overlaid.cluster.wait_until(
-        lambda: overlaid.clients.ask(OVERLAY_IP, PORT)[astray] == "", "its client reaches nobody"
+        lambda: overlaid.clients.fetch(OVERLAY_IP, PORT)[astray] == "", "its client reaches nobody"
     )
     term = overlaid.address()["term"]
     _age_the_last_move(overlaid.aws)

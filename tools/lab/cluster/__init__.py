@@ -1,4 +1,5 @@
-"""Clusters for the lab: real Corosync and Pacemaker in namespaces, and what both kinds offer.
+"""Real Corosync and Pacemaker clusters that run in Linux namespaces on one machine.
 
-What a node runs (agent, metadata service) and what is asserted about it live elsewhere.
+Start with `real.RealCluster`, which runs inside a `sandbox`. This package provides only nodes,
+networks and faults. `tools.lab.environment` adds the agent and the AWS emulator.
 """

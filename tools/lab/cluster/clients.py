@@ -1,7 +1,8 @@
-"""Clients of an overlay address: one for each route table, whose packets go where it says.
+"""HTTP clients that reach an overlay IP through the routes of the emulated VPC.
 
-Each is a network of its own beside the nodes. A VPC would carry the packet to the interface that
-the route names; here that interface's node is the next hop.
+Each route table has one client, which runs in its own network namespace. A real VPC delivers a
+packet to the network interface that the route targets. Here, the node that owns that interface is
+the client's next hop.
 """
 
 from __future__ import annotations
@@ -14,41 +15,45 @@ from collections.abc import Mapping, Sequence
 from tools.lab.cluster import network
 from tools.lab.emulator.journal import Entry, Journal, Reroute
 
-FIRST_NUMBER = 200
-"""Their numbers on the network; the nodes' own begin at 1."""
+FIRST_HOST_NUMBER = 200
+"""The host number of the first client's IP address. The nodes are numbered from 1."""
 
 
 class Clients:
-    """They follow all changes of routes until they are closed.
+    """One client per route table. The clients apply every route change until they are closed.
 
     Args:
-        tables: The route tables: one client for each.
-        nodes: By interface id, a node's number on the network.
-        journal: What tells of the routes, those that there are included.
+        tables: The IDs of the route tables.
+        nodes: The node number for each network interface ID.
+        journal: The emulator's journal, which provides both past and future route changes.
     """
 
     def __init__(self, tables: Sequence[str], nodes: Mapping[str, int], journal: Journal) -> None:
         self._nodes = dict(nodes)
         self._changes: queue.SimpleQueue[Entry | None] = queue.SimpleQueue()
-        self._processes = {table: _network() for table in tables}
-        for number, process in enumerate(self._processes.values(), FIRST_NUMBER):
-            network.plug_in_client(_name(number), number, process.pid)
+        self._processes = {table: _create_namespace() for table in tables}
+        for number, process in enumerate(self._processes.values(), FIRST_HOST_NUMBER):
+            network.connect_client(_get_link_name(number), number, process.pid)
         for entry in journal.reroutes():
             self._changes.put(entry)
-        # EC2 stands still while its journal is told: nothing may be done there.
+        # The emulated EC2 API is blocked while subscribers run, so only queue the change here.
         journal.subscribe(self._changes.put)
-        self._following = threading.Thread(target=self._follow, name="clients", daemon=True)
-        self._following.start()
+        self._thread = threading.Thread(
+            target=self._apply_route_changes, name="clients", daemon=True
+        )
+        self._thread.start()
 
-    def _follow(self) -> None:
+    def _apply_route_changes(self) -> None:
         while entry := self._changes.get():
             if isinstance(entry, Reroute) and entry.table_id in self._processes:
                 node = self._nodes.get(entry.to_interface)
-                network.lead(self._processes[entry.table_id].pid, entry.destination, node)
+                network.set_client_route(
+                    self._processes[entry.table_id].pid, entry.destination, node
+                )
 
-    def ask(self, address: str, port: int, seconds: float = 1.0) -> dict[str, str]:
-        """By route table, who answers its client at an address; "" for nobody."""
-        asking = {
+    def fetch(self, address: str, port: int, seconds: float = 1.0) -> dict[str, str]:
+        """Return the node that responds to each route table's client, or "" if none responds."""
+        requests = {
             table: subprocess.Popen(
                 [
                     *("nsenter", "-t", str(process.pid), "-n", "--"),
@@ -59,26 +64,26 @@ class Clients:
             )
             for table, process in self._processes.items()
         }
-        return {table: each.communicate()[0].strip() for table, each in asking.items()}
+        return {table: curl.communicate()[0].strip() for table, curl in requests.items()}
 
     def close(self) -> None:
-        """Ends them, and takes their links away."""
+        """Stop the clients and remove their network links."""
         self._changes.put(None)
-        self._following.join()
-        for number, process in enumerate(self._processes.values(), FIRST_NUMBER):
-            network.pull_out_client(_name(number))
+        self._thread.join()
+        for number, process in enumerate(self._processes.values(), FIRST_HOST_NUMBER):
+            network.disconnect_client(_get_link_name(number))
             process.kill()
             process.wait()
 
 
-def _name(number: int) -> str:
+def _get_link_name(number: int) -> str:
     return f"client-{number}"
 
 
-def _network() -> subprocess.Popen[str]:
-    """A process that has a network of its own by now."""
+def _create_namespace() -> subprocess.Popen[str]:
+    """Start an idle process, and wait until it is in a new network namespace."""
     idle = ["sh", "-c", "echo && exec sleep infinity"]
     process = subprocess.Popen(["unshare", "--net", "--", *idle], stdout=subprocess.PIPE, text=True)
     if process.stdout is None or not process.stdout.readline():
-        raise OSError("a client got no network of its own")
+        raise OSError("Cannot create a network namespace for a client")
     return process

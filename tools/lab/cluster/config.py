@@ -1,4 +1,4 @@
-"""What is on a node's disk before it boots: Corosync's configuration and Pacemaker's first CIB."""
+"""The files that a node boots with: corosync.conf and Pacemaker's configuration (the CIB)."""
 
 from __future__ import annotations
 
@@ -13,22 +13,26 @@ if TYPE_CHECKING:
 CLUSTER_PROPERTIES: Mapping[str, str] = {
     "stonith-enabled": "false",
     "no-quorum-policy": "ignore",
-    "dc-deadtime": "2s",  # Pacemaker's 20 s would be nearly all of a cold start
+    "dc-deadtime": "2s",  # The default of 20 s would dominate the cluster's startup time.
 }
-"""The cluster properties of the classic two-node set-up that this project is for."""
+"""The properties of a typical two-node cluster without fencing."""
 
 RESOURCE_DEFAULTS: Mapping[str, str] = {"resource-stickiness": "INFINITY"}
 
 TWO_NODES = 2
 
 
-def corosync_conf(nodes: Mapping[str, int], token_ms: int, quorum: str = "") -> str:
-    """Write corosync.conf for nodes by their numbers; `consensus` stays at its 1.2 x token.
+def build_corosync_conf(nodes: Mapping[str, int], token_ms: int, quorum: str = "") -> str:
+    """Return the text of corosync.conf.
 
-    `quorum`: options of votequorum, such as `wait_for_all: 0`; else two nodes get `two_node`.
+    Args:
+        nodes: The node ID for each node name.
+        token_ms: The token timeout. The consensus timeout keeps its default of 1.2 times this.
+        quorum: Comma-separated votequorum options, such as `wait_for_all: 0`. By default, a
+            cluster of two nodes gets `two_node: 1`.
     """
     options = quorum or ("two_node: 1" if len(nodes) == TWO_NODES else "")
-    votes = "".join(f"  {option}\n" for option in options.split(", ") if option)
+    quorum_lines = "".join(f"  {option}\n" for option in options.split(", ") if option)
     members = "".join(
         f"  node {{\n    name: {name}\n    nodeid: {number}\n"
         f"    ring0_addr: {ring_address(number)}\n  }}\n"
@@ -42,7 +46,7 @@ def corosync_conf(nodes: Mapping[str, int], token_ms: int, quorum: str = "") -> 
   crypto_hash: none
   token: {token_ms}
 }}
-# Containers and small virtual machines may refuse what these three would ask for.
+# Containers and small virtual machines may not permit the defaults of these three settings.
 system {{
   sched_rr: no
   move_to_root_cgroup: no
@@ -57,25 +61,25 @@ logging {{
 }}
 quorum {{
   provider: corosync_votequorum
-{votes}}}
+{quorum_lines}}}
 nodelist {{
 {members}}}
 """
 
 
 def build_initial_cib(properties: Mapping[str, str], defaults: Mapping[str, str]) -> str:
-    """Write the CIB that every node boots with; Pacemaker upgrades and completes it itself."""
+    """Return a minimal CIB, which Pacemaker upgrades and completes when it starts."""
     return (
         '<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"'
         ' num_updates="0"><configuration><crm_config>'
-        f'<cluster_property_set id="cib-bootstrap-options">{_pairs("option", properties)}'
+        f'<cluster_property_set id="cib-bootstrap-options">{_format_nvpairs("option", properties)}'
         "</cluster_property_set></crm_config><nodes/><resources/><constraints/><rsc_defaults>"
-        f'<meta_attributes id="build-resource-defaults">{_pairs("default", defaults)}'
+        f'<meta_attributes id="build-resource-defaults">{_format_nvpairs("default", defaults)}'
         "</meta_attributes></rsc_defaults></configuration><status/></cib>\n"
     )
 
 
-def _pairs(kind: str, values: Mapping[str, str]) -> str:
+def _format_nvpairs(kind: str, values: Mapping[str, str]) -> str:
     return "".join(
         f"<nvpair id={quoteattr(f'{kind}-{name}')} name={quoteattr(name)}"
         f" value={quoteattr(value)}/>"

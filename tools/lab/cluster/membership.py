@@ -1,6 +1,7 @@
-"""Who belongs to a real cluster, changed while it runs: as `pcs cluster node remove` and `add` do.
+"""Removal and addition of nodes in a running cluster.
 
-pcs itself wants its daemon, with passwords, on every node; what it does there is these steps.
+The functions have the effect of `pcs cluster node remove` and `pcs cluster node add`. The lab
+cannot use those commands, because they need an authenticated pcsd on every node.
 """
 
 from __future__ import annotations
@@ -10,60 +11,67 @@ import shutil
 import time
 from typing import TYPE_CHECKING
 
-from tools.lab.cluster.config import corosync_conf
+from tools.lab.cluster.config import build_corosync_conf
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from tools.lab.cluster.real import RealCluster
 
-_FORGET_SECONDS, _STAYS_SECONDS, _AGAIN_SECONDS = 15.0, 2.0, 0.3
-_FORGOTTEN = ("var/lib/pacemaker/cib", "var/lib/corosync", "var/lib/eip-agent")
-"""What a new machine's disk has nothing in."""
+_REMOVAL_TIMEOUT_SECONDS = 15.0
+_STABLE_SECONDS = 2.0
+_POLL_SECONDS = 0.3
+_STATE_DIRECTORIES = ("var/lib/pacemaker/cib", "var/lib/corosync", "var/lib/eip-agent")
+"""Directories that are empty on a new machine."""
 
 
-def remove(cluster: RealCluster, gone: str) -> None:
-    """Takes a node without power out of the others' configuration, and empties its disk of them."""
-    left = [name for name in cluster.nodes if name != gone]
-    _configure(cluster, left, left)
-    # Late news of its end makes Pacemaker know it again.
-    unknown_since = began = time.monotonic()
-    while time.monotonic() < min(unknown_since + _STAYS_SECONDS, began + _FORGET_SECONDS):
-        known = cluster.run(left[0], ["crm_node", "--list"], check=False).stdout
-        if f" {gone} " in known or describe_stale_membership(cluster, gone):
-            cluster.run(left[0], ["crm_node", "--force", "--remove", gone])
-            unknown_since = time.monotonic()
-        time.sleep(_AGAIN_SECONDS)
-    for folder in _FORGOTTEN:
-        for entry in (cluster.node(gone).disk / folder).glob("*"):
+def remove(cluster: RealCluster, removed: str) -> None:
+    """Remove a powered-off node from the cluster, and erase the cluster state on its disk."""
+    remaining = [name for name in cluster.nodes if name != removed]
+    _set_members(cluster, remaining, remaining)
+    # A late message about the node's failure makes Pacemaker list the node again. Repeat the
+    # removal until the node has been absent for a while.
+    absent_since = started_at = time.monotonic()
+    while time.monotonic() < min(
+        absent_since + _STABLE_SECONDS, started_at + _REMOVAL_TIMEOUT_SECONDS
+    ):
+        node_list = cluster.run(remaining[0], ["crm_node", "--list"], check=False).stdout
+        if f" {removed} " in node_list or describe_stale_membership(cluster, removed):
+            cluster.run(remaining[0], ["crm_node", "--force", "--remove", removed])
+            absent_since = time.monotonic()
+        time.sleep(_POLL_SECONDS)
+    for folder in _STATE_DIRECTORIES:
+        for entry in (cluster.node(removed).disk / folder).glob("*"):
             shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
 
 
-def add(cluster: RealCluster, joins: str) -> None:
-    """Tells the running nodes of one more, and boots it."""
-    _configure(cluster, cluster.nodes, [name for name in cluster.nodes if name != joins])
-    cluster.power_on(joins)
+def add(cluster: RealCluster, new_node: str) -> None:
+    """Add a node to the configuration of the running nodes, and boot it."""
+    _set_members(cluster, cluster.nodes, [name for name in cluster.nodes if name != new_node])
+    cluster.power_on(new_node)
 
 
-def describe_stale_membership(cluster: RealCluster, gone: str) -> str:
-    """How another node still counts it; empty if it does not.
+def describe_stale_membership(cluster: RealCluster, removed: str) -> str:
+    """Return evidence that the cluster still counts a removed node, or "" if it does not.
 
-    Pacemaker may list it as lost again at any time, which makes it no member.
+    Pacemaker may list a removed node as lost at any time. That does not count as membership.
     """
-    other = next(name for name in cluster.nodes if name != gone)
-    known = cluster.run(other, ["crm_node", "--list"], check=False).stdout
+    other = next(name for name in cluster.nodes if name != removed)
+    node_list = cluster.run(other, ["crm_node", "--list"], check=False).stdout
     votes = cluster.run(other, ["corosync-quorumtool", "-s"], check=False).stdout
     expected = len(cluster.nodes) - 1
-    if f" {gone} member" not in known and re.search(rf"Expected votes: +{expected}\b", votes):
+    if f" {removed} member" not in node_list and re.search(
+        rf"Expected votes: +{expected}\b", votes
+    ):
         return ""
-    return f"{other} knows {gone}: {known} {votes}"
+    return f"{other} still lists {removed}: {node_list} {votes}"
 
 
-def _configure(cluster: RealCluster, members: Sequence[str], running: Sequence[str]) -> None:
-    """Writes everybody the configuration of these members; those that run take it up at once."""
+def _set_members(cluster: RealCluster, members: Sequence[str], running: Sequence[str]) -> None:
+    """Write a corosync.conf with these members to every node, and reload it on running nodes."""
     numbers = {name: cluster.node(name).number for name in members}
-    text = corosync_conf(numbers, cluster.token_ms)
+    text = build_corosync_conf(numbers, cluster.token_ms)
     for name in cluster.nodes:
         cluster.node(name).install("/etc/corosync/corosync.conf", text)
-    # One node has all of them reload it.
+    # This command reloads the configuration on all running nodes.
     cluster.run(running[0], ["corosync-cfgtool", "-R"])

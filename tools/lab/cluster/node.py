@@ -1,7 +1,4 @@
-"""One node: namespaces of its own below the sandbox, its disk, its processes, its cluster stack.
-
-Links are made by `network`; what several nodes do together is in `real`.
-"""
+"""A cluster node: nested namespaces in the sandbox, with a copy-on-write disk and processes."""
 
 from __future__ import annotations
 
@@ -16,34 +13,53 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tools.lab.cluster import network
-from tools.lab.cluster.sandbox import STATE
-from tools.lab.cluster.processes import NodeProcess, in_namespace, pid_namespace, wait_gone
+from tools.lab.cluster.processes import (
+    NodeProcess,
+    find_processes,
+    get_pid_namespace,
+    wait_for_exit,
+)
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.cluster.sandbox import STATE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CLEAN_ENVIRONMENT: Mapping[str, str] = {"PATH": PATH, "LANG": "C.UTF-8"}
-"""What systemd gives a unit: nothing of the caller's own environment reaches a node."""
+"""The default environment of a systemd unit. A node inherits no variables from the caller."""
 
 _COPY_ON_WRITE = ("/etc", "/tmp", "/usr", "/var")  # noqa: S108
-_EMPTY = {  # never the machine's own: it may be a member of a real cluster
+# These directories hide the host's contents, because the host may belong to a cluster itself.
+_EMPTY_DIRECTORIES = {
     "/var/lib/corosync": ("root", "root", 0o755),
     "/var/lib/pacemaker": ("hacluster", "haclient", 0o750),
     "/var/lib/pcsd": ("root", "root", 0o700),
     "/var/log/corosync": ("root", "root", 0o755),
     "/var/log/pacemaker": ("hacluster", "haclient", 0o770),
 }
-_INIT = Path(__file__).with_name("node_init.sh")
-_BOOT_SECONDS = 5.0
-_STACK_SECONDS = 60.0
-_STOP_SECONDS = 180.0
-"""Pacemaker may stop only once the resources have started elsewhere."""
+_INIT_SCRIPT = Path(__file__).with_name("node_init.sh")
+_PACEMAKER_ENVIRONMENT = {
+    "PCMK_logfile": "/var/log/pacemaker/pacemaker.log",
+    "PCMK_logfacility": "none",
+}
+_BOOT_TIMEOUT_SECONDS = 30.0
+_RESPAWN_SECONDS = 10.0
+_DAEMON_TIMEOUT_SECONDS = 60.0
+_SHUTDOWN_TIMEOUT_SECONDS = 180.0
+"""Pacemaker may not exit until the node's resources have started on another node."""
 
 
 class Node:
-    """A machine of the lab's cluster, with or without power."""
+    """One machine of a real cluster.
+
+    Attributes:
+        name: The host name, which is also the Pacemaker node name.
+        number: The Corosync node ID, which is also the last byte of the node's IP addresses.
+        home: The directory in the sandbox that holds the node's disk and logs.
+        disk: The directory that holds the files that the node has written.
+        power_off_times: The `time.monotonic()` of each power loss, which a node cannot log itself.
+    """
 
     def __init__(self, name: str, number: int) -> None:
         self.name = name
@@ -51,47 +67,46 @@ class Node:
         self.home = STATE / "nodes" / name
         self.disk = self.home / "disk"
         self.power_off_times: list[float] = []
-        """When it did, by `time.monotonic()`: the node itself cannot write that down."""
         self._pid: int | None = None
         self._namespace = ""
-        self._power: subprocess.Popen[bytes] | None = None
+        self._unshare: subprocess.Popen[bytes] | None = None
         self._spawned: list[NodeProcess] = []
         self._commands: set[subprocess.Popen[str]] = set()
 
-    def make_disk(self, corosync_conf: str, cib: str) -> None:
-        """Lay out a fresh disk; `/var/...` of the cluster programs begins empty."""
-        for path in _roots():
+    def create_disk(self, corosync_conf: str, cib: str) -> None:
+        """Create a new disk that contains the cluster configuration but no cluster state."""
+        for path in _list_overlay_roots():
             for kind in ("disk", "work"):
                 (self.home / f"{kind}{path}").mkdir(parents=True)
-            _same_owner_and_mode(Path(path), self.home / f"disk{path}")
-        for path, (user, group, mode) in _EMPTY.items():
-            made = self.disk / path.lstrip("/")
-            for parent in (made.parent, made):
+            _copy_permissions(Path(path), self.home / f"disk{path}")
+        for path, (user, group, mode) in _EMPTY_DIRECTORIES.items():
+            directory = self.disk / path.lstrip("/")
+            for parent in (directory.parent, directory):
                 parent.mkdir(exist_ok=True)
-            os.setxattr(made, "trusted.overlay.opaque", b"y")
-            made.chmod(mode)
-            shutil.chown(made, user, group)
+            os.setxattr(directory, "trusted.overlay.opaque", b"y")
+            directory.chmod(mode)
+            shutil.chown(directory, user, group)
         for name in ("run", "log"):
             (self.home / name).mkdir()
         for name in ("blackbox", "cib", "cores", "pengine"):
-            self._pacemaker_folder(name)
+            self._create_pacemaker_folder(name)
         self.install("/etc/corosync/corosync.conf", corosync_conf)
         self.install("/etc/hostname", f"{self.name}\n")
         self.install("/var/lib/pacemaker/cib/cib.xml", cib, mode=0o600)
         shutil.chown(self.disk / "var/lib/pacemaker/cib/cib.xml", "hacluster", "haclient")
 
-    def _pacemaker_folder(self, name: str) -> None:
+    def _create_pacemaker_folder(self, name: str) -> None:
         folder = self.disk / "var/lib/pacemaker" / name
         folder.mkdir(mode=0o750)
         shutil.chown(folder, "hacluster", "haclient")
 
     def install(self, path: str, content: Path | str, mode: int | None = None) -> None:
-        """Put a file or a folder (`Path`), or a text, on the node's disk; owner is root.
+        """Write a file or copy a directory to the node's disk, owned by root.
 
         Args:
-            path: absolute, below one of `/etc`, `/tmp`, `/usr`, `/var`.
-            content: where to copy from, or the text itself.
-            mode: permissions of the file; by default the original's, or 0644 for a text.
+            path: The destination, which must be under `/etc`, `/tmp`, `/usr` or `/var`.
+            content: The file or directory to copy, or the text to write.
+            mode: The permissions. By default, a copy keeps its permissions and text gets 0644.
         """
         if not path.startswith(tuple(f"{root}/" for root in _COPY_ON_WRITE)):
             raise ValueError(f"{path} is not on a node's own disk")
@@ -110,41 +125,50 @@ class Node:
 
     @property
     def powered(self) -> bool:
-        """Whether the node's process 1 runs."""
-        return self._power is not None and self._power.poll() is None
+        """True while the node's init process is running."""
+        return self._unshare is not None and self._unshare.poll() is None
 
     def boot(self) -> None:
-        """Give the node its namespaces and links; no service is started."""
+        """Create the node's namespaces and network links, without starting any services."""
         if self.powered:
-            raise ClusterError(f"{self.name} has power already")
-        mark = self.home / "pid"
-        mark.unlink(missing_ok=True)
-        spaces = ("--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child")
+            raise ClusterError(f"{self.name} is already powered on")
+        pid_file = self.home / "pid"
+        pid_file.unlink(missing_ok=True)
+        namespaces = ("--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child")
         with (self.home / "log" / "init.log").open("ab") as log:
-            self._power = subprocess.Popen(
-                ["unshare", *spaces, "--", "sh", str(_INIT), str(STATE), self.name, *_roots()],
+            self._unshare = subprocess.Popen(
+                [
+                    "unshare",
+                    *namespaces,
+                    "--",
+                    "sh",
+                    str(_INIT_SCRIPT),
+                    str(STATE),
+                    self.name,
+                    *_list_overlay_roots(),
+                ],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 env=dict(CLEAN_ENVIRONMENT),
                 start_new_session=True,
             )
-        deadline = time.monotonic() + _BOOT_SECONDS
-        while not mark.exists():
+        deadline = time.monotonic() + _BOOT_TIMEOUT_SECONDS
+        while not pid_file.exists():
             if not self.powered or time.monotonic() > deadline:
                 raise ClusterError(f"{self.name}: {(self.home / 'log/init.log').read_text()}")
             time.sleep(0.005)
-        self._pid = int(mark.read_text())
-        self._namespace = pid_namespace(self._pid) or ""
-        network.plug_in(self.name, self.number, self._pid)
+        self._pid = int(pid_file.read_text())
+        self._namespace = get_pid_namespace(self._pid) or ""
+        network.connect_node(self.name, self.number, self._pid)
 
     def power_off(self) -> None:
-        """Pull the links, then kill process 1: the kernel ends all others of the node at once."""
-        network.pull_out(self.name)
-        os.kill(self._live_pid(), signal.SIGKILL)
+        """Disconnect the node and kill its init process, so that the kernel kills all the rest."""
+        network.disconnect_node(self.name)
+        os.kill(self.pid, signal.SIGKILL)
         self.power_off_times.append(time.monotonic())
-        if self._power is not None:
-            self._power.wait()
+        if self._unshare is not None:
+            self._unshare.wait()
         self._pid = None
         self._spawned.clear()
 
@@ -157,20 +181,20 @@ class Node:
         check: bool = True,
         seconds: float = 60.0,
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command in the node to its end; output is captured as text.
+        """Run a command on the node, wait for it to exit, and capture its output as text.
 
         Args:
-            argv: program and arguments.
-            env: replaces the environment, apart from PATH and LANG.
-            user: numeric id to run as, with the one group haclient; root by default.
-            check: whether a failure raises.
-            seconds: the time it may take.
+            argv: The program and its arguments.
+            env: Environment variables to set in addition to PATH and LANG.
+            user: The user ID to run as, with haclient as the only group. The default is root.
+            check: Whether to raise an error if the command fails.
+            seconds: The timeout.
 
         Raises:
-            ClusterError: it failed and `check` is set; the message has its output.
+            ClusterError: The command failed and `check` is set. The message includes the output.
         """
         with subprocess.Popen(
-            self._enter(argv, user, None),
+            self._wrap_command(argv, user),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -188,7 +212,7 @@ class Node:
         status = process.returncode
         if check and status != 0:
             text = f"{output.strip()} {errors.strip()}"
-            raise ClusterError(f"{self.name}: {' '.join(argv)} ended with {status}: {text}")
+            raise ClusterError(f"{self.name}: {' '.join(argv)} exited with code {status}: {text}")
         return subprocess.CompletedProcess(list(argv), status, output, errors)
 
     def spawn(
@@ -198,134 +222,128 @@ class Node:
         log: str,
         env: Mapping[str, str] | None = None,
         user: int | None = None,
-        folder: Path | None = None,
     ) -> NodeProcess:
-        """Start a long-running process in the node; it ends with the node's power at the latest.
+        """Start a process on the node, which runs until it exits or the node loses power.
 
         Args:
-            argv: program and arguments.
-            log: name of the file in the node's `home/log` that gets its output.
-            env: replaces the environment, apart from PATH and LANG.
-            user: numeric id to run as, with the one group haclient; root by default.
-            folder: working directory.
+            argv: The program and its arguments.
+            log: The name of the file in `home/log` that receives the output.
+            env: Environment variables to set in addition to PATH and LANG.
+            user: The user ID to run as, with haclient as the only group. The default is root.
         """
         with (self.home / "log" / log).open("ab") as output:
-            entrance = subprocess.Popen(
-                self._enter(argv, user, folder),
+            wrapper = subprocess.Popen(
+                self._wrap_command(argv, user),
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
                 env={**CLEAN_ENVIRONMENT, **(env or {})},
                 start_new_session=True,
             )
-        process = NodeProcess(entrance)
+        process = NodeProcess(wrapper)
         self._spawned = [p for p in self._spawned if p.running] + [process]
         return process
 
-    def _enter(self, argv: Sequence[str], user: int | None, folder: Path | None) -> list[str]:
-        enter = ["nsenter", "-t", str(self._live_pid()), "-m", "-u", "-i", "-n", "-p", "-r", "-w"]
+    def _wrap_command(self, argv: Sequence[str], user: int | None) -> list[str]:
+        nsenter = ["nsenter", "-t", str(self.pid), "-m", "-u", "-i", "-n", "-p", "-r", "-w"]
         as_user = (
             ["setpriv", f"--reuid={user}", "--regid=haclient", "--clear-groups", "--"]
             if user is not None
             else []
         )
-        there = ["env", f"--chdir={folder}"] if folder is not None else []
-        return [*enter, "--", *as_user, *there, *argv]
+        return [*nsenter, "--", *as_user, *argv]
 
     @property
     def pid(self) -> int:
-        """Process 1 of the node, by its number in the sandbox.
+        """The PID of the node's init process, as seen from the sandbox.
 
         Raises:
-            ClusterError: the node has no power.
+            ClusterError: The node is powered off.
         """
-        return self._live_pid()
-
-    def _live_pid(self) -> int:
         if self._pid is None or not self.powered:
-            raise ClusterError(f"{self.name} has no power")
+            raise ClusterError(f"{self.name} is powered off")
         return self._pid
 
     def path(self, path: str) -> Path:
-        """Give a file of the running node as the sandbox can open it."""
-        return Path(f"/proc/{self._live_pid()}/root") / path.lstrip("/")
+        """Translate a path on the running node to a path that the sandbox can open."""
+        return Path(f"/proc/{self.pid}/root") / path.lstrip("/")
 
     def pids(self, name_prefix: str = "") -> list[int]:
-        """List the node's processes whose name begins so, by their number in the sandbox."""
-        return in_namespace(self._namespace, name_prefix) if self.powered else []
+        """Return the sandbox PIDs of the node's processes whose names start with the prefix."""
+        return find_processes(self._namespace, name_prefix) if self.powered else []
 
-    def kill(self, name_prefix: str) -> None:
-        """Kill the node's processes whose name begins so with SIGKILL, and wait."""
-        self._signal(name_prefix, signal.SIGKILL)
-        wait_gone(self._namespace, name_prefix, _STACK_SECONDS)
+    def kill(self, name_prefix: str, number: int = signal.SIGKILL) -> None:
+        """Signal the processes whose names start with the prefix, and wait for them to exit."""
+        self._send_signal(name_prefix, number)
+        wait_for_exit(self._namespace, name_prefix, _DAEMON_TIMEOUT_SECONDS)
 
-    def _signal(self, name_prefix: str, number: int) -> None:
+    def _send_signal(self, name_prefix: str, number: int) -> None:
         for pid in self.pids(name_prefix):
-            with contextlib.suppress(ProcessLookupError):  # it may end by itself meanwhile
+            with contextlib.suppress(ProcessLookupError):  # The process may have just exited.
                 os.kill(pid, number)
 
-    def start_stack(self, pacemaker_environment: Mapping[str, str]) -> None:
-        """Start Corosync and, once it answers, Pacemaker; those that run already stay."""
+    def start_stack(self) -> None:
+        """Start Corosync, wait until it responds, and start Pacemaker. Skip a running daemon."""
         if not self.pids("corosync"):
             self.spawn(["corosync", "-f"], log="corosync.out")
-            began = spawned_at = time.monotonic()
+            started_at = spawned_at = time.monotonic()
             while self.run(["corosync-cfgtool", "-s"], check=False).returncode != 0:
-                if time.monotonic() - began > _STACK_SECONDS:
-                    raise ClusterError(f"{self.name}: Corosync does not answer")
-                # One that was started right after another was killed may have ended at once.
-                if time.monotonic() - spawned_at > _STACK_SECONDS / 6 and not self.pids("corosync"):
+                if time.monotonic() - started_at > _DAEMON_TIMEOUT_SECONDS:
+                    raise ClusterError(f"{self.name}: Corosync did not respond in time")
+                # Corosync can exit immediately if its previous instance has just been killed.
+                if time.monotonic() - spawned_at > _RESPAWN_SECONDS and not self.pids("corosync"):
                     self.spawn(["corosync", "-f"], log="corosync.out")
                     spawned_at = time.monotonic()
                 time.sleep(0.2)
         if not self.pids("pacemakerd"):
-            log = {"PCMK_logfile": "/var/log/pacemaker/pacemaker.log", "PCMK_logfacility": "none"}
-            self.spawn(["pacemakerd"], log="pacemaker.out", env={**log, **pacemaker_environment})
+            self.spawn(["pacemakerd"], log="pacemaker.out", env=_PACEMAKER_ENVIRONMENT)
 
     def stop_stack(self) -> None:
-        """Stop Pacemaker, then Corosync, with what their systemd units run."""
-        self._signal("pacemakerd", signal.SIGTERM)
-        if not wait_gone(self._namespace, "pacemaker", _STOP_SECONDS):
-            raise ClusterError(f"{self.name}: Pacemaker does not stop")
+        """Stop Pacemaker and then Corosync, using the same methods as their systemd units."""
+        self._send_signal("pacemakerd", signal.SIGTERM)
+        if not wait_for_exit(self._namespace, "pacemaker", _SHUTDOWN_TIMEOUT_SECONDS):
+            raise ClusterError(f"{self.name}: Pacemaker did not stop in time")
         if self.pids("corosync"):
             self.run(["corosync-cfgtool", "-H", "--force"], check=False)
-        if not wait_gone(self._namespace, "corosync", _STACK_SECONDS):
-            raise ClusterError(f"{self.name}: Corosync does not stop")
+        if not wait_for_exit(self._namespace, "corosync", _DAEMON_TIMEOUT_SECONDS):
+            raise ClusterError(f"{self.name}: Corosync did not stop in time")
 
     def freeze(self) -> None:
-        """Stop all processes of the node but its process 1, atomically."""
+        """Suspend all processes of the node atomically, except for its init process."""
         self.run(["sh", "-c", "kill -STOP -1"])
 
     def thaw(self) -> None:
-        """Let all processes of the node go on."""
+        """Resume all processes of the node."""
         self.run(["sh", "-c", "kill -CONT -1"])
         self.resume_wrappers()
 
     def resume_wrappers(self) -> None:
-        """Wake what stopped outside along with a process that was stopped in the node."""
+        """Resume the `nsenter` wrappers, which suspend themselves when their child is suspended."""
         for process in self._spawned:
-            process.thaw_entrance()
+            process.resume_wrapper()
         for command in list(self._commands):
             command.send_signal(signal.SIGCONT)
 
 
-def _roots() -> list[str]:
-    """List what is copy-on-write in a node: its disk, and the closed folders above our Python.
+def _list_overlay_roots() -> list[str]:
+    """Return the directories that are copy-on-write on a node.
 
-    A home folder with mode 0700 would keep a node's unprivileged processes from this very
-    interpreter and checkout. The copy in the nodes lets them pass; the machine's own stays closed.
+    These are the system directories, and any private directory that contains this interpreter or
+    this repository. A home directory with mode 0700 would block the node's unprivileged processes.
+    The overlay lets them traverse the directory without changing its permissions on the host.
     """
     needed = (Path(sys.executable).resolve(), Path(sys.executable), Path(__file__).resolve())
-    closed = {
+    private = {
         str(parent)
         for path in needed
         for parent in path.parents
         if not parent.stat().st_mode & 0o001
     }
-    return [*_COPY_ON_WRITE, *sorted(closed)]
+    return [*_COPY_ON_WRITE, *sorted(private)]
 
 
-def _same_owner_and_mode(original: Path, copy: Path) -> None:
+def _copy_permissions(original: Path, copy: Path) -> None:
     status = original.stat()
     os.chown(copy, status.st_uid, status.st_gid)
-    closed = str(original) not in _COPY_ON_WRITE
-    copy.chmod((status.st_mode & 0o7777) | (0o011 if closed else 0))
+    private = str(original) not in _COPY_ON_WRITE
+    copy.chmod((status.st_mode & 0o7777) | (0o011 if private else 0))

@@ -1,12 +1,13 @@
 #!/bin/sh
-# Process 1 of a lab node: gives the node its own disk, /run, /dev/shm and name, then reaps orphans.
-# Usage: node_init.sh STATE NAME PATH...   (each PATH becomes copy-on-write: reads the machine's,
-# writes to STATE/nodes/NAME/disk)
+# PID 1 of a lab node. Sets up the node's disk, /run, /dev/shm and host name, then reaps orphans.
+# Usage: node_init.sh STATE NAME PATH...
+# Each PATH becomes a copy-on-write overlay of the host's directory.
+# Writes go to STATE/nodes/NAME/disk.
 set -e
 state=$1 name=$2
 shift 2
 home=$state/nodes/$name
-read -r pid _ < /proc/self/stat # still the sandbox's /proc: its number for this process
+read -r pid _ < /proc/self/stat # /proc is still the sandbox's, so this is the PID in the sandbox.
 mount -n -t proc proc /proc
 hostname "$name"
 for path in "$@"; do

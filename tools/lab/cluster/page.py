@@ -1,6 +1,6 @@
-"""The service of the lab: a web page on each node that says which node answers.
+"""The lab's sample service: a web page that shows the name of the node that serves it.
 
-Run as `page.py NODE ADDRESS [PORT]` inside a node; `serve` and `fetch` are for the sandbox.
+A node runs this file as `page.py NODE ADDRESS [PORT]`. The lab calls `serve` and `fetch`.
 """
 
 from __future__ import annotations
@@ -21,23 +21,23 @@ PORT = 80
 
 
 def serve(cluster: RealCluster, node: str) -> NodeProcess:
-    """Start the page on a node; also fit to be called from `at_boot`."""
+    """Start the web server on a node."""
     argv = [sys.executable, str(Path(__file__).resolve()), node, cluster.address(node)]
     return cluster.spawn(node, argv, log="page.log")
 
 
 def fetch(address: str, port: int = PORT, seconds: float = 1.0) -> str | None:
-    """Ask who answers at an address; `None` when nobody does in time."""
+    """Return the name of the node that responds at an address, or None if the request fails."""
     try:
-        with urlopen(f"http://{address}:{port}/", timeout=seconds) as answer:
-            text: bytes = answer.read()
+        with urlopen(f"http://{address}:{port}/", timeout=seconds) as response:
+            text: bytes = response.read()
     except (URLError, HTTPException, OSError):
         return None
     return text.decode().strip()
 
 
 def _main(node: str, address: str, port: int = PORT) -> None:
-    class Page(BaseHTTPRequestHandler):
+    class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             body = f"{node}\n".encode()
             self.send_response(200)
@@ -46,7 +46,7 @@ def _main(node: str, address: str, port: int = PORT) -> None:
             self.end_headers()
             self.wfile.write(body)
 
-    ThreadingHTTPServer((address, port), Page).serve_forever()
+    ThreadingHTTPServer((address, port), Handler).serve_forever()
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Processes of nodes as the sandbox sees them: found in /proc, signalled by their number."""
+"""Lookup and control of the nodes' processes. All PIDs are those of the sandbox's namespace."""
 
 from __future__ import annotations
 
@@ -7,112 +7,127 @@ import signal
 import subprocess
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 
-def pid_namespace(pid: int) -> str | None:
-    """Name the pid namespace of a process; `None` when it is gone."""
+class _Status(NamedTuple):
+    name: str
+    is_alive: bool
+    parent: int
+
+
+def _list_pids() -> list[int]:
+    return [int(entry.name) for entry in os.scandir("/proc") if entry.name.isdigit()]
+
+
+def get_pid_namespace(pid: int) -> str | None:
+    """Return the ID of a process's PID namespace, or None if the process has exited."""
     try:
         return str(Path(f"/proc/{pid}/ns/pid").readlink())
     except OSError:
         return None
 
 
-def in_namespace(namespace: str, name_prefix: str = "") -> list[int]:
-    """List the live processes of a pid namespace whose name begins so; without zombies."""
-    found = []
-    for entry in Path("/proc").iterdir():
-        if not entry.name.isdigit() or pid_namespace(int(entry.name)) != namespace:
-            continue
-        stat = _stat(int(entry.name))
-        if stat is not None and stat[0].startswith(name_prefix) and stat[1]:
-            found.append(int(entry.name))
-    return found
+def find_processes(namespace: str, name_prefix: str = "") -> list[int]:
+    """Return the live processes in a PID namespace whose names start with the prefix."""
+    return [
+        pid
+        for pid in _list_pids()
+        if get_pid_namespace(pid) == namespace and _is_running(pid, name_prefix)
+    ]
 
 
-def child_of(parent: int) -> int | None:
-    """Find the first child of a process."""
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            stat = _stat(int(entry.name))
-            if stat is not None and stat[2] == parent:
-                return int(entry.name)
+def _is_running(pid: int, name_prefix: str) -> bool:
+    status = _read_status(pid)
+    return status is not None and status.is_alive and status.name.startswith(name_prefix)
+
+
+def _find_child(parent: int) -> int | None:
+    """Return the first child of a process, or None if it has no children."""
+    for pid in _list_pids():
+        status = _read_status(pid)
+        if status is not None and status.parent == parent:
+            return pid
     return None
 
 
-def _stat(pid: int) -> tuple[str, bool, int] | None:
-    """Read the name of a process, whether it lives, and its parent."""
+def _read_status(pid: int) -> _Status | None:
+    """Return the status of a process, or None if the process does not exist."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
         return None
     name, _, rest = text.partition("(")[2].rpartition(") ")
-    state, parent, *more = rest.split()
-    # It shows as a zombie once its first thread has ended; the others keep its sockets open.
-    threads = int(more[15])  # field 20 in proc_pid_stat(5)
-    return name, state != "Z" or threads > 1, int(parent)
+    state, parent, *fields = rest.split()
+    # A process appears as a zombie once its main thread exits, but its other threads can still
+    # hold its sockets open.
+    threads = int(fields[15])  # field 20 in proc_pid_stat(5)
+    return _Status(name, state != "Z" or threads > 1, int(parent))
 
 
 class NodeProcess:
-    """A long-running process in a node, behind the `nsenter` that brought it there."""
+    """A long-running process on a node, and the `nsenter` wrapper that started it."""
 
-    def __init__(self, entrance: subprocess.Popen[bytes]) -> None:
-        self._entrance = entrance
+    def __init__(self, wrapper: subprocess.Popen[bytes]) -> None:
+        self._wrapper = wrapper
         self._pid: int | None = None
 
     @property
     def pid(self) -> int:
-        """The process's number in the sandbox.
+        """The PID in the sandbox.
 
         Raises:
-            ProcessLookupError: it has ended.
+            ProcessLookupError: The process has exited.
         """
-        while self._pid is None and self._entrance.poll() is None:
-            self._pid = child_of(self._entrance.pid)
-        if self._pid is None or self._entrance.poll() is not None:
-            raise ProcessLookupError("the process has ended")
+        while self._pid is None and self._wrapper.poll() is None:
+            self._pid = _find_child(self._wrapper.pid)
+        if self._pid is None or self._wrapper.poll() is not None:
+            raise ProcessLookupError("The process has exited")
         return self._pid
 
     @property
     def running(self) -> bool:
-        """Whether it still runs."""
-        return self._entrance.poll() is None
+        """True until the process exits."""
+        return self._wrapper.poll() is None
 
     @property
     def exit_code(self) -> int | None:
-        """Its exit code once it has ended."""
-        return self._entrance.poll()
+        """The exit code, or None while the process is running."""
+        return self._wrapper.poll()
 
     def send_signal(self, number: int) -> None:
-        """Send it a signal; none when it has ended."""
+        """Send a signal to the process, unless it has exited."""
         try:
             os.kill(self.pid, number)
         except ProcessLookupError:
             return
 
     def stop(self, seconds: float = 5.0) -> None:
-        """End it with SIGTERM, and with SIGKILL when that takes longer than `seconds`."""
+        """Send SIGTERM, and then SIGKILL if the process has not exited after `seconds`."""
         self.send_signal(signal.SIGTERM)
         try:
-            self._entrance.wait(seconds)
+            self._wrapper.wait(seconds)
         except subprocess.TimeoutExpired:
             self.kill()
 
     def kill(self) -> None:
-        """End it with SIGKILL and wait for that."""
+        """Send SIGKILL, and wait for the process to exit."""
         self.send_signal(signal.SIGKILL)
-        self._entrance.wait()
+        self._wrapper.wait()
 
-    def thaw_entrance(self) -> None:
-        """Wake the `nsenter`, which stops itself whenever its child is stopped."""
+    def resume_wrapper(self) -> None:
+        """Resume `nsenter`, which suspends itself whenever its child is suspended."""
         if self.running:
-            self._entrance.send_signal(signal.SIGCONT)
+            self._wrapper.send_signal(signal.SIGCONT)
 
 
-def wait_gone(namespace: str, name_prefix: str, seconds: float) -> bool:
-    """Wait until no process of that name is left in a pid namespace."""
+def wait_for_exit(namespace: str, name_prefix: str, seconds: float) -> bool:
+    """Wait for all matching processes in a PID namespace to exit. Return False on a timeout."""
     deadline = time.monotonic() + seconds
-    while in_namespace(namespace, name_prefix):
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.02)
+    while pids := find_processes(namespace, name_prefix):
+        # Polling one process is much cheaper than scanning all of /proc.
+        while _is_running(pids[0], name_prefix):
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(0.02)
     return True

@@ -1,7 +1,4 @@
-"""What a cluster offers to a story or a test, be it real or simulated.
-
-Only faults, operations and views that both kinds can honestly give live here.
-"""
+"""The interface that real and simulated clusters share, so that a scenario can run on either."""
 
 from __future__ import annotations
 
@@ -14,75 +11,76 @@ if TYPE_CHECKING:
 
 Kind = Literal["real", "simulated"]
 AwsBlockMode = Literal["unreachable", "refuse", "blackhole"]
-"""How a node loses AWS: no route (link down), a reset for each packet, or silence."""
+"""How access to AWS fails: the link is down, connections are reset, or packets are dropped."""
 
 
 class ClusterError(Exception):
-    """The lab's cluster did not do what it was asked for in time."""
+    """A cluster operation failed or timed out."""
 
 
 class Cluster(Protocol):
-    """Two or three nodes with Corosync and Pacemaker, and the faults to put on them."""
+    """A Pacemaker cluster of two or three nodes, with methods to inject faults."""
 
     @property
     def kind(self) -> Kind:
-        """Whether all of this is real, or Corosync and Pacemaker are played."""
+        """Whether Corosync and Pacemaker are real or simulated."""
 
     @property
     def nodes(self) -> Sequence[str]:
-        """Names of the nodes, `n1` first."""
+        """The node names, starting with `n1`."""
 
     def start(self, node: str) -> None:
-        """Start Corosync, then Pacemaker, on a node that is up."""
+        """Start Corosync and then Pacemaker on a node that is powered on."""
 
     def stop(self, node: str) -> None:
-        """Stop Pacemaker, then Corosync, as their systemd units do, and wait for both."""
+        """Stop Pacemaker and then Corosync cleanly, and wait for both to exit."""
 
     def power_off(self, node: str) -> None:
-        """Take the power from a node: its links and all its processes at once."""
+        """Simulate a power loss: disconnect a node and kill all of its processes."""
 
     def power_on(self, node: str) -> None:
-        """Boot a node that was without power, and start what it starts at boot."""
+        """Boot a node and start its services."""
 
     def partition(self, *nodes: str) -> None:
-        """Cut the ring between these nodes and the rest; among themselves they still talk."""
+        """Block Corosync traffic between these nodes and the other nodes."""
 
     def heal(self) -> None:
-        """Make the ring whole again."""
+        """End the partition."""
 
     def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
-        """Cut a node from AWS; its metadata service stays, as on EC2."""
+        """Block access to AWS from a node. Instance metadata stays reachable, as it does on EC2."""
 
     def restore_aws(self, node: str) -> None:
-        """Give a node its way to AWS back."""
+        """Restore access to AWS from a node."""
 
     def kill_corosync(self, node: str) -> None:
-        """Kill Corosync with SIGKILL, and nothing else."""
+        """Kill only Corosync, with SIGKILL."""
 
     def kill_pacemaker(self, node: str) -> None:
-        """Kill all of Pacemaker's processes with SIGKILL; resources run on."""
+        """Kill all Pacemaker daemons with SIGKILL. The resources keep running."""
 
     def restart_cluster_stack(self, node: str) -> None:
-        """End what is left of Pacemaker and Corosync on a node, and start both again."""
+        """Kill any remaining Pacemaker and Corosync processes on a node, and start both again."""
 
     def freeze(self, node: str) -> None:
-        """Stop all processes of a node where they stand."""
+        """Suspend all processes of a node. Its kernel still responds on the network."""
 
     def thaw(self, node: str) -> None:
-        """Let the processes of a frozen node go on."""
+        """Resume the processes of a frozen node."""
 
     def view(self, node: str) -> ClusterView | None:
-        """What `crm_mon` on this node says now; `None` when Pacemaker does not answer."""
+        """Return the cluster status on a node, or None if Pacemaker does not respond."""
 
     def move_resource(self, resource: str, node: str) -> None:
-        """Ask Pacemaker to move a resource there, as an operator would."""
+        """Ask Pacemaker to move a resource to a node, as an operator would."""
 
     def clean_up(self, resource: str, node: str | None = None) -> None:
-        """Forget a resource's failures, on one node or on all."""
+        """Clear the failures of a resource on one node, or on all nodes by default."""
 
     def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = 30.0) -> float:
-        """Wait for a condition and return the seconds that it took.
+        """Poll until a condition is true, and return the elapsed seconds.
 
         Raises:
-            ClusterError: it did not come true in time; the message says `what` and the views.
+            ClusterError: The wait timed out. The message includes `what`, which describes the
+                condition, and the cluster status on each node.
         """

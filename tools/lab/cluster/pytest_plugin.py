@@ -1,9 +1,9 @@
-"""pytest: tests marked `real_cluster` run in a sandbox for each file, each reported as itself.
+"""A pytest plugin that runs the tests marked `real_cluster` in one sandbox per file.
 
-A conftest imports the hooks from here. The outer pytest starts a second one in a sandbox with
-the tests of a file and passes its reports on as they come. So files can run side by side, with
-`-n 3 --dist loadfile`. `real_cluster(outside=True)` is for tests that need the same machine but
-make sandboxs of their own.
+For each file, the outer pytest starts an inner pytest in a sandbox and relays its test reports.
+The files are isolated, so they can run in parallel with `-n 4 --dist loadfile`. Use the marker
+`real_cluster(outside=True)` for a test that has the same requirements but creates its own
+sandboxes. To enable the plugin, import its hooks in a conftest.py.
 """
 
 from __future__ import annotations
@@ -25,114 +25,116 @@ if TYPE_CHECKING:
     from subprocess import Popen
 
 MARKER = "real_cluster"
-_REPORTS = "EIP_ARBITER_LAB_REPORTS"
-_TAIL = 4000
+_REPORT_FD_VARIABLE = "EIP_ARBITER_LAB_REPORTS"
+_TAIL_CHARACTERS = 4000
 _LOG_LINES = 60
-_WORTH_READING = re.compile(r"\t(notice|warning|error|crit):")
+_IMPORTANT_LOG_LINE = re.compile(r"\t(notice|warning|error|crit):")
 
 
-def _enclosed(item: pytest.Item) -> bool:
+def _needs_sandbox(item: pytest.Item) -> bool:
     marker = item.get_closest_marker(MARKER)
     return marker is not None and not marker.kwargs.get("outside", False)
 
 
-class _Inner:
-    """The pytest in the sandbox, as the outer one follows it: for the tests of one file."""
+class _InnerPytest:
+    """The pytest process that runs the tests of one file in a sandbox."""
 
     def __init__(self, session: pytest.Session, file: Path) -> None:
         self.config = session.config
         self.file = file
         read_end, write_end = os.pipe()
-        self._output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115  # for its whole life
-        names = [item.nodeid for item in session.items if item.path == file and _enclosed(item)]
-        os.environ[_REPORTS] = str(write_end)
+        self._output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - read later
+        names = [
+            item.nodeid for item in session.items if item.path == file and _needs_sandbox(item)
+        ]
+        os.environ[_REPORT_FD_VARIABLE] = str(write_end)
         options = ["-q", "-p", "no:cacheprovider", f"--rootdir={self.config.rootpath}"]
         self.process: Popen[bytes] = sandbox.start(
             [sys.executable, "-m", "pytest", *options, *names],
             output=self._output,
             pass_fds=(write_end,),
         )
-        del os.environ[_REPORTS]
+        del os.environ[_REPORT_FD_VARIABLE]
         os.close(write_end)
         self._reports = os.fdopen(read_end)
 
-    def reports_of(self, item: pytest.Item) -> Iterator[pytest.TestReport]:
-        """Yield the reports of one test as they arrive; its teardown is the last."""
+    def read_reports(self, item: pytest.Item) -> Iterator[pytest.TestReport]:
+        """Yield the reports of one test as they arrive, ending with the teardown report."""
         for line in self._reports:
             report = self.config.hook.pytest_report_from_serializable(
                 config=self.config, data=json.loads(line)
             )
             if not isinstance(report, pytest.TestReport) or report.nodeid != item.nodeid:
-                raise RuntimeError(f"{item.nodeid} expected, not {line}")
+                raise RuntimeError(f"Expected a report for {item.nodeid}, but received {line}")
             yield report
             if report.when == "teardown":
                 return
         self._output.seek(0)
-        text = self._output.read().decode(errors="replace")[-_TAIL:]
+        text = self._output.read().decode(errors="replace")[-_TAIL_CHARACTERS:]
         yield pytest.TestReport(
             nodeid=item.nodeid,
             location=item.location,
             keywords={},
             outcome="failed",
-            longrepr=f"the sandbox ended with {self.process.wait()}:\n{text}",
+            longrepr=f"The sandbox exited with code {self.process.wait()}:\n{text}",
             when="call",
         )
 
 
-_INNER = pytest.StashKey[_Inner]()
+_INNER = pytest.StashKey[_InnerPytest]()
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
-    """Take a test's outcome from the sandbox instead of running it here."""
-    if sandbox.is_inside() or not _enclosed(item) or sandbox.find_missing_requirements():
+    """Relay a test's reports from the sandbox instead of running the test in this process."""
+    if sandbox.is_inside() or not _needs_sandbox(item) or sandbox.find_missing_requirements():
         return None
     stash = item.config.stash
     if _INNER not in stash or stash[_INNER].file != item.path:
-        stash[_INNER] = _Inner(item.session, item.path)
+        stash[_INNER] = _InnerPytest(item.session, item.path)
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    for report in stash[_INNER].reports_of(item):
+    for report in stash[_INNER].read_reports(item):
         item.ihook.pytest_runtest_logreport(report=report)
     item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
-    # What earlier tests of this folder set up here ends with the folder, as pytest expects.
+    # Tear down the fixtures of earlier tests that ran in this process, as the default hook does.
     item.session._setupstate.teardown_exact(nextitem)  # noqa: SLF001
     return True
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip by name what this machine cannot hold; in CI that is a failure."""
+    """Skip a test if this machine cannot run a real cluster. In CI, fail the test instead."""
     if item.get_closest_marker(MARKER) is None or sandbox.is_inside():
         return
     missing = sandbox.find_missing_requirements()
     if missing:
-        say = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
-        say(f"no real cluster here: missing {', '.join(missing)}")
+        abort = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
+        abort(f"Cannot run a real cluster. Missing: {', '.join(missing)}")
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Inside, pass every report on to the pytest outside; a failure with Pacemaker's logs."""
-    if not sandbox.is_inside() or _REPORTS not in os.environ:
+    """Send a report from the sandbox to the outer pytest, with Pacemaker's logs on a failure."""
+    if not sandbox.is_inside() or _REPORT_FD_VARIABLE not in os.environ:
         return
     if report.failed:
-        report.sections += _ends_of_logs()
-    data: dict[str, Any] | None = _SERIALIZER[0].hook.pytest_report_to_serializable(
-        config=_SERIALIZER[0], report=report
+        report.sections += _read_log_tails()
+    data: dict[str, Any] | None = _CONFIG[0].hook.pytest_report_to_serializable(
+        config=_CONFIG[0], report=report
     )
-    os.write(int(os.environ[_REPORTS]), json.dumps(data).encode() + b"\n")
+    os.write(int(os.environ[_REPORT_FD_VARIABLE]), json.dumps(data).encode() + b"\n")
 
 
-def _ends_of_logs() -> Iterator[tuple[str, str]]:
-    """The last lines of each node's log, which is otherwise lost with the sandbox."""
+def _read_log_tails() -> Iterator[tuple[str, str]]:
+    """Yield a title and the end of the log for each node. The logs are deleted with the sandbox."""
     for node in sorted(sandbox.STATE.glob("nodes/*")):
         for log in node.glob("disk/var/log/pacemaker/pacemaker.log"):
-            lines = filter(_WORTH_READING.search, log.read_text(errors="replace").splitlines())
+            lines = filter(_IMPORTANT_LOG_LINE.search, log.read_text(errors="replace").splitlines())
             yield f"Pacemaker's log on {node.name}", "\n".join([*lines][-_LOG_LINES:])
 
 
-_SERIALIZER: list[pytest.Config] = []
+_CONFIG: list[pytest.Config] = []
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Remember the configuration: the hook that reports has no other way to it."""
-    _SERIALIZER[:] = [session.config]
+    """Save the configuration, which pytest does not pass to `pytest_runtest_logreport`."""
+    _CONFIG[:] = [session.config]

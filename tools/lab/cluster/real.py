@@ -1,6 +1,6 @@
-"""A real Corosync and Pacemaker cluster inside the sandbox, with faults to put on it.
+"""A real Corosync and Pacemaker cluster in the sandbox, with methods to inject faults.
 
-Every fault here is what it says: processes are killed, links are pulled, packets are dropped.
+The faults are real too: they kill processes, remove network links and drop packets.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Literal
 from xml.etree import ElementTree as ET
 
-from tools.lab.cluster import config, sandbox, network
+from tools.lab.cluster import config, network, sandbox
 from tools.lab.cluster.node import Node
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.cluster.status import parse_crm_mon
@@ -26,26 +26,27 @@ if TYPE_CHECKING:
     from tools.lab.cluster.protocol import AwsBlockMode
     from tools.lab.cluster.status import ClusterView
 
-_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.05, 0.7
-_PAUSES_PER_LOOK = 8
-"""A look that runs `crm_mon` on each node costs more than the cluster does. So the pause after a
-look grows with what it took, and clusters side by side leave each other the processors."""
+_MIN_POLL_SECONDS = 0.05
+_MAX_POLL_SECONDS = 0.7
+_POLL_BACKOFF_FACTOR = 8
+"""The pause after each check, as a multiple of the time that the check took.
+
+Running `crm_mon` continuously would use more CPU than the cluster itself, and would slow down the
+other clusters on this machine.
+"""
 
 
 class RealCluster:
-    """Nodes `n1`, `n2` (and `n3`), one per sandbox: there is nothing to clean up afterwards.
+    """A cluster of nodes named `n1`, `n2` and so on. A sandbox can run one cluster at a time.
 
     Args:
-        size: 2 or 3 nodes.
-        token_ms: Corosync's token timeout; Debian's default is 3000.
-        quorum: votequorum's options, in place of the usual ones.
-        properties: on top of the classic cluster properties.
-        defaults: on top of the classic resource defaults.
-        pacemaker_environment: what /etc/default/pacemaker would hold; resource agents and alert
-            agents get it too.
-        at_boot: called for each node that has got power, before its cluster stack starts:
-            spawns there what systemd would start. Like the environment it may be set later, as
-            the embedded AWS can only be started once the networks are there.
+        size: The number of nodes, 2 or 3.
+        token_ms: Corosync's token timeout. Debian's default is 3000.
+        quorum: votequorum options that replace the default options.
+        properties: Cluster properties to add to `config.CLUSTER_PROPERTIES`.
+        defaults: Resource defaults to add to `config.RESOURCE_DEFAULTS`.
+        at_boot: A function that starts a node's services, because the nodes do not run systemd.
+            It is called after each boot, before Corosync starts.
     """
 
     kind: Literal["real"] = "real"
@@ -58,57 +59,55 @@ class RealCluster:
         quorum: str = "",
         properties: Mapping[str, str] | None = None,
         defaults: Mapping[str, str] | None = None,
-        pacemaker_environment: Mapping[str, str] | None = None,
-        at_boot: Callable[[RealCluster, str], None] | None = None,
+        at_boot: Callable[[RealCluster, str], object] | None = None,
     ) -> None:
         if not sandbox.is_inside():
-            raise ClusterError("a real cluster runs only in the sandbox")
+            raise ClusterError("A real cluster can only run in a sandbox")
         self._nodes = {f"n{number}": Node(f"n{number}", number) for number in range(1, size + 1)}
-        self.pacemaker_environment = dict(pacemaker_environment or {})
         self.at_boot = at_boot
-        self._cuts: dict[str, AwsBlockMode] = {}
-        self._apart: set[str] = set()
-        self._without_way: set[str] = set()
-        # Faults may overlap: no node may come or go between two looks at who has power.
-        self._plugs = threading.RLock()
+        self._aws_blocks: dict[str, AwsBlockMode] = {}
+        self._partitioned: set[str] = set()
+        self._without_internet: set[str] = set()
+        # Faults can run concurrently. A node must not boot or lose power during a network change.
+        self._network_lock = threading.RLock()
         shutil.rmtree(sandbox.STATE / "nodes", ignore_errors=True)
         self.token_ms = token_ms
-        self.max_poll_seconds = _LONGEST_POLL_SECONDS
-        """Whoever measures times by waiting sets it to 0."""
+        self.max_poll_seconds = _MAX_POLL_SECONDS
+        """The longest pause in `wait_until`. Set it to 0 to measure durations accurately."""
 
         numbers = {name: node.number for name, node in self._nodes.items()}
-        conf = config.corosync_conf(numbers, token_ms, quorum)
+        conf = config.build_corosync_conf(numbers, token_ms, quorum)
         cib = config.build_initial_cib(
             {**config.CLUSTER_PROPERTIES, **(properties or {})},
             {**config.RESOURCE_DEFAULTS, **(defaults or {})},
         )
         for node in self._nodes.values():
-            node.make_disk(conf, cib)
-        network.make_bridges()
+            node.create_disk(conf, cib)
+        network.create_bridges()
 
     @property
     def nodes(self) -> Sequence[str]:
-        """Names of the nodes, `n1` first."""
+        """The node names, starting with `n1`."""
         return tuple(self._nodes)
 
     def node(self, name: str) -> Node:
-        """Give one node, for what is beyond the common protocol."""
+        """Return the node with this name."""
         return self._nodes[name]
 
     def address(self, node: str) -> str:
-        """Give a node's address on the network of AWS, where its page is."""
+        """Return a node's IP address on the AWS network, where it serves its web page."""
         return network.aws_address(self._nodes[node].number)
 
     def up(self) -> float:
-        """Give all nodes power and wait until all are online; returns the seconds it took."""
-        began = time.monotonic()
+        """Boot all nodes, wait until they are online, and return the elapsed seconds."""
+        started_at = time.monotonic()
         with ThreadPoolExecutor(len(self._nodes)) as pool:
             list(pool.map(self.power_on, self._nodes))
         self.wait_online()
-        return time.monotonic() - began
+        return time.monotonic() - started_at
 
     def down(self) -> None:
-        """Take the power from all nodes and remove the networks, for another cluster to come."""
+        """Power off all nodes and remove the networks, so that another cluster can be created."""
         for name, node in self._nodes.items():
             self.restore_aws(name)
             self.set_internet_access(name, enabled=True)
@@ -117,103 +116,103 @@ class RealCluster:
         network.remove_bridges()
 
     def start(self, node: str) -> None:
-        """Start Corosync, then Pacemaker, on a node that has power."""
-        self._nodes[node].start_stack(self.pacemaker_environment)
+        """Start Corosync and then Pacemaker on a node that is powered on."""
+        self._nodes[node].start_stack()
 
     def stop(self, node: str) -> None:
-        """Stop Pacemaker, then Corosync, as their systemd units do, and wait for both."""
+        """Stop Pacemaker and then Corosync cleanly, and wait for both to exit."""
         self._nodes[node].stop_stack()
 
     def power_off(self, node: str) -> None:
-        """Take the power from a node: its links and all its processes at once."""
-        with self._plugs:
+        """Simulate a power loss: disconnect a node and kill all of its processes."""
+        with self._network_lock:
             self._nodes[node].power_off()
 
     def power_on(self, node: str) -> None:
-        """Boot a node that was without power, and start what it starts at boot."""
-        with self._plugs:
+        """Boot a node and start its services."""
+        with self._network_lock:
             self._nodes[node].boot()
-            self._place_on_rings()
-            if node in self._cuts and self._cuts[node] == "unreachable":
+            self._apply_partition()
+            if self._aws_blocks.get(node) == "unreachable":
                 network.block_aws(node, self._nodes[node].number, "unreachable")
         if self.at_boot is not None:
             self.at_boot(self, node)
         self.start(node)
 
     def partition(self, *nodes: str) -> None:
-        """Cut the ring between these nodes and the rest; among themselves they still talk.
+        """Block Corosync traffic between these nodes and the other nodes.
 
-        A node that has no power now, or loses it, is on its side of the cut when it boots.
+        A node stays on its side of the partition when it reboots.
         """
-        with self._plugs:
-            self._apart.update(nodes)
-            self._place_on_rings()
+        with self._network_lock:
+            self._partitioned.update(nodes)
+            self._apply_partition()
 
     def heal(self) -> None:
-        """Make the ring whole again."""
-        with self._plugs:
-            self._apart.clear()
-            self._place_on_rings()
+        """End the partition."""
+        with self._network_lock:
+            self._partitioned.clear()
+            self._apply_partition()
 
-    def _place_on_rings(self) -> None:
+    def _apply_partition(self) -> None:
         powered = {name for name, node in self._nodes.items() if node.powered}
-        network.move_to_ring(sorted(powered - self._apart), "ring")
-        network.move_to_ring(sorted(powered & self._apart), "ring-cut")
+        network.move_to_bridge(sorted(powered - self._partitioned), network.RING_BRIDGE)
+        network.move_to_bridge(sorted(powered & self._partitioned), network.PARTITION_BRIDGE)
 
     def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
-        """Cut a node from AWS; its metadata service stays, as on EC2."""
-        with self._plugs:
+        """Block access to AWS from a node. Instance metadata stays reachable, as it does on EC2."""
+        with self._network_lock:
             self.restore_aws(node)
             if how != "unreachable" or self._nodes[node].powered:
                 network.block_aws(node, self._nodes[node].number, how)
-            self._cuts[node] = how
+            self._aws_blocks[node] = how
 
     def restore_aws(self, node: str) -> None:
-        """Give a node its way to AWS back."""
-        with self._plugs:
-            how = self._cuts.pop(node, None)
+        """Restore access to AWS from a node."""
+        with self._network_lock:
+            how = self._aws_blocks.pop(node, None)
             if how is not None and (how != "unreachable" or self._nodes[node].powered):
                 network.restore_aws(node, self._nodes[node].number, how)
 
     def set_internet_access(self, node: str, *, enabled: bool) -> None:
-        """Take or give back what EC2 does: the public address by which all of a node's packets go.
+        """Allow or drop a node's traffic when it gains or loses the public IP that it depends on.
 
-        It is no fault, and so `repair` leaves it as it is.
+        This is normal EC2 behavior and not a fault, so `repair` does not undo it.
         """
-        with self._plugs:
-            if enabled == (node not in self._without_way):
+        with self._network_lock:
+            if enabled == (node not in self._without_internet):
                 return
             if enabled:
-                self._without_way.discard(node)
-                network.find_way(self._nodes[node].number)
+                self._without_internet.discard(node)
+                network.restore_internet(self._nodes[node].number)
             else:
-                self._without_way.add(node)
-                network.lose_way(self._nodes[node].number)
+                self._without_internet.add(node)
+                network.block_internet(self._nodes[node].number)
 
     def kill_corosync(self, node: str) -> None:
-        """Kill Corosync with SIGKILL, and nothing else."""
+        """Kill only Corosync, with SIGKILL."""
         self._nodes[node].kill("corosync")
 
     def kill_pacemaker(self, node: str) -> None:
-        """Kill all of Pacemaker's processes with SIGKILL; resources run on."""
+        """Kill all Pacemaker daemons with SIGKILL. The resources keep running."""
         self._nodes[node].kill("pacemaker")
 
     def restart_cluster_stack(self, node: str) -> None:
-        """End what is left of Pacemaker and Corosync on a node, and start both again."""
+        """Kill any remaining Pacemaker and Corosync processes on a node, and start both again."""
         self.kill_pacemaker(node)
         self.kill_corosync(node)
         self.start(node)
 
     def freeze(self, node: str) -> None:
-        """Stop all processes of a node where they stand; its kernel still answers."""
+        """Suspend all processes of a node. Its kernel still responds on the network."""
         self._nodes[node].freeze()
 
     def thaw(self, node: str) -> None:
-        """Let the processes of a frozen node go on."""
+        """Resume the processes of a frozen node."""
         self._nodes[node].thaw()
 
     def repair(self) -> None:
-        """End all faults, start what is down, and wait until all nodes are online again."""
+        """Clear all faults, restart stopped nodes, and wait until all nodes are online."""
         for name, node in self._nodes.items():
             self.restore_aws(name)
             if not node.powered:
@@ -221,7 +220,8 @@ class RealCluster:
             node.thaw()
         self.heal()
         for name, node in self._nodes.items():
-            if not (node.pids("corosync") and node.pids("pacemaker-contr")):  # 15 letters
+            # Linux truncates the process name pacemaker-controld to 15 characters.
+            if not (node.pids("corosync") and node.pids("pacemaker-contr")):
                 self.restart_cluster_stack(name)
         self.wait_online()
 
@@ -235,7 +235,7 @@ class RealCluster:
         check: bool = True,
         seconds: float = 60.0,
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command in a node to its end; see `Node.run`."""
+        """Run a command on a node and wait for it to exit. See `Node.run`."""
         return self._nodes[node].run(argv, env=env, user=user, check=check, seconds=seconds)
 
     def spawn(
@@ -246,25 +246,24 @@ class RealCluster:
         log: str,
         env: Mapping[str, str] | None = None,
         user: int | None = None,
-        folder: Path | None = None,
     ) -> NodeProcess:
-        """Start a long-running process in a node; see `Node.spawn`."""
-        return self._nodes[node].spawn(argv, log=log, env=env, user=user, folder=folder)
+        """Start a long-running process on a node. See `Node.spawn`."""
+        return self._nodes[node].spawn(argv, log=log, env=env, user=user)
 
     def install(self, path: str, content: Path | str, mode: int | None = None) -> None:
-        """Put a file, a folder or a text on every node's disk; see `Node.install`."""
+        """Write a file or copy a directory to every node. See `Node.install`."""
         for node in self._nodes.values():
             node.install(path, content, mode)
 
     def pcs(self, node: str, *arguments: str) -> str:
-        """Run `pcs` on a node and return what it printed."""
+        """Run `pcs` on a node and return its output."""
         return self.run(node, ["pcs", *arguments]).stdout
 
     def move_resource(self, resource: str, node: str) -> None:
-        """Ask Pacemaker to move a resource there, as an operator would, and take the ban back.
+        """Ask Pacemaker to move a resource to a node, as an operator would.
 
-        Without `--force` an infinite stickiness keeps the resource where it is. `--force` bans
-        the old node, which could then not take over: so the ban goes as soon as it has worked.
+        Infinite stickiness prevents the move unless `--force` bans the resource from its current
+        node. The ban would prevent a later failover, so it is cleared after the move.
         """
         command = ["crm_resource", "-r", resource]
         self.run(node, [*command, "--move", "-N", node, "--lifetime", "PT5M", "--force"])
@@ -272,44 +271,44 @@ class RealCluster:
         self.run(node, [*command, "--clear"])
 
     def clean_up(self, resource: str, node: str | None = None) -> None:
-        """Forget a resource's failures, on one node or on all."""
-        only = ["-N", node] if node is not None else []
-        self.run(self._anyone(), ["crm_resource", "-C", "-r", resource, *only])
+        """Clear the failures of a resource on one node, or on all nodes by default."""
+        node_option = ["-N", node] if node is not None else []
+        self.run(self._find_responsive_node(), ["crm_resource", "-C", "-r", resource, *node_option])
 
-    def _anyone(self) -> str:
+    def _find_responsive_node(self) -> str:
         for name in self._nodes:
             if self.view(name) is not None:
                 return name
-        raise ClusterError("Pacemaker answers on no node")
+        raise ClusterError("Pacemaker does not respond on any node")
 
     def view(self, node: str) -> ClusterView | None:
-        """What `crm_mon` on this node says now; `None` when Pacemaker does not answer."""
+        """Return the cluster status on a node, or None if Pacemaker does not respond."""
         if not self._nodes[node].powered:
             return None
         xml = self.run(node, ["crm_mon", "-1", "--inactive", "--output-as=xml"], check=False).stdout
         try:
             return parse_crm_mon(xml)
-        except ET.ParseError:  # Pacemaker ended while it was printing
+        except ET.ParseError:  # The output is incomplete if Pacemaker exits during the command.
             return None
 
     def started_on(self, resource: str) -> tuple[str, ...]:
-        """Name the nodes that say of themselves that they run the resource: two in a split."""
+        """Return the nodes that report running a resource locally. A split-brain has several."""
         views = {name: self.view(name) for name in self._nodes}
         return tuple(n for n, v in views.items() if v is not None and n in v.started_on(resource))
 
     def wait_online(self, *nodes: str, seconds: float = 60.0) -> float:
-        """Wait until each of these nodes (all by default) sees all of them online, with a DC."""
-        wanted = set(nodes or self._nodes)
+        """Wait until these nodes (default: all) see each other online and have elected a DC."""
+        expected = set(nodes or self._nodes)
 
-        def whole() -> bool:
-            views = [self.view(name) for name in wanted]
-            return all(v is not None and v.dc and wanted <= set(v.online) for v in views)
+        def are_online() -> bool:
+            views = map(self.view, expected)
+            return all(v is not None and v.dc and expected <= set(v.online) for v in views)
 
-        what = f"{' '.join(sorted(wanted))} online"
-        return self.wait_until(whole, what, seconds)
+        what = f"{' '.join(sorted(expected))} online"
+        return self.wait_until(are_online, what, seconds)
 
     def wait_started(self, resource: str, *nodes: str, seconds: float = 60.0) -> float:
-        """Wait until exactly these nodes say of themselves that they run the resource."""
+        """Wait until exactly these nodes report running the resource locally."""
         what = f"{resource} started on exactly {' '.join(nodes) or 'no node'}"
         return self.wait_until(lambda: self.started_on(resource) == nodes, what, seconds)
 
@@ -319,23 +318,24 @@ class RealCluster:
         what: str,
         seconds: float = 30.0,
     ) -> float:
-        """Wait for a condition and return the seconds that it took.
+        """Poll until a condition is true, and return the elapsed seconds.
 
         Raises:
-            ClusterError: it did not come true in time; the message says `what` and the views.
+            ClusterError: The wait timed out. The message includes `what`, which describes the
+                condition, and the cluster status on each node.
         """
-        began = looked_at = time.monotonic()
+        started_at = checked_at = time.monotonic()
         while not condition():
-            if time.monotonic() - began > seconds:
+            if time.monotonic() - started_at > seconds:
                 views = "\n".join(f"  {name}: {self.view(name)}" for name in self._nodes)
-                raise ClusterError(f"not within {seconds} s: {what}\n{views}")
-            pause = _PAUSES_PER_LOOK * (time.monotonic() - looked_at)
-            time.sleep(max(_POLL_SECONDS, min(pause, self.max_poll_seconds)))
-            looked_at = time.monotonic()
-        return time.monotonic() - began
+                raise ClusterError(f"Timed out after {seconds} s waiting until: {what}\n{views}")
+            pause = _POLL_BACKOFF_FACTOR * (time.monotonic() - checked_at)
+            time.sleep(max(_MIN_POLL_SECONDS, min(pause, self.max_poll_seconds)))
+            checked_at = time.monotonic()
+        return time.monotonic() - started_at
 
     def save_logs(self, folder: Path) -> None:
-        """Copy what all nodes have logged out of the sandbox, to look at after a failure."""
+        """Copy the logs of all nodes to a directory, so that they outlive the sandbox."""
         for name, node in self._nodes.items():
             shutil.copytree(node.home / "log", folder / name, dirs_exist_ok=True)
             for program in ("corosync", "pacemaker"):

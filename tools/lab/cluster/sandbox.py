@@ -1,9 +1,8 @@
-"""The sandbox: one set of namespaces around a whole lab run, so that nothing can stay behind.
+"""A set of Linux namespaces that contains a whole lab run and leaves nothing behind.
 
-The command runs as process 1 of its own pid namespace, with its own network and mounts. When it
-ends, or is killed in whatever way, the kernel ends every process in there and drops every bridge,
-veth, mount and file: there is no clean-up code that could be skipped. What nodes are made of is
-not known here.
+The command runs as PID 1 in new PID, network and mount namespaces. When the command exits or is
+killed, the kernel kills all other processes in the sandbox and removes its network devices, mounts
+and temporary files. No cleanup code is needed, so a crash cannot skip the cleanup.
 """
 
 from __future__ import annotations
@@ -23,9 +22,9 @@ if TYPE_CHECKING:
     from types import FrameType
 
 STATE = Path("/run/eip-arbiter-lab")
-"""The lab's folder: on a tmpfs that exists only inside the sandbox and its nodes."""
+"""The lab's working directory. It is on a tmpfs that only the sandbox and its nodes can see."""
 
-PACKAGE_OF_PROGRAM: Mapping[str, str] = {
+PACKAGE_BY_PROGRAM: Mapping[str, str] = {
     "pacemakerd": "pacemaker",
     "corosync": "corosync",
     "pcs": "pcs",
@@ -36,41 +35,41 @@ PACKAGE_OF_PROGRAM: Mapping[str, str] = {
     "ip": "iproute2",
     "unshare": "util-linux",
 }
-"""Program that the lab runs -> Debian package that has it."""
+"""The Debian package that provides each program that the lab runs."""
 
 BASELINE_PACKAGES = ("awscli", "curl")
-"""What `ocf:heartbeat:awseip`, the peer that is measured beside, needs on top."""
+"""Additional packages for `ocf:heartbeat:awseip`, which the benchmarks use as a baseline."""
 
-_MARK = "EIP_ARBITER_LAB_SANDBOX"
+_INSIDE_VARIABLE = "EIP_ARBITER_LAB_SANDBOX"
 _NAMESPACES = ("--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
-_SET_UP = (
-    # Without -n, mount notes itself in /run/mount, before /run is our own.
+_SETUP_SCRIPT = (
+    # Without -n, mount would write to the host's /run/mount.
     f'mount -n -t tmpfs -o mode=755 tmpfs /run && mkdir {STATE} && ip link set lo up && exec "$@"'
 )
 _NICENESS = -15
-"""A cluster's time-outs are those of a machine that has nothing else to do. Here it has."""
+"""Cluster timeouts assume a dedicated machine, so the sandbox has priority over other work."""
 
 _SESSION_NICENESS = -7
-"""Linux shares the processors among sessions first. Each function and each daemon has its own, and
-together they would starve the emulated AWS that they wait for."""
+"""Linux divides CPU time among sessions first. Each Lambda function and each daemon has its own
+session. At equal priority, they would together starve the AWS emulator that they depend on."""
 
 _PR_SET_PDEATHSIG = 1
 _INTERRUPTED_GRACE_SECONDS = 10
 
 
 def list_debian_packages() -> list[str]:
-    """Name all that `apt-get install` must bring for the cluster and for the baseline."""
-    return sorted({*PACKAGE_OF_PROGRAM.values(), *BASELINE_PACKAGES})
+    """Return the Debian packages needed to run a cluster and to compare it with `awseip`."""
+    return sorted({*PACKAGE_BY_PROGRAM.values(), *BASELINE_PACKAGES})
 
 
 def find_missing_requirements() -> list[str]:
-    """Say what this machine lacks to hold a real cluster; empty when it can."""
+    """Return the requirements for a real cluster that this machine does not meet."""
     if sys.platform != "linux":
         return ["Linux (Pacemaker, Corosync and namespaces)"]
     path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     packages = {
         package
-        for program, package in PACKAGE_OF_PROGRAM.items()
+        for program, package in PACKAGE_BY_PROGRAM.items()
         if shutil.which(program, path=path) is None
     }
     missing = [f"Debian package {package}" for package in sorted(packages)]
@@ -82,26 +81,26 @@ def find_missing_requirements() -> list[str]:
             missing.append("overlay file system in the kernel")
     if "Debian package util-linux" in missing:
         return missing
-    trial = subprocess.run(
+    probe = subprocess.run(
         ["unshare", *_NAMESPACES, "--uts", "--ipc", "true"],
         check=False,
         capture_output=True,
         text=True,
     )
-    if trial.returncode != 0:
-        missing.append(f"the right to make namespaces ({trial.stderr.strip()})")
+    if probe.returncode != 0:
+        missing.append(f"permission to create namespaces ({probe.stderr.strip()})")
     return missing
 
 
 def is_inside() -> bool:
-    """Tell whether this process already runs in a sandbox."""
-    return os.environ.get(_MARK) == "1" and STATE.is_dir()
+    """Return True if this process runs in a sandbox."""
+    return os.environ.get(_INSIDE_VARIABLE) == "1" and STATE.is_dir()
 
 
 def ensure_inside() -> None:
-    """Run this very command again in a sandbox, and end with its exit code; once inside, go on.
+    """Rerun the current Python command in a sandbox, and exit with its exit code.
 
-    Works for commands that were started as `python -m module ...`, a script or an entry point.
+    The function returns immediately if this process is already in a sandbox.
     """
     if not is_inside():
         sys.exit(run([sys.executable, *sys.orig_argv[1:]]))
@@ -110,30 +109,30 @@ def ensure_inside() -> None:
 def start(
     argv: Sequence[str], *, output: IO[bytes] | None = None, pass_fds: Sequence[int] = ()
 ) -> subprocess.Popen[bytes]:
-    """Start `argv` in a new sandbox that cannot outlive this process, however it ends.
+    """Start a command in a new sandbox, which is killed when the calling thread exits.
 
     Args:
-        argv: program and arguments; it becomes process 1 in there.
-        output: where its output goes; by default where this process's goes.
-        pass_fds: file descriptors that it inherits.
+        argv: The program and its arguments. The program becomes PID 1 of the sandbox.
+        output: The file for stdout and stderr. By default, both are inherited.
+        pass_fds: Additional file descriptors for the program to inherit.
     """
     parent = os.getpid()
     libc = ctypes.CDLL(None, use_errno=True)
 
-    def die_with_parent() -> None:
-        with contextlib.suppress(OSError):  # a container may not allow it
+    def prepare_child() -> None:
+        with contextlib.suppress(OSError):  # A container may not permit a higher priority.
             os.nice(_NICENESS)
-            if output is not None or pass_fds:  # it needs no terminal
+            if output is not None or pass_fds:  # A background job does not need the terminal.
                 os.setsid()
                 set_session_priority()
         libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-        if os.getppid() != parent:  # it died before prctl took effect
+        if os.getppid() != parent:  # The parent exited before prctl took effect.
             os._exit(1)
 
     return subprocess.Popen(
-        ["unshare", *_NAMESPACES, "--", "sh", "-c", _SET_UP, "sh", *argv],
-        env={**os.environ, _MARK: "1"},
-        preexec_fn=die_with_parent,  # noqa: PLW1509  # one call to the kernel, no lock taken
+        ["unshare", *_NAMESPACES, "--", "sh", "-c", _SETUP_SCRIPT, "sh", *argv],
+        env={**os.environ, _INSIDE_VARIABLE: "1"},
+        preexec_fn=prepare_child,  # noqa: PLW1509 - the function takes no locks
         stdout=output,
         stderr=output,
         pass_fds=pass_fds,
@@ -141,55 +140,52 @@ def start(
 
 
 def run(argv: Sequence[str]) -> int:
-    """Run `argv` in a new sandbox and return its exit code (128 + n when signal n ended it).
+    """Run a command in a new sandbox and return its exit code, or 128 + N after signal N.
 
-    SIGTERM ends the sandbox at once; SIGINT leaves the command some seconds to say goodbye.
+    SIGTERM kills the sandbox immediately. After SIGINT, the command has a few seconds to exit.
     """
-    return _wait(start(argv))
+    return _wait_for_exit(start(argv))
 
 
-def _wait(process: subprocess.Popen[bytes]) -> int:
-    def end(number: int, _frame: FrameType | None) -> NoReturn:
-        # `unshare` blocks SIGTERM while it waits, so a polite signal would never arrive.
+def _wait_for_exit(process: subprocess.Popen[bytes]) -> int:
+    def kill_and_exit(number: int, _frame: FrameType | None) -> NoReturn:
+        # `unshare` blocks SIGTERM while it waits, so only SIGKILL has an effect.
         process.kill()
         raise SystemExit(128 + number)
 
-    before = signal.signal(signal.SIGTERM, end)
-    # A shell starts background jobs with SIGINT ignored; this one is to be interruptible anyway.
+    previous_handler = signal.signal(signal.SIGTERM, kill_and_exit)
+    # A shell starts background jobs with SIGINT ignored. Make this process interruptible anyway.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         code = process.wait()
     except KeyboardInterrupt:
-        # A terminal has sent it to the command as well: let it finish what it prints.
+        # The terminal has also sent SIGINT to the command. Let the command finish its output.
         try:
             process.wait(_INTERRUPTED_GRACE_SECONDS)
         except subprocess.TimeoutExpired:
             process.kill()
         code = -signal.SIGINT
     finally:
-        signal.signal(signal.SIGTERM, before)
+        signal.signal(signal.SIGTERM, previous_handler)
     return code if code >= 0 else 128 - code
 
 
+def set_session_priority(*, high: bool = True) -> None:
+    """Give this session a high or a normal share of CPU time, if the system permits it."""
+    with contextlib.suppress(OSError):
+        Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS if high else 0))
+
+
 def main() -> int:
-    """Run the command line's own arguments in a sandbox, or say what is missing."""
+    """Run the command given on the command line in a sandbox."""
     arguments = sys.argv[1:]
-    if arguments == ["--packages"]:
-        print(*list_debian_packages())
-        return 0
     missing = find_missing_requirements()
     if missing or not arguments:
         print("usage: python -m tools.lab.cluster.sandbox COMMAND [ARGUMENT...]", file=sys.stderr)
-        print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
+        print(*(f"missing: {requirement}" for requirement in missing), sep="\n", file=sys.stderr)
         return 2
     return run(arguments)
 
 
 if __name__ == "__main__":
     sys.exit(main())
-
-
-def set_session_priority(*, high: bool = True) -> None:
-    """Give this session a larger share of the processors, or the usual one, if that is allowed."""
-    with contextlib.suppress(OSError):
-        Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS if high else 0))

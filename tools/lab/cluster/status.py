@@ -1,14 +1,14 @@
-"""What `crm_mon --output-as=xml` says, as values. Reading only: nothing here runs a program."""
+"""A parser for the output of `crm_mon --output-as=xml`."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from xml.etree import ElementTree as ET  # Pacemaker's own output, made in the lab
+from xml.etree import ElementTree as ET
 
 
 @dataclass(frozen=True)
 class NodeView:
-    """One node as another sees it; `expected_up` while offline means that it was lost."""
+    """The state of a node. An offline node with `expected_up` left the cluster unexpectedly."""
 
     name: str
     online: bool
@@ -20,7 +20,7 @@ class NodeView:
 
 @dataclass(frozen=True)
 class ResourceView:
-    """One primitive; `pending` is the operation that is under way, such as `Starting`."""
+    """The state of a primitive resource. `pending` is an operation in progress, like `Starting`."""
 
     id: str
     role: str
@@ -33,7 +33,7 @@ class ResourceView:
 
 @dataclass(frozen=True)
 class FailureView:
-    """One failed operation that Pacemaker remembers."""
+    """A failed operation in Pacemaker's history."""
 
     operation: str
     node: str
@@ -44,7 +44,7 @@ class FailureView:
 
 @dataclass(frozen=True)
 class ClusterView:
-    """All that one node's Pacemaker says at one moment."""
+    """The cluster status as reported by one node. `dc` is Pacemaker's Designated Controller."""
 
     with_quorum: bool
     dc: str | None
@@ -54,15 +54,15 @@ class ClusterView:
 
     @property
     def online(self) -> tuple[str, ...]:
-        """Names of the nodes that are members, in order."""
+        """The sorted names of the online nodes."""
         return tuple(sorted(node.name for node in self.nodes if node.online))
 
     def resource(self, resource_id: str) -> ResourceView | None:
-        """Find a primitive by its id."""
+        """Return the primitive resource with this ID, or None if there is none."""
         return next((r for r in self.resources if r.id == resource_id), None)
 
     def started_on(self, resource_id: str) -> tuple[str, ...]:
-        """Name the nodes where the resource runs, without those where it only starts or stops."""
+        """Return the nodes that run a resource, or () if it is starting, stopping or failed."""
         resource = self.resource(resource_id)
         if resource is None or resource.pending is not None or resource.failed:
             return ()
@@ -80,21 +80,23 @@ class ClusterView:
 
 
 def parse_crm_mon(xml: str) -> ClusterView | None:
-    """Read one output of `crm_mon`; `None` when it says that the cluster does not answer."""
-    root = ET.fromstring(xml)  # noqa: S314
+    """Parse the output of `crm_mon`. Return None if it could not connect to the cluster."""
+    root = ET.fromstring(xml)  # noqa: S314 - the input comes from the lab's own Pacemaker
     dc = root.find("summary/current_dc")
     if dc is None:
         return None
     return ClusterView(
         with_quorum=dc.get("with_quorum") == "true",
         dc=dc.get("name"),
-        nodes=tuple(_node(element) for element in root.findall("nodes/node")),
-        resources=tuple(_resource(element) for element in root.iterfind("resources//resource")),
-        failures=tuple(_failure(element) for element in root.findall("failures/failure")),
+        nodes=tuple(_parse_node(element) for element in root.findall("nodes/node")),
+        resources=tuple(
+            _parse_resource(element) for element in root.iterfind("resources//resource")
+        ),
+        failures=tuple(_parse_failure(element) for element in root.findall("failures/failure")),
     )
 
 
-def _node(element: ET.Element) -> NodeView:
+def _parse_node(element: ET.Element) -> NodeView:
     return NodeView(
         name=element.get("name", ""),
         online=element.get("online") == "true",
@@ -105,7 +107,7 @@ def _node(element: ET.Element) -> NodeView:
     )
 
 
-def _resource(element: ET.Element) -> ResourceView:
+def _parse_resource(element: ET.Element) -> ResourceView:
     return ResourceView(
         id=element.get("id", ""),
         role=element.get("role", ""),
@@ -117,7 +119,7 @@ def _resource(element: ET.Element) -> ResourceView:
     )
 
 
-def _failure(element: ET.Element) -> FailureView:
+def _parse_failure(element: ET.Element) -> FailureView:
     return FailureView(
         operation=element.get("op_key", ""),
         node=element.get("node", ""),

@@ -1,4 +1,4 @@
-"""Processes that have a cluster each, in a sandbox that leaves nothing, and tell as they go."""
+"""Worker processes that each run a cluster in a sandbox and stream their results as JSON."""
 
 from __future__ import annotations
 
@@ -15,69 +15,72 @@ from typing import IO, Any
 
 from tools.lab.cluster import sandbox
 
-_TAIL = 3000
+_TAIL_CHARACTERS = 3000
 Command = Callable[[int], Sequence[str]]
-"""A Python module and its arguments, by the descriptor that it has to tell lines of JSON to."""
+"""A function that returns the arguments for `python -m`.
+
+It receives the file descriptor to which the worker must write one JSON object per line.
+"""
 
 
 class WorkerError(Exception):
-    """The lab itself broke: nothing can be said of the product."""
+    """A worker failed. This is an error in the lab, and is not a test result for the product."""
 
 
 @dataclass
 class _Worker:
-    """A cluster's own process, what it tells, and all else that it says."""
+    """A worker process, the pipe for its results, and the file for its stdout and stderr."""
 
     process: subprocess.Popen[bytes]
-    told: IO[str]
+    results: IO[str]
     output: IO[bytes]
 
-    def tail(self) -> str:
-        """The last that it said."""
+    def read_output_tail(self) -> str:
+        """Return the end of the worker's output."""
         self.output.seek(0)
-        return self.output.read().decode(errors="replace")[-_TAIL:]
+        return self.output.read().decode(errors="replace")[-_TAIL_CHARACTERS:]
 
 
 def run_workers(commands: Sequence[Command]) -> Iterator[dict[str, Any]]:
-    """Runs them side by side and gives what each tells, as it comes.
+    """Run the commands in parallel, and yield each result as it arrives.
 
     Raises:
-        WorkerError: one told that it is `broken`, or ended badly.
+        WorkerError: A worker exited with an error, or sent an error message in the key `broken`.
     """
-    told: queue.SimpleQueue[tuple[_Worker, str]] = queue.SimpleQueue()
-    # Started here and not in the threads: a worker dies with the thread that started it.
-    workers = [_start(command) for command in commands]
+    results: queue.SimpleQueue[tuple[_Worker, str]] = queue.SimpleQueue()
+    # Start the workers in this thread, because Linux kills a worker when its parent thread exits.
+    workers = [_start_worker(command) for command in commands]
     for worker in workers:
-        threading.Thread(target=_listen, args=(worker, told), daemon=True).start()
+        threading.Thread(target=_forward_results, args=(worker, results), daemon=True).start()
     try:
-        left = len(workers)
-        while left:
-            worker, text = told.get()
-            if text:
-                data = json.loads(text)
+        running = len(workers)
+        while running:
+            worker, line = results.get()
+            if line:
+                data = json.loads(line)
                 if "broken" in data:
                     raise WorkerError(str(data["broken"]))
                 yield data
                 continue
-            left -= 1
+            running -= 1
             if worker.process.wait() != 0:
-                raise WorkerError(worker.tail())
+                raise WorkerError(worker.read_output_tail())
     finally:
         for worker in workers:
             worker.process.kill()
             worker.process.wait()
 
 
-def _listen(worker: _Worker, told: queue.SimpleQueue[tuple[_Worker, str]]) -> None:
-    """Passes on what a worker tells, line by line; an empty line is its end."""
-    for text in worker.told:
-        told.put((worker, text))
-    told.put((worker, ""))
+def _forward_results(worker: _Worker, results: queue.SimpleQueue[tuple[_Worker, str]]) -> None:
+    """Queue each result line of a worker, and then an empty string to mark the end."""
+    for line in worker.results:
+        results.put((worker, line))
+    results.put((worker, ""))
 
 
-def _start(command: Command) -> _Worker:
+def _start_worker(command: Command) -> _Worker:
     read_end, write_end = os.pipe()
-    output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - for the worker's whole life
+    output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - used after this returns
     process = sandbox.start(
         [sys.executable, "-m", *command(write_end)], output=output, pass_fds=(write_end,)
     )
