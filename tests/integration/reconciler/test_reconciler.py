@@ -63,7 +63,12 @@ class TestDeployedFunction:
         ]
         reconciler_arn = aws.functions.get("Reconciler").spec.arn
         assert target["Arn"] == reconciler_arn
-        assert aws.functions.refusal(reconciler_arn, "events.amazonaws.com", rule["Arn"]) is None
+        assert (
+            aws.functions.check_invoke_permission(
+                reconciler_arn, "events.amazonaws.com", rule["Arn"]
+            )
+            is None
+        )
 
     def test_aws_error_fails_run_and_is_counted_as_unchecked(self, aws: AwsEmulator) -> None:
         aws.faults.set("error", principal="Reconciler", operation="DescribeAddresses", status=500)
