@@ -1,4 +1,4 @@
-"""Tests of the real cluster run in sandboxs; see `tools.lab.cluster.pytest_plugin`."""
+"""Runs each test file in its own sandbox. See `tools.lab.cluster.pytest_plugin`."""
 
 from tools.lab.cluster.pytest_plugin import (
     pytest_runtest_logreport,

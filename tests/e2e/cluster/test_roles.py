@@ -1,7 +1,10 @@
-"""Where the role comes from, on a real cluster: a group, a promotable clone, a replaced node.
+"""Tests floating IPs that follow a primitive resource, a group and a promotable clone.
 
-One cluster with three addresses: `eip` has our resource agent and is the first of a group, `web` is
-that group watched as a whole, `db` is a promotable clone that the agent only watches.
+The cluster has one Elastic IP for each of these resources:
+
+- `eip` uses this project's resource agent, and is the first member of the group `web`.
+- `web` is a group, which the agent observes as a whole.
+- `db` is a promotable clone, which the agent only observes.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.e2e.cluster.helpers import get_peer, read_cib
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import CLUSTER_ID, START_TIMEOUT_SECONDS, get_status
 from tools.lab.environment import ALERT_AGENT, STATE_FILE, Environment, install_agents, real_cluster
@@ -18,18 +22,18 @@ from tools.lab.solutions import EipArbiter
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(240)]
 
-WATCHED = ("eip", "web", "db")
-PAIR = ("Promoted", "db-clone", "with", "Started", "web", "INFINITY")
-MARKS = (STATE_FILE, "/run/resource-agents/Dummy-app.state")
-"""What a start of `eip` and of `app` writes."""
-SECONDS = 45.0
+RESOURCES = ("eip", "web", "db")
+COLOCATION = ("Promoted", "db-clone", "with", "Started", "web", "INFINITY")
+STATE_FILES = (STATE_FILE, "/run/resource-agents/Dummy-app.state")
+"""The files that `eip` and `app` write when they start."""
+TIMEOUT_SECONDS = 45.0
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Environment]:
-    with real_cluster(resources=WATCHED) as place:
-        install_agents(place, resources=" ".join(WATCHED))
-        pcs = place.cluster.pcs
+def env() -> Iterator[Environment]:
+    with real_cluster(resources=RESOURCES) as env:
+        install_agents(env, resources=" ".join(RESOURCES))
+        pcs = env.cluster.pcs
         pcs("n1", "alert", "create", "id=eip-agent", f"path={ALERT_AGENT}")
         start = ("op", "start", f"timeout={START_TIMEOUT_SECONDS}s")
         meta = ("meta", "multiple-active=block")
@@ -38,21 +42,21 @@ def place() -> Iterator[Environment]:
         pcs("n1", "resource", "group", "add", "web", "eip", "app")
         pcs("n1", "resource", "meta", "app", "multiple-active=stop_unexpected")
         pcs("n1", "resource", "create", "db", "ocf:pacemaker:Stateful", "promotable")
-        pcs("n1", "constraint", "colocation", "add", *PAIR)
-        yield place
+        pcs("n1", "constraint", "colocation", "add", *COLOCATION)
+        yield env
 
 
 @pytest.fixture(autouse=True)
-def history(place: Environment) -> Iterator[None]:
-    """Prints the arbiter's history, which pytest shows if the test has failed."""
+def print_history(env: Environment) -> Iterator[None]:
+    """Print the arbiter's history after each test. pytest shows it if the test fails."""
     yield
-    answer = place.aws.invoke("Api", {"action": "history", "cluster": CLUSTER_ID}).result or {}
-    for line in reversed(answer.get("entries", [])):
+    response = env.aws.invoke("Api", {"action": "history", "cluster": CLUSTER_ID}).result or {}
+    for line in reversed(response.get("entries", [])):
         print(line["at"], line["message"])  # noqa: T201
 
 
-def roles(cluster: RealCluster, node: str) -> set[str]:
-    """What a node itself says that it runs, the clone by its promoted copy."""
+def get_active_resources(cluster: RealCluster, node: str) -> set[str]:
+    """Return the resources that a node reports running locally. `db` counts only if promoted."""
     view = cluster.view(node)
     if view is None:
         return set()
@@ -65,160 +69,176 @@ def roles(cluster: RealCluster, node: str) -> set[str]:
     }
 
 
-def await_all_on(place: Environment, node: str) -> None:
-    """Waits until a node alone runs everything, and all addresses are there."""
+def wait_until_all_on(env: Environment, node: str) -> None:
+    """Wait until a node runs all resources and has all IPs."""
 
-    def settled() -> bool:
-        return all(place.world.holder(name) == node for name in WATCHED) and roles(
-            place.cluster, node
+    def has_everything() -> bool:
+        return all(env.world.holder(name) == node for name in RESOURCES) and get_active_resources(
+            env.cluster, node
         ) == {"eip", "app", "db"}
 
-    place.cluster.wait_until(settled, f"everything on {node}", SECONDS)
+    env.cluster.wait_until(has_everything, f"{node} has all resources and IPs", TIMEOUT_SECONDS)
 
 
-def serving(place: Environment) -> tuple[str, str]:
-    """The node that everything is on, and the other one."""
-    place.cluster.wait_online()
-    place.cluster.wait_until(
+def wait_for_active_node(env: Environment) -> tuple[str, str]:
+    """Wait until one node serves all IPs. Return the active and standby nodes."""
+    env.cluster.wait_online()
+    env.cluster.wait_until(
         lambda: (
-            len({place.world.holder(name) for name in WATCHED}) == 1
-            and place.world.holder() is not None
+            len({env.world.holder(name) for name in RESOURCES}) == 1
+            and env.world.holder() is not None
         ),
-        "all addresses on one node",
-        SECONDS,
+        "one node has all IPs",
+        TIMEOUT_SECONDS,
     )
-    holder = place.world.holder()
-    assert holder is not None
-    await_all_on(place, holder)
-    place.cluster.wait_until(
-        lambda: {node["pacemaker"] for node in get_status(place.aws)["nodes"]} == {"online"},
-        "the control plane heard that both are online",
-        SECONDS,
+    active = env.world.holder()
+    assert active is not None
+    wait_until_all_on(env, active)
+    env.cluster.wait_until(
+        lambda: {node["pacemaker"] for node in get_status(env.aws)["nodes"]} == {"online"},
+        "both nodes report that they are online",
+        TIMEOUT_SECONDS,
     )
-    return holder, "n2" if holder == "n1" else "n1"
+    return active, get_peer(active)
 
 
-def last_grants(place: Environment) -> dict[str, str]:
-    """The rule of each address's last grant."""
+def get_grant_rules(env: Environment) -> dict[str, str]:
+    """Return the ID of the rule that last granted each resource's IP."""
     return {
-        address["resource"]: address["granted_by"] for address in get_status(place.aws)["addresses"]
+        address["resource"]: address["granted_by"] for address in get_status(env.aws)["addresses"]
     }
 
 
-def test_a_planned_stop_moves_group_and_promotion_with_their_addresses(place: Environment) -> None:
-    holder, peer = serving(place)
-    began = place.aws.journal.now()
-    place.cluster.stop(holder)
-    await_all_on(place, peer)
-    moves = place.aws.journal.moves(since=began)
-    assert len([move for move in moves if move.to_instance]) == len(WATCHED)
-    grants = last_grants(place)
-    place.cluster.start(holder)
-    # The group follows its first member, if that is released before the old node sees all stopped.
+def test_planned_stop_moves_the_group_the_promoted_role_and_all_ips(env: Environment) -> None:
+    active, standby = wait_for_active_node(env)
+    started_at = env.aws.journal.now()
+    env.cluster.stop(active)
+    wait_until_all_on(env, standby)
+    moves = env.aws.journal.moves(since=started_at)
+    assert len([move for move in moves if move.to_instance]) == len(RESOURCES)
+    grants = get_grant_rules(env)
+    env.cluster.start(active)
+    # The group's IP is either released (R061), or follows the IP of its first member (R073). The
+    # latter happens if that IP moves before the old node reports that the whole group has stopped.
     assert grants.pop("web") in ("R061", "R073")
     assert grants == {"eip": "R061", "db": "R061"}
 
 
-def test_a_power_loss_moves_them_as_well(place: Environment) -> None:
-    holder, peer = serving(place)
-    began = place.aws.journal.now()
-    place.cluster.power_off(holder)
-    await_all_on(place, peer)
-    moves = place.aws.journal.moves(since=began)
-    assert last_grants(place) == dict.fromkeys(WATCHED, "R070")
-    assert [move.to_instance for move in moves] == [place.world.nodes[peer].instance_id] * 3
-    place.cluster.power_on(holder)
+def test_power_loss_moves_all_ips(env: Environment) -> None:
+    active, standby = wait_for_active_node(env)
+    started_at = env.aws.journal.now()
+    env.cluster.power_off(active)
+    wait_until_all_on(env, standby)
+    moves = env.aws.journal.moves(since=started_at)
+    assert get_grant_rules(env) == dict.fromkeys(RESOURCES, "R070")
+    assert [move.to_instance for move in moves] == [env.world.nodes[standby].instance_id] * 3
+    env.cluster.power_on(active)
 
 
-def test_a_killed_corosync_that_returns_restarts_nothing_of_the_group(place: Environment) -> None:
-    holder, peer = serving(place)
-    place.cluster.kill_corosync(holder)
-    await_all_on(place, peer)
-    runs = [place.cluster.node(peer).path(mark).stat().st_mtime_ns for mark in MARKS]
-    place.cluster.restart_cluster_stack(holder)
-    assert serving(place) == (peer, holder)
-    place.cluster.wait_until(
-        lambda: not roles(place.cluster, holder) & {"eip", "app"}, "the old copies stop", SECONDS
+def test_node_that_rejoins_after_a_corosync_crash_does_not_restart_the_group(
+    env: Environment,
+) -> None:
+    active, standby = wait_for_active_node(env)
+    env.cluster.kill_corosync(active)
+    wait_until_all_on(env, standby)
+    start_times = [env.cluster.node(standby).path(path).stat().st_mtime_ns for path in STATE_FILES]
+    env.cluster.restart_cluster_stack(active)
+    assert wait_for_active_node(env) == (standby, active)
+    env.cluster.wait_until(
+        lambda: not get_active_resources(env.cluster, active) & {"eip", "app"},
+        f"the group stops on {active}",
+        TIMEOUT_SECONDS,
     )
-    assert runs == [place.cluster.node(peer).path(mark).stat().st_mtime_ns for mark in MARKS]
+    assert start_times == [
+        env.cluster.node(standby).path(path).stat().st_mtime_ns for path in STATE_FILES
+    ]
 
 
-def is_ready_for_switchover(place: Environment, active: str, target: str) -> bool:
+def is_ready_for_switchover(env: Environment, active: str, target: str) -> bool:
     """Return True if no failure remains, and the arbiter knows that `target` can take over."""
-    if not EipArbiter().is_steady(place):
+    if not EipArbiter().is_steady(env):
         return False
-    plan = place.aws.invoke("Api", {"action": "plan", "cluster": CLUSTER_ID, "node": active}).result
+    plan = env.aws.invoke("Api", {"action": "plan", "cluster": CLUSTER_ID, "node": active}).result
     return any(
         (ip["resource"], ip["from"], ip["to"], ip["reasons"]) == ("eip", active, target, [])
         for ip in plan.get("addresses", [])
     )
 
 
-def test_a_switchover_takes_the_group_along(place: Environment) -> None:
-    holder, peer = serving(place)
+def test_switchover_moves_the_whole_group(env: Environment) -> None:
+    active, standby = wait_for_active_node(env)
     # A node that has just rejoined is online before it reports that it can run the service.
-    place.cluster.wait_until(
-        lambda: is_ready_for_switchover(place, holder, peer), f"{peer} can take over", 120
+    env.cluster.wait_until(
+        lambda: is_ready_for_switchover(env, active, standby), f"{standby} can take over", 120
     )
-    order = {"action": "switchover", "cluster": CLUSTER_ID, "active_node": holder, "target": peer}
-    answer = place.aws.invoke("Api", {**order, "resource": "eip"}).result
-    assert answer["outcome"] in ("accepted", "moved"), answer
-    await_all_on(place, peer)
-    await_no_order(place)
+    request = {
+        "action": "switchover",
+        "cluster": CLUSTER_ID,
+        "active_node": active,
+        "target": standby,
+    }
+    response = env.aws.invoke("Api", {**request, "resource": "eip"}).result
+    assert response["outcome"] in ("accepted", "moved"), response
+    wait_until_all_on(env, standby)
+    wait_until_request_ends(env)
 
 
-def test_a_promotion_is_moved_by_an_order_of_its_own(place: Environment) -> None:
-    holder, peer = serving(place)
-    pair = place.cluster.pcs("n1", "constraint", "colocation", "config", "--full")
-    place.cluster.pcs("n1", "constraint", "delete", pair.rpartition("id:")[2].strip(" ()\n"))
-    order = {"action": "failover", "cluster": CLUSTER_ID, "target": peer, "resource": "db"}
-    log = place.cluster.node(holder).disk / "var/log/pacemaker/pacemaker.log"
-    operations = PacemakerLogs({holder: log})
+def test_failover_request_for_the_clone_moves_only_the_promoted_role(env: Environment) -> None:
+    active, standby = wait_for_active_node(env)
+    listing = env.cluster.pcs("n1", "constraint", "colocation", "config", "--full")
+    env.cluster.pcs("n1", "constraint", "delete", listing.rpartition("id:")[2].strip(" ()\n"))
+    request = {"action": "failover", "cluster": CLUSTER_ID, "target": standby, "resource": "db"}
+    log = env.cluster.node(active).disk / "var/log/pacemaker/pacemaker.log"
+    operations = PacemakerLogs({active: log})
     operations.read_new_operations("db")
-    # Refused until the target has told that Pacemaker would promote it without that constraint.
-    place.cluster.wait_until(
-        lambda: place.aws.invoke("Api", order).result["outcome"] in ("accepted", "moved"),
-        f"the order to {peer} is taken",
-        SECONDS,
+    # The arbiter refuses the request until the target reports that Pacemaker can now promote it.
+    env.cluster.wait_until(
+        lambda: env.aws.invoke("Api", request).result["outcome"] in ("accepted", "moved"),
+        f"the failover to {standby} is accepted",
+        TIMEOUT_SECONDS,
     )
-    place.cluster.wait_until(
-        lambda: roles(place.cluster, peer) == {"db"} and place.world.holder("db") == peer,
-        f"db promoted on {peer}",
-        SECONDS,
+    env.cluster.wait_until(
+        lambda: (
+            get_active_resources(env.cluster, standby) == {"db"}
+            and env.world.holder("db") == standby
+        ),
+        f"db promoted on {standby}",
+        TIMEOUT_SECONDS,
     )
-    await_no_order(place)
-    assert place.world.holder("eip") == holder
-    view = place.cluster.view(peer)
-    copies = [r.running_on for r in view.resources if r.id == "db"] if view else []
-    assert sorted(copies) == [("n1",), ("n2",)], "the unpromoted copy runs on"
+    wait_until_request_ends(env)
+    assert env.world.holder("eip") == active
+    view = env.cluster.view(standby)
+    instances = [r.running_on for r in view.resources if r.id == "db"] if view else []
+    assert sorted(instances) == [("n1",), ("n2",)], "the demoted instance must keep running"
     assert {each.action for each in operations.read_new_operations("db")} - {"monitor"} == {
         "demote"
     }
-    place.cluster.pcs("n1", "constraint", "colocation", "add", *PAIR)
+    env.cluster.pcs("n1", "constraint", "colocation", "add", *COLOCATION)
 
 
-def await_no_order(place: Environment) -> None:
-    """Waits until no order stands, and Pacemaker has no constraint left of it."""
+def wait_until_request_ends(env: Environment) -> None:
+    """Wait until no failover request is pending and its Pacemaker constraints are removed."""
 
-    def done() -> bool:
-        left = place.cluster.pcs("n1", "constraint", "location")
-        addresses = get_status(place.aws)["addresses"]
-        return not any(a["request"] for a in addresses) and "cli-" not in left
+    def has_ended() -> bool:
+        constraints = read_cib(env.cluster, "constraints")
+        addresses = get_status(env.aws)["addresses"]
+        return not any(a["request"] for a in addresses) and "cli-" not in constraints
 
-    place.cluster.wait_until(done, "no order, and no constraint of one", SECONDS)
+    env.cluster.wait_until(has_ended, "the request and its constraints are gone", TIMEOUT_SECONDS)
 
 
-def test_a_new_instance_under_an_old_name_takes_over(place: Environment) -> None:
-    holder, peer = serving(place)
-    place.cluster.power_off(peer)
-    old = place.world.nodes[peer].instance_id
-    new = place.world.replace(peer)
+def test_replacement_instance_with_the_same_node_name_can_take_over(env: Environment) -> None:
+    active, standby = wait_for_active_node(env)
+    env.cluster.power_off(standby)
+    old = env.world.nodes[standby].instance_id
+    new = env.world.replace(standby)
     assert new.instance_id != old
-    place.cluster.power_on(peer)
-    assert serving(place) == (holder, peer)
-    place.cluster.stop(holder)
-    await_all_on(place, peer)
-    known = {node["instance"]: node["ec2"] for node in get_status(place.aws)["nodes"]}
-    assert known.keys() >= {node.instance_id for node in place.world.nodes.values()}
-    # EC2's word on its end may come after the new one registered; the next registration forgets it.
-    assert known.get(old, "terminated") == "terminated"
+    env.cluster.power_on(standby)
+    assert wait_for_active_node(env) == (active, standby)
+    env.cluster.stop(active)
+    wait_until_all_on(env, standby)
+    ec2_states = {node["instance"]: node["ec2"] for node in get_status(env.aws)["nodes"]}
+    assert ec2_states.keys() >= {node.instance_id for node in env.world.nodes.values()}
+    # The termination event may arrive after the new instance has registered. In that case, the old
+    # instance stays listed until the next registration.
+    assert ec2_states.get(old, "terminated") == "terminated"

@@ -1,4 +1,4 @@
-"""Nothing of a lab run may stay on the machine, however the run ends."""
+"""Tests that a sandbox leaves nothing on the host, regardless of how it exits."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from tests import ROOT
 from tools.lab.cluster import sandbox
 
-HERE = [sys.executable, "-m", "tools.lab.cluster.sandbox"]
-ROOT = Path(sandbox.__file__).parents[3]
-BUSY = """
+SANDBOX_COMMAND = [sys.executable, "-m", "tools.lab.cluster.sandbox"]
+BOOT_NODES_SCRIPT = """
 import time
 from tools.lab.cluster.real import RealCluster
 cluster = RealCluster(2)
@@ -27,7 +27,7 @@ time.sleep(600)
 """
 
 
-def test_missing_programs_are_named_by_their_debian_package(
+def test_missing_programs_are_reported_by_debian_package(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("shutil.which", lambda *_, **__: None)
@@ -36,81 +36,81 @@ def test_missing_programs_are_named_by_their_debian_package(
     assert "Debian package util-linux" in missing
 
 
-def test_every_program_of_the_cluster_is_in_the_list_for_apt() -> None:
+def test_package_list_includes_the_cluster_programs() -> None:
     assert {"pacemaker", "corosync", "pcs", "awscli"} <= set(sandbox.list_debian_packages())
 
 
 @pytest.mark.real_cluster(outside=True)
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT])
-def test_a_lab_that_is_ended_by_a_signal_leaves_nothing(number: signal.Signals) -> None:
-    before = _machine()
-    top = subprocess.Popen(
-        [*HERE, sys.executable, "-c", BUSY],
+def test_sandbox_leaves_nothing_behind_after_a_signal(number: signal.Signals) -> None:
+    before = _read_host_state()
+    root = subprocess.Popen(
+        [*SANDBOX_COMMAND, sys.executable, "-c", BOOT_NODES_SCRIPT],
         stdout=subprocess.PIPE,
         stdin=subprocess.DEVNULL,
         cwd=ROOT,
         start_new_session=True,
     )
-    assert top.stdout is not None
-    assert top.stdout.readline() == b"ready\n"
-    family = _descendants(top.pid)
-    assert len(family) >= 2 * 3 + 2, "both nodes, their sleepers and the command were running"
-    assert _machine() == before, "not even a running lab shows on the machine"
+    assert root.stdout is not None
+    assert root.stdout.readline() == b"ready\n"
+    pids = _list_process_tree(root.pid)
+    assert len(pids) >= 2 * 3 + 2, "the command and both nodes must be running"
+    assert _read_host_state() == before, "a running sandbox must not change the host"
     if number == signal.SIGINT:
-        os.killpg(top.pid, number)  # as a terminal does
+        os.killpg(root.pid, number)  # A terminal sends Ctrl-C to the whole process group.
     else:
-        top.send_signal(number)
-    top.wait(15)
-    top.stdout.close()
+        root.send_signal(number)
+    root.wait(15)
+    root.stdout.close()
     deadline = time.monotonic() + 5
-    while time.monotonic() < deadline and any(map(_alive, family)):
+    while time.monotonic() < deadline and any(map(_is_alive, pids)):
         time.sleep(0.02)
-    assert not [pid for pid in family if _alive(pid)]
-    assert _machine() == before
+    assert not [pid for pid in pids if _is_alive(pid)]
+    assert _read_host_state() == before
     assert not sandbox.STATE.exists()
 
 
 @pytest.mark.real_cluster(outside=True)
 @pytest.mark.parametrize("code", [0, 7])
-def test_the_exit_code_of_the_command_is_the_exit_code(code: int) -> None:
-    done = subprocess.run([*HERE, "sh", "-c", f"exit {code}"], cwd=ROOT, check=False)
-    assert done.returncode == code
+def test_sandbox_returns_the_exit_code_of_the_command(code: int) -> None:
+    result = subprocess.run([*SANDBOX_COMMAND, "sh", "-c", f"exit {code}"], cwd=ROOT, check=False)
+    assert result.returncode == code
 
 
 @pytest.mark.real_cluster(outside=True)
-def test_a_command_can_put_itself_in_an_sandbox() -> None:
+def test_ensure_inside_reruns_the_command_as_pid_1() -> None:
     script = (
         "from tools.lab.cluster.sandbox import *; ensure_inside(); import os; print(os.getpid())"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", script], cwd=ROOT, check=True, capture_output=True, text=True
     )
-    assert done.stdout == "1\n"
+    assert result.stdout == "1\n"
 
 
-def _machine() -> tuple[list[str], str, list[str]]:
-    """What a leftover would change: interfaces, mounts, the names in /run."""
+def _read_host_state() -> tuple[list[str], str, list[str]]:
+    """Return the host's network interfaces, mounts and entries in /run."""
     interfaces = sorted(path.name for path in Path("/sys/class/net").iterdir())
     mounts = Path("/proc/self/mountinfo").read_text()
     return interfaces, mounts, sorted(path.name for path in Path("/run").iterdir())
 
 
-def _descendants(top: int) -> list[int]:
-    family, parents = [top], {}
+def _list_process_tree(root: int) -> list[int]:
+    pids, parents = [root], {}
     for path in Path("/proc").iterdir():
-        if path.name.isdigit() and (stat := _stat(int(path.name))):
+        if path.name.isdigit() and (stat := _read_stat(int(path.name))):
             parents[int(path.name)] = int(stat[1])
-    for pid in family:  # grows while it is read
-        family += [child for child, parent in parents.items() if parent == pid]
-    return family
+    for pid in pids:  # The loop also visits the children that it appends.
+        pids += [child for child, parent in parents.items() if parent == pid]
+    return pids
 
 
-def _alive(pid: int) -> bool:
-    stat = _stat(pid)
+def _is_alive(pid: int) -> bool:
+    stat = _read_stat(pid)
     return stat is not None and stat[0] != "Z"
 
 
-def _stat(pid: int) -> list[str] | None:
+def _read_stat(pid: int) -> list[str] | None:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
     except OSError:

@@ -21,7 +21,7 @@ class Voting(Migration):
     """A cluster with `two_node`, and what it had and ran at first."""
 
     def __post_init__(self) -> None:
-        self.cluster = self.place.cluster
+        self.cluster = self.env.cluster
         self.first = self.state()
         self.since, self.moves = time.monotonic(), self.list_moves()
 
