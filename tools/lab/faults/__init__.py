@@ -1,67 +1,56 @@
-"""How each kind of fault is put on a real cluster, proved to be there, and lifted."""
+"""Fault injectors for real clusters and the AWS emulator.
+
+An injector is a context manager. The fault is in effect inside the `with` block, and the injector
+clears it when the block ends normally. The injector yields a verifier, which guards against tests
+that pass only because the fault had no effect:
+
+    with INJECTORS["partition"](lab, "n1") as verify:
+        time.sleep(5)
+        assert verify() == ""
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
-from tools.lab.faults import routes
-from tools.lab.faults.aws import service_fault, tampering
+from tools.lab.faults import aws, network, node, pacemaker, routes
 from tools.lab.faults.base import Injector
-from tools.lab.faults.network import aws_cut, loss, metadata, partition
-from tools.lab.faults.node import (
-    freeze,
-    freeze_agent,
-    kill_agent,
-    kill_corosync,
-    kill_pacemaker,
-    leaves_and_joins,
-    permanent_power_loss,
-    power_loss,
-    reboot,
-    stop,
-)
-from tools.lab.faults.pacemaker import acl_on, crm_mon
 from tools.lab.limits import Allowance
 
-_TIMED_OUT, _DISCONNECTED = 124, 102
-_NOT_CONNECTED = """#!/bin/sh
-echo '<pacemaker-result><status code="102" message="Not connected"/></pacemaker-result>'
-exit 102
-"""
-
-
 INJECTORS: Mapping[str, Injector] = {
-    "stop": stop,
-    "power_loss": power_loss,
-    "reboot": reboot,
-    "leaves_and_joins": leaves_and_joins,
-    "permanent_power_loss": permanent_power_loss,
-    "freeze": freeze,
-    "kill_corosync": kill_corosync,
-    "kill_pacemaker": kill_pacemaker,
-    "partition": partition,
-    "loss_in": loss("in"),
-    "loss_out": loss("out"),
-    "kill_agent": kill_agent,
-    "freeze_agent": freeze_agent,
-    "aws_unreachable": aws_cut("unreachable"),
-    "aws_refused": aws_cut("refuse"),
-    "aws_blackhole": aws_cut("blackhole"),
-    "aws_blackhole_all": aws_cut("blackhole", everywhere=True),
-    "aws_errors": service_fault("error", "dynamodb", "ec2", "events"),
-    "aws_throttles": service_fault("throttle", "dynamodb", "ec2", "events"),
-    "ec2_errors": service_fault("error", "ec2"),
-    "events_lost": tampering(drop=0.5),
-    "events_late": tampering(duplicate=0.3, delay_seconds=Allowance.INJECTED_DELAY.seconds),
-    "crm_mon_hangs": crm_mon("#!/bin/sh\nexec sleep 3600\n", _TIMED_OUT),
-    "crm_mon_fails": crm_mon("#!/bin/sh\nexit 1\n", 1),
-    "crm_mon_not_connected": crm_mon(_NOT_CONNECTED, _DISCONNECTED),
-    "acl_on": acl_on,
-    "metadata_refused": metadata("REJECT"),
-    "metadata_hangs": metadata("DROP"),
-    "table_refused": routes.one_table("error", "UnauthorizedOperation"),
-    "table_throttled": routes.one_table("throttle", "RequestLimitExceeded"),
-    "tables_unreadable": routes.unseen,
-    "routes_late": routes.late,
+    "stop": node.stop_cluster_stack,
+    "power_loss": node.power_off,
+    "reboot": node.reboot,
+    "leaves_and_joins": node.replace_node,
+    "permanent_power_loss": node.power_off_permanently,
+    "freeze": node.freeze,
+    "kill_corosync": node.kill_corosync,
+    "kill_pacemaker": node.kill_pacemaker,
+    "kill_agent": node.kill_agent,
+    "freeze_agent": node.freeze_agent,
+    "partition": network.partition,
+    "loss_in": partial(network.drop_ring_packets, direction="in"),
+    "loss_out": partial(network.drop_ring_packets, direction="out"),
+    "aws_unreachable": partial(network.block_aws, mode="unreachable"),
+    "aws_refused": partial(network.block_aws, mode="refuse"),
+    "aws_blackhole": partial(network.block_aws, mode="blackhole"),
+    "aws_blackhole_all": partial(network.block_aws, mode="blackhole", all_nodes=True),
+    "metadata_refused": partial(network.block_metadata, action="REJECT"),
+    "metadata_hangs": partial(network.block_metadata, action="DROP"),
+    "aws_errors": partial(aws.fail_services, mode="error"),
+    "aws_throttles": partial(aws.fail_services, mode="throttle"),
+    "ec2_errors": partial(aws.fail_services, mode="error", services=["ec2"]),
+    "events_lost": partial(aws.disrupt_events, drop=0.5),
+    "events_late": partial(
+        aws.disrupt_events, duplicate=0.3, max_delay_seconds=Allowance.INJECTED_DELAY.seconds
+    ),
+    "crm_mon_hangs": partial(pacemaker.break_crm_mon, behavior="hangs"),
+    "crm_mon_fails": partial(pacemaker.break_crm_mon, behavior="fails"),
+    "crm_mon_not_connected": partial(pacemaker.break_crm_mon, behavior="not_connected"),
+    "acl_on": pacemaker.enable_acls,
+    "table_refused": partial(routes.fail_one_table, mode="error"),
+    "table_throttled": partial(routes.fail_one_table, mode="throttle"),
+    "tables_unreadable": routes.fail_describe_route_tables,
+    "routes_late": routes.delay_route_changes,
 }
-"""One for each kind of `tools.lab.random_faults.plan`."""

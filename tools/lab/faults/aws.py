@@ -1,53 +1,49 @@
-"""Faults of AWS's services, for nodes and functions alike."""
+"""Faults of AWS services. They affect both the nodes and the Lambda functions."""
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from botocore.exceptions import ClientError
 
 from tools.lab.emulator.faults import Mode
-from tools.lab.faults.base import Injector, Lab, Verifier
+from tools.lab.faults.base import Lab, Verifier
+
+_PROBE_CALLS = {"dynamodb": "list_tables", "ec2": "describe_addresses", "events": "list_rules"}
 
 
-def service_fault(mode: Mode, *services: str) -> Injector:
-    """Services of AWS answer with errors, to nodes and functions alike."""
-
-    @contextlib.contextmanager
-    def put_on(lab: Lab, _node: str) -> Iterator[Verifier]:
-        faults = [lab.aws.faults.set(mode, service=service) for service in services]
-        refused = [_is_refused(lab, service) for service in services]
-        yield lambda: "" if all(refused) else f"{services} answered: {refused}"
-        for fault in faults:
-            fault.clear()
-
-    return put_on
+@contextmanager
+def fail_services(
+    lab: Lab, _node: str, mode: Mode, services: Sequence[str] = ("dynamodb", "ec2", "events")
+) -> Iterator[Verifier]:
+    """Make all calls to these services fail or be throttled."""
+    faults = [lab.aws.faults.set(mode, service=service) for service in services]
+    working = [name for name in services if not try_call(lab, name, _PROBE_CALLS[name])]
+    yield lambda: f"calls to {working} succeeded" if working else ""
+    for fault in faults:
+        fault.clear()
 
 
-def tampering(*, drop: float = 0.0, duplicate: float = 0.0, delay_seconds: float = 0.0) -> Injector:
-    """Events are lost, doubled and late on their way to the function."""
+@contextmanager
+def disrupt_events(
+    lab: Lab, _node: str, *, drop: float = 0, duplicate: float = 0, max_delay_seconds: float = 0
+) -> Iterator[Verifier]:
+    """Make EventBridge drop or duplicate events with the given probabilities, and delay them.
 
-    @contextlib.contextmanager
-    def put_on(lab: Lab, _node: str) -> Iterator[Verifier]:
-        # What becomes of each event is drawn anew in each round: the plan says when, not which.
-        it = lab.aws.events.tamper(
-            drop=drop, duplicate=duplicate, delay_seconds=(0.0, delay_seconds)
-        )
-        yield lambda: "" if it.active else "nothing was tampered with"
-        it.clear()
-
-    return put_on
+    The seed of a run does not determine which events are affected.
+    """
+    fault = lab.aws.events.tamper(
+        drop=drop, duplicate=duplicate, delay_seconds=(0.0, max_delay_seconds)
+    )
+    yield lambda: "" if fault.active else "EventBridge delivers events normally"
+    fault.clear()
 
 
-def _is_refused(lab: Lab, service: str) -> bool:
-    ask = {
-        "dynamodb": lambda: lab.aws.client("dynamodb", "lab").list_tables(),
-        "ec2": lambda: lab.aws.client("ec2", "lab").describe_addresses(),
-        "events": lambda: lab.aws.client("events", "lab").list_rules(),
-    }
+def try_call(lab: Lab, service: str, method: str, **parameters: object) -> str:
+    """Call a boto3 client method, and return the error code, or an empty string on success."""
     try:
-        ask[service]()
-    except ClientError:
-        return True
-    return False
+        getattr(lab.aws.client(service, "lab"), method)(**parameters)
+    except ClientError as error:
+        return str(error.response["Error"]["Code"])
+    return ""

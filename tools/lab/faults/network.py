@@ -1,95 +1,106 @@
-"""Faults between nodes, and between a node and AWS or its metadata service."""
+"""Network faults on the Corosync ring, and between a node and AWS or its metadata service."""
 
 from __future__ import annotations
 
-import contextlib
+import signal
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Literal
 
 from tools.lab.cluster import network
 from tools.lab.cluster.protocol import AwsBlockMode
-from tools.lab.faults.base import Injector, Lab, Verifier, awake, probe
+from tools.lab.faults.base import PROBE_TIMEOUT_SECONDS, Lab, Verifier, verify_frozen
 
 _CLOSED_PORT = 9
+_PROBE_SCRIPT = f"""import socket, sys
+try:
+    socket.create_connection((sys.argv[1], int(sys.argv[2])), {PROBE_TIMEOUT_SECONDS})
+except (ConnectionRefusedError, ConnectionResetError):
+    print("refused")
+except OSError:
+    print("unreachable")
+else:
+    print("open")
+"""
 
 
-@contextlib.contextmanager
+@contextmanager
 def partition(lab: Lab, node: str) -> Iterator[Verifier]:
-    """The ring is cut between this node and all others."""
+    """Disconnect a node from all other nodes."""
     lab.cluster.partition(node)
-    others = [n for n in lab.cluster.nodes if n != node]
-    met = [_ring_probe(lab, node, other) for other in others]
-    yield lambda: "" if set(met) <= {"silence", "no power"} else f"the ring gave {met}"
+    peers = [lab.cluster.node(name) for name in lab.cluster.nodes if name != node]
+    results = {
+        _probe(lab, node, network.ring_address(peer.number), _CLOSED_PORT)
+        for peer in peers
+        if peer.powered
+    }
+    yield lambda: "" if results <= {"unreachable", "powered off"} else f"ring probes: {results}"
     lab.cluster.heal()
 
 
-def loss(way: Literal["in", "out"]) -> Injector:
-    """All that reaches a node over the ring is dropped, or all that it sends to the others."""
+@contextmanager
+def drop_ring_packets(lab: Lab, node: str, direction: Literal["in", "out"]) -> Iterator[Verifier]:
+    """Drop all of a node's incoming or outgoing packets on the Corosync ring."""
+    # Always filter at the receiver. A filter at the sender would return an error to Corosync.
+    sender = lab.cluster.node(node).number if direction == "out" else None
+    traffic = network.match_ring_traffic(sender)
+    receivers = [node] if direction == "in" else [n for n in lab.cluster.nodes if n != node]
+    pids = [lab.cluster.node(name).pid for name in receivers]
+    for pid in pids:
+        network.block_input(pid, traffic)
+    dropped: list[int] = []
 
-    @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
-        # Dropped where it arrives: dropped where it is sent, Corosync would be told.
-        sender = lab.cluster.node(node).number if way == "out" else None
-        there = [n for n in lab.cluster.nodes if (n == node) == (way == "in")]
-        pids = [lab.cluster.node(n).pid for n in there]
-        for pid in pids:
-            network.block_input(pid, network.match_ring_traffic(sender))
-        dropped: list[int] = []
+    def remove_filters() -> None:
+        if not dropped:
+            dropped.extend(network.unblock_input(pid, traffic) for pid in pids)
 
-        def proof() -> str:
-            corosync = lab.cluster.node(node).pids("corosync")
-            speaks = corosync and awake(corosync)
-            dropped.extend(
-                network.unblock_input(pid, network.match_ring_traffic(sender)) for pid in pids
-            )
-            if way == "out" and not speaks:
-                return ""  # another fault has it send nothing
-            return "" if all(dropped) else f"{dropped} packets were dropped"
+    def verify() -> str:
+        """Check the packet counters. This ends the fault, because it must remove the filters."""
+        corosync_pids = lab.cluster.node(node).pids("corosync")
+        is_sending = corosync_pids and verify_frozen(corosync_pids) != ""
+        remove_filters()
+        if direction == "out" and not is_sending:
+            return ""  # Another fault stopped or froze Corosync, so there was nothing to drop.
+        return "" if all(dropped) else f"packets dropped per receiver: {dropped}"
 
-        yield proof
-
-    return put_on
-
-
-def aws_cut(how: AwsBlockMode, *, everywhere: bool = False) -> Injector:
-    """One node, or every node, loses AWS; the metadata service stays."""
-
-    @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
-        nodes = lab.cluster.nodes if everywhere else [node]
-        for name in nodes:
-            lab.cluster.block_aws(name, how)
-        met = [_aws_probe(lab, name) for name in nodes]
-        expected = {"refused" if how == "refuse" else "silence", "no power"}
-        yield lambda: "" if set(met) <= expected else f"AWS gave {met}"
-        for name in nodes:
-            lab.cluster.restore_aws(name)
-
-    return put_on
+    yield verify
+    remove_filters()
 
 
-def metadata(how: Literal["DROP", "REJECT"]) -> Injector:
-    """A node's metadata service refuses, or does not answer."""
-
-    @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
-        pid = lab.cluster.node(node).pid
-        network.block_input(pid, network.METADATA_TRAFFIC, how)
-        met = probe(lab, node, network.METADATA_ADDRESS, 80)
-        expected = "silence" if how == "DROP" else "refused"
-        yield lambda: "" if met == expected else f"the metadata service gave {met}"
-        network.unblock_input(pid, network.METADATA_TRAFFIC, how)
-
-    return put_on
-
-
-def _ring_probe(lab: Lab, node: str, other: str) -> str:
-    if not (lab.cluster.node(node).powered and lab.cluster.node(other).powered):
-        return "no power"
-    return probe(lab, node, network.ring_address(lab.cluster.node(other).number), _CLOSED_PORT)
+@contextmanager
+def block_aws(
+    lab: Lab, node: str, mode: AwsBlockMode, *, all_nodes: bool = False
+) -> Iterator[Verifier]:
+    """Block access to AWS from one node or from all nodes. The metadata service keeps working."""
+    nodes = lab.cluster.nodes if all_nodes else [node]
+    for name in nodes:
+        lab.cluster.block_aws(name, mode)
+    port = int(lab.aws.endpoint_url.rpartition(":")[2])
+    results = {_probe(lab, name, network.AWS_ADDRESS, port) for name in nodes}
+    expected = {"refused" if mode == "refuse" else "unreachable", "powered off"}
+    yield lambda: "" if results <= expected else f"AWS probes: {results}"
+    for name in nodes:
+        lab.cluster.restore_aws(name)
 
 
-def _aws_probe(lab: Lab, node: str) -> str:
+@contextmanager
+def block_metadata(lab: Lab, node: str, action: Literal["DROP", "REJECT"]) -> Iterator[Verifier]:
+    """Drop or reject a node's connections to the instance metadata service."""
+    pid = lab.cluster.node(node).pid
+    network.block_input(pid, network.METADATA_TRAFFIC, action)
+    result = _probe(lab, node, network.METADATA_ADDRESS, 80)
+    expected = "unreachable" if action == "DROP" else "refused"
+    yield lambda: "" if result == expected else f"metadata service probe: {result}"
+    network.unblock_input(pid, network.METADATA_TRAFFIC, action)
+
+
+def _probe(lab: Lab, node: str, address: str, port: int) -> str:
+    """Try a TCP connection from a node, and return "open", "refused" or "unreachable".
+
+    The result is "powered off" if another fault powers the node off before or during the probe.
+    """
     if not lab.cluster.node(node).powered:
-        return "no power"
-    return probe(lab, node, network.AWS_ADDRESS, int(lab.aws.endpoint_url.rpartition(":")[2]))
+        return "powered off"
+    command = ["python3", "-IS", "-c", _PROBE_SCRIPT, address, str(port)]
+    result = lab.cluster.run(node, command, check=False)
+    return "powered off" if result.returncode == -signal.SIGKILL else result.stdout.strip()

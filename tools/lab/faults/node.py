@@ -1,39 +1,109 @@
-"""Faults of a whole node, or of what runs on it."""
+"""Faults that stop, kill or freeze a node or one of its daemons."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 from tools.lab.cluster import membership
 from tools.lab.environment import start_agent
-from tools.lab.faults.base import Lab, Verifier, awake, still_there
+from tools.lab.faults.base import Lab, Verifier, verify_frozen
 
 _AGENT_STOP_SECONDS = 1.5
-"""For the last report; systemd allows it ten."""
+"""Time for the agent to send its final report. On a real node, systemd allows 10 seconds."""
 
 
-@contextlib.contextmanager
-def stop(lab: Lab, node: str) -> Iterator[Verifier]:
-    """Pacemaker and Corosync are stopped in good order, as their units do."""
+@contextmanager
+def stop_cluster_stack(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Stop Pacemaker and Corosync cleanly, as their systemd units do."""
     lab.cluster.stop(node)
-    yield lambda: still_there(lab, node, "corosync") or still_there(lab, node, "pacemaker")
+    yield lambda: _verify_exited(lab, node, "corosync") or _verify_exited(lab, node, "pacemaker")
     lab.cluster.start(node)
 
 
-@contextlib.contextmanager
-def power_loss(lab: Lab, node: str) -> Iterator[Verifier]:
-    """Links and processes are gone at once; the disk stays."""
+@contextmanager
+def power_off(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Remove a node's network links and processes without warning. Its disk is preserved."""
     lab.cluster.power_off(node)
-    yield lambda: "it has power" if lab.cluster.node(node).powered else ""
+    yield lambda: _verify_powered_off(lab, node)
     lab.cluster.power_on(node)
 
 
+@contextmanager
+def power_off_permanently(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Power a node off and leave it off, so that the cluster must recover without it."""
+    lab.cluster.power_off(node)
+    yield lambda: _verify_powered_off(lab, node)
+
+
+@contextmanager
+def reboot(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Shut a node down cleanly, and boot it when the fault ends."""
+    _shut_down(lab, node)
+    yield lambda: _verify_powered_off(lab, node)
+    lab.cluster.power_on(node)
+
+
+@contextmanager
+def replace_node(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Remove a node from the running cluster, and add a new node with the same name afterward."""
+    _shut_down(lab, node)
+    membership.remove(lab.cluster, node)
+    yield lambda: membership.describe_stale_membership(lab.cluster, node)
+    membership.add(lab.cluster, node)
+
+
+@contextmanager
+def freeze(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Suspend all processes of a node. Its kernel still responds on the network."""
+    lab.cluster.freeze(node)
+    find_pids = lab.cluster.node(node).pids
+    yield lambda: verify_frozen(find_pids("corosync")) or verify_frozen(find_pids("eip-agent"))
+    lab.cluster.thaw(node)
+
+
+@contextmanager
+def kill_corosync(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Kill Corosync, and restart both Corosync and Pacemaker when the fault ends."""
+    lab.cluster.kill_corosync(node)
+    yield lambda: _verify_exited(lab, node, "corosync")
+    lab.cluster.restart_cluster_stack(node)
+
+
+@contextmanager
+def kill_pacemaker(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Kill all Pacemaker daemons. Corosync and the resources keep running."""
+    lab.cluster.kill_pacemaker(node)
+    yield lambda: _verify_exited(lab, node, "pacemaker")
+    lab.cluster.start(node)
+
+
+@contextmanager
+def kill_agent(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Kill the agent. Unlike systemd, the lab does not restart it until the fault ends."""
+    lab.cluster.node(node).kill("eip-agent")
+    yield lambda: _verify_exited(lab, node, "eip-agent")
+    start_agent(lab.cluster, node)
+
+
+@contextmanager
+def freeze_agent(lab: Lab, node: str) -> Iterator[Verifier]:
+    """Suspend only the agent."""
+    pids = lab.cluster.node(node).pids("eip-agent")
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    yield lambda: verify_frozen(pids)
+    for pid in pids:
+        os.kill(pid, signal.SIGCONT)
+    # The `nsenter` process that started the agent suspends itself when its child is suspended.
+    lab.cluster.node(node).resume_wrappers()
+
+
 def _shut_down(lab: Lab, node: str) -> None:
-    """As systemd does it: the agent's unit is stopped after Pacemaker's and Corosync's."""
+    """Shut a node down in systemd's order: first Pacemaker and Corosync, then the agent."""
     lab.cluster.stop(node)
     for pid in lab.cluster.node(node).pids("eip-agent"):
         os.kill(pid, signal.SIGTERM)
@@ -41,75 +111,10 @@ def _shut_down(lab: Lab, node: str) -> None:
     lab.cluster.power_off(node)
 
 
-@contextlib.contextmanager
-def reboot(lab: Lab, node: str) -> Iterator[Verifier]:
-    """Power goes and comes, in good order."""
-    _shut_down(lab, node)
-    yield lambda: "it has power" if lab.cluster.node(node).powered else ""
-    lab.cluster.power_on(node)
+def _verify_powered_off(lab: Lab, node: str) -> str:
+    return f"{node} is still powered on" if lab.cluster.node(node).powered else ""
 
 
-@contextlib.contextmanager
-def leaves_and_joins(lab: Lab, node: str) -> Iterator[Verifier]:
-    """The node is taken out of the cluster; then a new one of its name joins the running rest."""
-    _shut_down(lab, node)
-    membership.remove(lab.cluster, node)
-    yield lambda: membership.describe_stale_membership(lab.cluster, node)
-    membership.add(lab.cluster, node)
-
-
-@contextlib.contextmanager
-def permanent_power_loss(lab: Lab, node: str) -> Iterator[Verifier]:
-    """Power loss of which nobody is told, and which nobody ends: the round is judged without it."""
-    lab.cluster.power_off(node)
-    yield lambda: "it has power" if lab.cluster.node(node).powered else ""
-
-
-@contextlib.contextmanager
-def freeze(lab: Lab, node: str) -> Iterator[Verifier]:
-    """Every process of the node stands still; its kernel still answers."""
-    lab.cluster.freeze(node)
-    yield (
-        lambda: (
-            awake(lab.cluster.node(node).pids("corosync"))
-            or awake(lab.cluster.node(node).pids("eip-agent"))
-        )
-    )
-    lab.cluster.thaw(node)
-
-
-@contextlib.contextmanager
-def kill_corosync(lab: Lab, node: str) -> Iterator[Verifier]:
-    """SIGKILL for Corosync alone; later its whole stack is started anew."""
-    lab.cluster.kill_corosync(node)
-    yield lambda: still_there(lab, node, "corosync")
-    lab.cluster.restart_cluster_stack(node)
-
-
-@contextlib.contextmanager
-def kill_pacemaker(lab: Lab, node: str) -> Iterator[Verifier]:
-    """SIGKILL for all of Pacemaker; the resource and Corosync run on."""
-    lab.cluster.kill_pacemaker(node)
-    yield lambda: still_there(lab, node, "pacemaker")
-    lab.cluster.start(node)
-
-
-@contextlib.contextmanager
-def kill_agent(lab: Lab, node: str) -> Iterator[Verifier]:
-    """SIGKILL for the agent, which systemd would start again: here after the fault's time."""
-    lab.cluster.node(node).kill("eip-agent")
-    yield lambda: still_there(lab, node, "eip-agent")
-    start_agent(lab.cluster, node)
-
-
-@contextlib.contextmanager
-def freeze_agent(lab: Lab, node: str) -> Iterator[Verifier]:
-    """The agent alone stands still."""
-    pids = lab.cluster.node(node).pids("eip-agent")
-    for pid in pids:
-        os.kill(pid, signal.SIGSTOP)
-    yield lambda: awake(pids)
-    for pid in pids:
-        os.kill(pid, signal.SIGCONT)
-    # The `nsenter` that brought it there stops along with it.
-    lab.cluster.node(node).resume_wrappers()
+def _verify_exited(lab: Lab, node: str, program: str) -> str:
+    pids = lab.cluster.node(node).pids(program)
+    return f"{program} is still running: {pids}" if pids else ""

@@ -1,72 +1,75 @@
-"""Faults that hide Pacemaker, which itself runs on."""
+"""Faults that prevent the agent from reading Pacemaker's state while Pacemaker keeps running."""
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
+from subprocess import CompletedProcess
 
 from tools.lab.cluster.protocol import ClusterError
-from tools.lab.faults.base import _PROBE_SECONDS, Injector, Lab, Verifier
+from tools.lab.faults.base import PROBE_TIMEOUT_SECONDS, Lab, Verifier
 
-_CRM_MON = "/usr/local/sbin/crm_mon"
-_CIB_SECONDS, _STAYS_GONE_SECONDS = 30.0, 3.0
+_FAKE_CRM_MON = "/usr/local/sbin/crm_mon"  # Precedes the real crm_mon on every PATH.
+_NOT_CONNECTED = '<pacemaker-result><status code="102" message="Not connected"/></pacemaker-result>'
+_CRM_MON_BEHAVIORS = {
+    "hangs": ("exec sleep 3600", 124),
+    "fails": ("exit 1", 1),
+    "not_connected": (f"echo '{_NOT_CONNECTED}'; exit 102", 102),
+}
+"""The script of each fake crm_mon, and the exit code that it produces under `timeout`."""
 
-
-def crm_mon(script: str, expected_status: int) -> Injector:
-    """A node's `crm_mon` is another program: Pacemaker itself runs on and is not asked."""
-
-    @contextlib.contextmanager
-    def put_on(lab: Lab, node: str) -> Iterator[Verifier]:
-        # Before the real one on the path of everything that runs there.
-        place = lab.cluster.node(node)
-        place.install(_CRM_MON, script, mode=0o755)
-        ask = ["timeout", str(_PROBE_SECONDS), "crm_mon", "-1"]
-        met = place.run(ask, check=False).returncode
-        yield lambda: "" if met == expected_status else f"crm_mon ended with {met}"
-        place.path(_CRM_MON).unlink()
-
-    return put_on
+_CIB_TIMEOUT_SECONDS = 30.0
+_CIB_STABLE_SECONDS = 3.0
 
 
-@contextlib.contextmanager
-def acl_on(lab: Lab, _node: str) -> Iterator[Verifier]:
-    """Pacemaker's ACLs are on, and nobody has a role: only root and hacluster may read."""
-    _set_property(lab, "--update", "true")
-    met = _property(lab)
-    yield lambda: "" if met == "true" else f"enable-acl is {met!r}"
-    gone_since = began = time.monotonic()
-    while time.monotonic() < min(gone_since + _STAYS_GONE_SECONDS, began + _CIB_SECONDS):
-        # A node that is just joining takes the change, and loses it to the others' configuration.
-        _set_property(lab, "--delete")
+@contextmanager
+def break_crm_mon(lab: Lab, node: str, behavior: str) -> Iterator[Verifier]:
+    """Replace a node's `crm_mon` with a script that hangs or fails."""
+    script, expected_code = _CRM_MON_BEHAVIORS[behavior]
+    host = lab.cluster.node(node)
+    host.install(_FAKE_CRM_MON, f"#!/bin/sh\n{script}\n", mode=0o755)
+    command = ["timeout", str(PROBE_TIMEOUT_SECONDS), "crm_mon", "-1"]
+    code = host.run(command, check=False).returncode
+    yield lambda: "" if code == expected_code else f"crm_mon exited with {code}"
+    host.path(_FAKE_CRM_MON).unlink()
+
+
+@contextmanager
+def enable_acls(lab: Lab, _node: str) -> Iterator[Verifier]:
+    """Enable Pacemaker's ACLs without any roles, so that only root and hacluster can read."""
+    _change_acl_property(lab, "--update", "true")
+    value = _read_acl_property(lab)
+    yield lambda: "" if value == "true" else f"enable-acl is {value!r}"
+    # A joining node can accept the deletion and then adopt its peers' older configuration.
+    # Repeat the deletion until the property stays deleted.
+    deleted_at = time.monotonic()
+    deadline = deleted_at + _CIB_TIMEOUT_SECONDS
+    while time.monotonic() < min(deleted_at + _CIB_STABLE_SECONDS, deadline):
+        _change_acl_property(lab, "--delete")
         time.sleep(0.5)
-        if _property(lab) == "true":
-            gone_since = time.monotonic()
+        if _read_acl_property(lab) == "true":
+            deleted_at = time.monotonic()
 
 
-def _set_property(lab: Lab, *how: str) -> None:
-    """Sets or deletes enable-acl where Pacemaker answers; it may be away on every node for a while.
-
-    Raises:
-        ClusterError: nobody took it.
-    """
-    command = ["crm_attribute", "--type", "crm_config", "--name", "enable-acl", *how]
-    deadline = time.monotonic() + _CIB_SECONDS
+def _change_acl_property(lab: Lab, *arguments: str) -> None:
+    """Set or delete `enable-acl`, retrying because Pacemaker may be down on all nodes."""
+    deadline = time.monotonic() + _CIB_TIMEOUT_SECONDS
     while time.monotonic() < deadline:
-        for name in lab.cluster.nodes:
-            if not lab.cluster.node(name).powered:
-                continue
-            if lab.cluster.run(name, command, check=False).returncode == 0:
-                return
+        if any(result.returncode == 0 for result in _try_on_each_node(lab, *arguments)):
+            return
         time.sleep(0.5)
-    raise ClusterError("no Pacemaker took the property enable-acl")
+    raise ClusterError("Cannot change enable-acl: no node accepted the change")
 
 
-def _property(lab: Lab) -> str:
-    ask = ["crm_attribute", "--type", "crm_config", "--name", "enable-acl", "--query", "--quiet"]
-    answers = (
-        lab.cluster.run(name, ask, check=False).stdout.strip()
-        for name in lab.cluster.nodes
-        if lab.cluster.node(name).powered
-    )
-    return next(filter(None, answers), "")
+def _read_acl_property(lab: Lab) -> str:
+    values = (result.stdout.strip() for result in _try_on_each_node(lab, "--query", "--quiet"))
+    return next(filter(None, values), "")
+
+
+def _try_on_each_node(lab: Lab, *arguments: str) -> Iterator[CompletedProcess[str]]:
+    """Run `crm_attribute` for `enable-acl` on one node after another, until the caller stops."""
+    command = ["crm_attribute", "--type", "crm_config", "--name", "enable-acl", *arguments]
+    for name in lab.cluster.nodes:
+        if lab.cluster.node(name).powered:
+            yield lab.cluster.run(name, command, check=False)

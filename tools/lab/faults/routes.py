@@ -1,95 +1,78 @@
-"""How EC2 fails to change an overlay address's routes: in one table of several, late, or unseen."""
+"""Faults of the EC2 calls that read and change the routes of an overlay IP."""
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from contextlib import contextmanager
 
-from botocore.exceptions import ClientError
+from tools.lab.emulator.faults import Mode
+from tools.lab.faults.aws import try_call
+from tools.lab.faults.base import Lab, Verifier
 
-if TYPE_CHECKING:
-    from tools.lab.emulator.faults import Mode
-    from tools.lab.faults.base import Injector, Lab, Verifier
-
-LATE_SECONDS = 7.0
-"""Whoever calls has given up by then, and the route changes all the same."""
+_DELAY_SECONDS = 7.0
+"""Long enough that the caller times out. EC2 still changes the route afterward."""
 _DENIED = "UnauthorizedOperation"
-_WOULD = "DryRunOperation"
 
 
-def one_table(mode: Mode, expected: str) -> Injector:
-    """EC2 refuses or throttles each change of one table; the others do as they are told."""
-
-    @contextlib.contextmanager
-    def put_on(lab: Lab, _node: str) -> Iterator[Verifier]:
-        table, other, *_ = _tables(lab)
-        faults = [
-            lab.aws.faults.set(
-                mode,
-                service="ec2",
-                operation=operation,
-                resource=table,
-                code=_DENIED,
-                status=403,
-            )
-            for operation in ("CreateRoute", "ReplaceRoute")
-        ]
-        met = [_rehearsed(lab, each) for each in (table, other)]
-        yield lambda: "" if met == [expected, _WOULD] else f"changes of two tables gave {met}"
-        for fault in faults:
-            fault.clear()
-
-    return put_on
+@contextmanager
+def fail_one_table(lab: Lab, _node: str, mode: Mode) -> Iterator[Verifier]:
+    """Make EC2 deny or throttle changes to one route table. The other tables keep working."""
+    table, other_table, *_ = _list_tables(lab)
+    faults = [
+        lab.aws.faults.set(
+            mode, service="ec2", operation=operation, resource=table, code=_DENIED, status=403
+        )
+        for operation in ("CreateRoute", "ReplaceRoute")
+    ]
+    codes = [_dry_run_route_change(lab, table), _dry_run_route_change(lab, other_table)]
+    expected = ["RequestLimitExceeded" if mode == "throttle" else _DENIED, "DryRunOperation"]
+    yield lambda: "" if codes == expected else f"dry runs on two route tables returned {codes}"
+    for fault in faults:
+        fault.clear()
 
 
-@contextlib.contextmanager
-def unseen(lab: Lab, _node: str) -> Iterator[Verifier]:
-    """Nobody can see where routes lead; they can be changed."""
+@contextmanager
+def fail_describe_route_tables(lab: Lab, _node: str) -> Iterator[Verifier]:
+    """Make DescribeRouteTables fail. Routes can still be changed."""
     fault = lab.aws.faults.set("error", service="ec2", operation="DescribeRouteTables")
-    try:
-        lab.aws.client("ec2", "lab").describe_route_tables()
-    except ClientError:
-        met = ""
-    else:
-        met = "route tables were described"
-    yield lambda: met
+    code = try_call(lab, "ec2", "describe_route_tables")
+    yield lambda: "" if code else "DescribeRouteTables succeeded"
     fault.clear()
 
 
-@contextlib.contextmanager
-def late(lab: Lab, _node: str) -> Iterator[Verifier]:
-    """Each change of a route is made and answered late; what is under way is done at the end."""
+@contextmanager
+def delay_route_changes(lab: Lab, _node: str) -> Iterator[Verifier]:
+    """Delay each ReplaceRoute call. Calls that are still waiting complete when the fault ends."""
     fault = lab.aws.faults.set(
-        "slow", service="ec2", operation="ReplaceRoute", seconds=LATE_SECONDS
+        "slow", service="ec2", operation="ReplaceRoute", seconds=_DELAY_SECONDS
     )
-    began, took = time.monotonic(), list[float]()
+    started_at = time.monotonic()
+    returned_early = threading.Event()
 
-    def ask() -> None:
-        _rehearsed(lab, _tables(lab)[0])
-        took.append(time.monotonic() - began)
+    def probe() -> None:
+        _dry_run_route_change(lab, _list_tables(lab)[0])
+        if time.monotonic() - started_at < _DELAY_SECONDS:
+            returned_early.set()
 
-    threading.Thread(target=ask, daemon=True).start()
-    yield lambda: f"one took {took} s" if min(took, default=LATE_SECONDS) < LATE_SECONDS else ""
+    threading.Thread(target=probe, daemon=True).start()
+    yield lambda: "ReplaceRoute returned before the delay ended" if returned_early.is_set() else ""
     fault.clear()
 
 
-def _tables(lab: Lab) -> tuple[str, ...]:
+def _list_tables(lab: Lab) -> tuple[str, ...]:
     return next(iter(lab.world.overlays.values())).tables
 
 
-def _rehearsed(lab: Lab, table: str) -> str:
-    """The code with which EC2 answers the dry run of a change."""
-    overlay, node = next(iter(lab.world.overlays.values())), next(iter(lab.world.nodes.values()))
-    try:
-        lab.aws.client("ec2", "lab").replace_route(
-            RouteTableId=table,
-            DestinationCidrBlock=overlay.destination,
-            NetworkInterfaceId=node.interface_id,
-            DryRun=True,
-        )
-    except ClientError as error:
-        return str(error.response["Error"]["Code"])
-    return "nothing"
+def _dry_run_route_change(lab: Lab, table: str) -> str:
+    """Return the error code of a dry run of ReplaceRoute."""
+    return try_call(
+        lab,
+        "ec2",
+        "replace_route",
+        RouteTableId=table,
+        DestinationCidrBlock=next(iter(lab.world.overlays.values())).destination,
+        NetworkInterfaceId=next(iter(lab.world.nodes.values())).interface_id,
+        DryRun=True,
+    )

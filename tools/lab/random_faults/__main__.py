@@ -1,12 +1,14 @@
-"""`python -m tools.lab.random_faults --rounds 100 --seed 1`: random real faults on real clusters, judged.
+"""Inject random faults into real Pacemaker clusters with an emulated AWS, and check invariants.
 
-Odd rounds are for a cluster of two nodes, even ones for three. Both run at the same time, or one
-after the other on a slow machine, each in a sandbox of its own that leaves nothing behind.
+Odd runs use two nodes and even runs use three. Each cluster runs in a sandbox that leaves nothing
+behind. The exit code is 1 for a violation, 2 for a missing requirement, and 3 if the lab failed.
 """
 
 from __future__ import annotations
 
 import argparse
+import dataclasses
+import itertools
 import json
 import signal
 import sys
@@ -19,154 +21,134 @@ from tools.lab.cluster import sandbox
 from tools.lab.cluster.config import TWO_NODES
 from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.emulator.connectivity import LAYOUTS
-from tools.lab.limits import Suite, describe_usage, format_usage
-from tools.lab.promises.rounds import run as run_promises
-from tools.lab.random_faults import report as show
-from tools.lab.random_faults.outcome import Outcome, from_json, to_json
-from tools.lab.random_faults.plan import KINDS, draw
+from tools.lab.limits import Suite
+from tools.lab.random_faults import report
+from tools.lab.random_faults.outcome import Outcome
+from tools.lab.random_faults.plan import KINDS, draw_plan, get_cluster_size
+from tools.lab.random_faults.predictions.plan import get_cluster_index
+from tools.lab.random_faults.worker import Options
 from tools.spec.spinning import missing_tools
 
-
-def execute_plan(
-    seed: int, numbers: Sequence[int], way: Sequence[str], logs: Path | None, jobs: int
-) -> Iterator[Outcome]:
-    """Plays rounds on a cluster for each size among them, or on `jobs` with the third vote.
-
-    Args:
-        seed: Of what is drawn.
-        numbers: The rounds.
-        way: A layout's name, after how many seconds EC2 assigns an address again, `overlay`
-            where there is an overlay address as well, and the third vote's policy or nothing.
-        logs: Where the logs of violations are kept.
-        jobs: Clusters at a time.
-
-    Raises:
-        WorkerError: a cluster could not be made, or its process ended.
-    """
-    by_size: dict[tuple[int, int], list[int]] = {}
-    for index, number in enumerate(numbers):
-        share = index % jobs if way[-1] else 0
-        by_size.setdefault((draw(seed, number).size, share), []).append(number)
-    more = [*way, *([str(logs)] if logs else [])]
-    commands = [
-        partial(_worker, [str(size), str(seed), json.dumps(mine)], more)
-        for (size, _), mine in by_size.items()
-    ]
-    together = [commands[i : i + jobs] for i in range(0, len(commands), jobs)]
-    return (from_json(told) for these in together for told in run_workers(these))
+_COMMAND = "python -m tools.lab.random_faults"
 
 
-def _worker(what: Sequence[str], more: Sequence[str], descriptor: int) -> list[str]:
-    return ["tools.lab.random_faults.worker", *what, str(descriptor), *more]
-
-
-def run(arguments: argparse.Namespace) -> int:
-    """Plays, prints, and says by its exit code whether an invariant was violated."""
-    missing = sandbox.find_missing_requirements()
-    if missing:
-        print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
-        return 2
-    if arguments.promises:
-        return run_promises(arguments)
-    arguments.overlay |= arguments.kind is not None and KINDS[arguments.kind].of_routes
-    numbers = _numbers(arguments)
-    overlay = "overlay" if arguments.overlay else "none"
-    way = (
-        arguments.layout,
-        str(arguments.new_address_seconds),
-        overlay,
-        arguments.quorum_device or "",
+def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
+    """Parse the command line, and set the options that other options imply."""
+    parser = argparse.ArgumentParser(
+        _COMMAND, description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
     )
-    began = time.monotonic()
+    parser.set_defaults(**dataclasses.asdict(Options()))
+    add = parser.add_argument
+    add("--runs", type=int, default=20, help="number of runs")
+    add("--seed", type=int, help="seed from which the runs are drawn")
+    add("--first", type=int, default=1, help="number of the first run")
+    add("--nodes", type=int, choices=(2, 3), help="select only runs with this many nodes")
+    add(
+        "--predictions", action="store_true", help="check that readiness, plan and doctor are right"
+    )
+    add("--jobs", type=int, default=2, help="maximum number of clusters at a time")
+    add("--timeline", action="store_true", help="also print the details of runs that pass")
+    add("--json", type=Path, metavar="FILE", help="write the report to this file")
+    add("--logs", metavar="DIR", help="save arbiter histories, and the node logs of failed runs")
+    add = parser.add_argument_group("options that do not apply to --predictions").add_argument
+    add("--kind", choices=KINDS, help="select only runs with this kind of fault")
+    add("--layout", choices=LAYOUTS, help="how the nodes reach AWS")
+    add("--new-address-seconds", type=float, help="time until EC2 replaces a node's public IP")
+    add("--overlay", action="store_true", help="add an overlay IP and route table faults")
+    add("--quorum-device", choices=("freeze", "stop"), help="enable with this no-quorum-policy")
+    args = parser.parse_args(argv)
+    if args.predictions and (args.quorum_device or args.kind or args.overlay):
+        parser.error("--predictions cannot be combined with --quorum-device, --kind or --overlay")
+    if args.quorum_device:
+        if args.nodes not in (None, TWO_NODES):
+            parser.error("--quorum-device requires two nodes")
+        args.nodes = TWO_NODES
+    if args.kind:
+        if args.nodes and args.nodes < KINDS[args.kind].min_nodes:
+            parser.error(f"--kind {args.kind} requires more than {args.nodes} nodes")
+        args.overlay |= KINDS[args.kind].needs_overlay
+    return args
+
+
+def assign_batches(args: argparse.Namespace) -> list[list[list[int]]]:
+    """Group the runs that can share a cluster into batches, and return each worker's batches."""
+    batches: dict[tuple[int, int], list[int]] = {}
+    for index, number in enumerate(itertools.islice(_select_runs(args), args.runs)):
+        if args.predictions:
+            cluster_index = get_cluster_index(number)
+        else:
+            # All runs with the quorum device have two nodes. Split them to keep all workers busy.
+            cluster_index = index % args.jobs if args.quorum_device else 0
+        batches.setdefault((get_cluster_size(number), cluster_index), []).append(number)
+    workers = min(args.jobs, len(batches))
+    return [list(batches.values())[worker::workers] for worker in range(workers)]
+
+
+def format_repeat_command(options: Options, number: int) -> str:
+    """Return the command that executes only this run again."""
+    command = f"{_COMMAND} --runs 1 --first {number} --timeline"
+    for name, value in dataclasses.asdict(options).items():
+        if name != "logs" and value != getattr(Options, name):
+            command += f" --{name.replace('_', '-')}" + ("" if value is True else f" {value}")
+    return command
+
+
+def _select_runs(args: argparse.Namespace) -> Iterator[int]:
+    for number in itertools.count(args.first):
+        plan = draw_plan(args.seed, number, overlay=args.overlay)
+        kinds = [fault.kind for fault in plan.faults]
+        if args.nodes in (None, plan.size) and args.kind in (None, *kinds):
+            yield number
+
+
+def _build_worker_command(options: Options, batches: list[list[int]], descriptor: int) -> list[str]:
+    arguments = dataclasses.asdict(options), batches, descriptor
+    return ["tools.lab.random_faults.worker", *map(json.dumps, arguments)]
+
+
+def _execute_runs(args: argparse.Namespace) -> Iterator[Outcome]:
+    """Start the workers, and print and yield each outcome as it arrives."""
+    options = Options(**{f.name: getattr(args, f.name) for f in dataclasses.fields(Options)})
     print(
-        f"fault rounds: {len(numbers)} of seed {arguments.seed}; real Pacemaker and Corosync, "
-        f"the AWS is embedded; layout {arguments.layout}; overlay address: {overlay}"
-        + (f"; third vote: {arguments.quorum_device}" if arguments.quorum_device else ""),
-        flush=True,
+        f"Starting {args.runs} runs on real clusters with the AWS emulator: {options}", flush=True
     )
-    for tool in missing_tools():
-        print(f"{tool} is missing: no history is held against the specification", flush=True)
-    outcomes: list[Outcome] = []
-    try:
-        for outcome in execute_plan(arguments.seed, numbers, way, arguments.logs, arguments.jobs):
-            outcomes.append(outcome)
-            print(show.line(outcome, len(outcomes), len(numbers)), flush=True)
-            if not outcome.ok or arguments.timeline:
-                print(show.violation(outcome), flush=True)
-    except WorkerError as error:
-        print(f"the lab broke:\n{error}", file=sys.stderr)
-        return 3
-    seconds = time.monotonic() - began
-    wrong = sorted(outcome.number for outcome in outcomes if not outcome.ok)
-    print(f"\n{show.table(outcomes)}\n")
-    if arguments.quorum_device:
-        print(f"{show.two_copies(outcomes)}\n")
-    used = show.count_allowances(outcomes)
-    print(*format_usage(Suite.FAULTS, used), "", sep="\n")
-    print(f"{seconds:.0f} s in all; {f'VIOLATED in rounds {wrong}' if wrong else 'no violation'}")
-    if arguments.json:
-        document = {
-            "seed": arguments.seed,
-            "seconds": round(seconds, 1),
-            "violated": wrong,
-            "allowances": describe_usage(Suite.FAULTS, used),
-            "rounds": [{**to_json(o), "ok": o.ok} for o in outcomes],
-        }
-        arguments.json.write_text(json.dumps(document, indent=2) + "\n")
-    return 1 if wrong else 0
-
-
-def _numbers(arguments: argparse.Namespace) -> list[int]:
-    """The rounds to play: as many as wanted, of one size or with one kind of fault if wanted."""
-    found: list[int] = []
-    number = arguments.first
-    while len(found) < arguments.rounds:
-        plan = draw(arguments.seed, number, overlay=arguments.overlay)
-        of_kind = arguments.kind in (None, *(fault.kind for fault in plan.faults))
-        if of_kind and arguments.nodes in (None, plan.size):
-            found.append(number)
-        number += 1
-    return found
+    commands = [partial(_build_worker_command, options, work) for work in assign_batches(args)]
+    for count, data in enumerate(run_workers(commands), 1):
+        outcome = Outcome(**data)
+        lines = [f"{count:4}/{args.runs}  {report.format_run(outcome)}"]
+        lines += [f"Replayed after {replay['error']}" for replay in outcome.replays]
+        if outcome.violations or args.timeline:
+            lines += [*outcome.violations, *outcome.details]
+            lines.append(f"To repeat, run: {format_repeat_command(options, outcome.number)}")
+        print(*lines, sep="\n      ", flush=True)
+        yield outcome
 
 
 def main() -> int:
-    """Reads the command line."""
-    parser = argparse.ArgumentParser(prog="python -m tools.lab.random_faults", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=20, help="how many")
-    parser.add_argument("--seed", type=int, default=1, help="of what is drawn")
-    parser.add_argument("--first", type=int, default=1, help="the number of the first one")
-    parser.add_argument("--nodes", type=int, choices=(2, 3), help="only clusters of this size")
-    parser.add_argument("--kind", choices=KINDS, help="only rounds with this kind of fault")
-    parser.add_argument("--layout", choices=LAYOUTS, default="dual-stack", help="of the way to AWS")
-    again = "after so long EC2 gives a node that lost the address another public one"
-    parser.add_argument("--new-address-seconds", type=float, default=20.0, help=again)
-    overlay = "an overlay address beside the Elastic IP, and faults of its route tables"
-    parser.add_argument("--overlay", action="store_true", help=overlay)
-    vote = "two nodes with the third vote and this no-quorum-policy, a database and a clone"
-    parser.add_argument("--quorum-device", choices=("freeze", "stop"), help=vote)
-    promises = "what readiness, plan and doctor promise on twisted clusters, against a failover"
-    parser.add_argument("--promises", action="store_true", help=promises)
-    parser.add_argument("--jobs", type=int, default=2, help="clusters at a time")
-    parser.add_argument("--timeline", action="store_true", help="show all that happened")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the outcomes there")
-    parser.add_argument(
-        "--logs", type=Path, metavar="DIR", help="keep each history, and nodes' logs of violations"
-    )
-    arguments = parser.parse_args()
-    if arguments.quorum_device:
-        needed = KINDS[arguments.kind].least_nodes if arguments.kind else TWO_NODES
-        if arguments.promises or max(needed, arguments.nodes or 0) > TWO_NODES:
-            parser.error(
-                "--quorum-device uses two nodes. Omit --promises and faults that need three nodes"
-            )
-        arguments.nodes = TWO_NODES
-    # So that a polite end cleans up like Ctrl-C does, and Ctrl-C works in a background job too.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
+    """Run the command and return its exit code."""
+    args = parse_arguments()
+    if missing := sandbox.find_missing_requirements():
+        print(*(f"Missing requirement: {name}" for name in missing), sep="\n", file=sys.stderr)
+        return 2
+    for tool in () if args.predictions else missing_tools():
+        print(f"{tool} is not installed, so histories are not checked against the specification")
+    # Clean up on SIGTERM, and also on SIGINT in a background job, where the shell disables it.
+    for signal_number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(signal_number, lambda number, _frame: sys.exit(128 + number))
+    started_at = time.monotonic()
     try:
-        return run(arguments)
-    except KeyboardInterrupt:
-        return 128 + signal.SIGINT
+        outcomes = list(_execute_runs(args))
+    except WorkerError as error:
+        print(f"The lab failed:\n{error}", file=sys.stderr)
+        return 3
+    seconds = round(time.monotonic() - started_at)
+    suite = Suite.PREDICTIONS if args.predictions else Suite.FAULTS
+    print(f"Finished in {seconds} s\n", *report.format_summary(outcomes, suite), sep="\n")
+    if args.json:
+        document = {"seed": args.seed, "seconds": seconds}
+        document |= report.build_json_report(outcomes, suite)
+        args.json.write_text(json.dumps(document, indent=2) + "\n")
+    return 1 if any(outcome.violations for outcome in outcomes) else 0
 
 
 if __name__ == "__main__":

@@ -1,225 +1,217 @@
-"""Questions about a round that its facts answer: where it ran, who was cut off, who could speak.
-
-The limits and the allowances are in `tools.lab.limits`.
-"""
+"""Derives from the record of a run what each node was doing, and could do, at a given time."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from math import inf
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
-from tools.lab.random_faults.plan import HOLDER, role_name
-from tools.lab.random_faults.record import Operation, Put, RunRecord
-
-FRESH_SECONDS = 2 * Limit.CLAIM_REPORT.seconds + Limit.CLAIM_MARGIN.seconds
-"""How long a claim counts after the arbiter received it."""
+from tools.lab.random_faults.record import (
+    OCF_SUCCESS,
+    HistoryEntry,
+    InjectedFault,
+    Interval,
+    Move,
+    Operation,
+    RunRecord,
+)
 
 API_FAULTS = ("aws_errors", "aws_throttles", "ec2_errors", "tables_unreadable")
-"""On their account a function may fail."""
+"""Faults that can make a Lambda invocation fail."""
 
-EC2_FAULTS = (*API_FAULTS, "table_refused", "table_throttled", "routes_late")
-"""On their account EC2 may not do as it is told."""
+_EC2_FAULTS = (*API_FAULTS, "table_refused", "table_throttled", "routes_late")
+"""Faults that can prevent EC2 from moving an IP."""
 
-REAL_QUORUM = 3
-"""From so many nodes on, only one side of a cut is quorate."""
+_CLAIM_VALID_SECONDS = 2 * Limit.CLAIM_REPORT.seconds + Limit.CLAIM_MARGIN.seconds
+"""How long a claim is valid after the arbiter received it."""
 
-_OK = 0
+_MIN_NODES_FOR_MAJORITY = 3
+"""With at least this many nodes, only one side of a partition has quorum."""
+
+Transition = tuple[float, bool]
+"""A timestamp, and whether a condition holds from then on."""
 
 
-class Story:
-    """One round's facts, asked by the judge."""
+def find_intervals(transitions: Iterable[Transition]) -> Iterator[Interval]:
+    """Yield the intervals during which a condition held, given its transitions in time order."""
+    start = None
+    for at, holds in (*transitions, (inf, False)):
+        if holds and start is None:
+            start = at
+        elif not holds and start is not None:
+            yield start, at
+            start = None
 
-    def __init__(self, facts: RunRecord, allowances: AllowanceLedger | None = None) -> None:
-        self.facts = facts
-        self.allowances = allowances or AllowanceLedger()
 
-    def reconnected_at(self, fault_ended_at: float) -> float:
+class RunAnalysis:
+    """Queries on the record of one IP. The ledger counts the allowances that the queries use."""
+
+    def __init__(self, record: RunRecord, ledger: AllowanceLedger) -> None:
+        self.record = record
+        self.ledger = ledger
+        self._has_majority_quorum = len(record.nodes) >= _MIN_NODES_FOR_MAJORITY
+
+    def get_reconnect_deadline(self, fault_ended_at: float) -> float:
         """Return the time by which a node must report again after a fault."""
-        return fault_ended_at + self.allowances.extra_seconds(Allowance.RECONNECT)
+        return fault_ended_at + self.ledger.extra_seconds(Allowance.RECONNECT)
 
-    def role(self, node: str) -> str:
-        """A node's role when the round began, in words."""
-        others = [n for n in self.facts.nodes if n != self.facts.holder]
-        return role_name(HOLDER if node == self.facts.holder else 1 + others.index(node))
+    def list_operations(self, node: str) -> list[Operation]:
+        """Return Pacemaker's operations on a node, oldest first."""
+        return [operation for operation in self.record.operations if operation.node == node]
 
-    def stalled(self, at: float) -> bool:
-        """Whether the lab itself had just stood still, so that calls to AWS were not answered."""
-        stalled = any(begin <= at <= self.reconnected_at(end) for begin, end in self.facts.stalls)
-        return self.allowances.allows(Allowance.LAB_STALL, stalled)
+    def locate_ip(self, at: float) -> str:
+        """Return the node that had the IP according to EC2."""
+        targets = [move.target for move in self.record.moves if move.at <= at]
+        return targets[-1] if targets else self.record.holder
 
-    def runs_at(self, node: str, at: float) -> bool:
-        """Whether the resource runs on a node, by what Pacemaker did there and whether it lives."""
-        runs = node == self.facts.holder
-        for when, now in sorted(self._turns(node)):
-            if when <= at:
-                runs = now
-        return runs
+    def find_last_grant(self, at: float) -> HistoryEntry | None:
+        """Return the most recent grant at this time, if the run has had one."""
+        return next((grant for grant in reversed(self.record.grants) if grant.at <= at), None)
 
-    def _turns(self, node: str) -> Iterator[tuple[float, bool]]:
-        for operation in self.of(node):
-            if operation.rc == _OK and operation.action in ("start", "monitor", "probe"):
-                yield operation.at, True
-            elif operation.action == "stop" and operation.rc is None:
-                yield operation.at, False
-            elif operation.rc not in (None, _OK) and operation.action in ("start", "monitor"):
-                # The agent has said so to the control plane before Pacemaker wrote it down.
-                lead = self.allowances.extra_seconds(Allowance.MONITOR_RESULT)
-                yield operation.at - lead - ROUNDING_SECONDS, False
-        for put in self.facts.faults:
-            if put.kind.powers_off and put.node == node:
-                yield put.in_force_at if put.kind_name == "reboot" else put.put_at, False
+    def find_decision_time(self, move: Move) -> float:
+        """Return the time of the grant that caused a move, or of the move if there is no grant."""
+        return (self.find_last_grant(move.at + ROUNDING_SECONDS) or move).at
 
-    def of(self, node: str) -> list[Operation]:
-        """What Pacemaker did on a node, in order."""
-        return [operation for operation in self.facts.operations if operation.node == node]
+    def was_lab_stalled(self, at: float) -> bool:
+        """Return True if AWS calls may have timed out because the lab's own process stalled."""
+        stalls = self.record.stalls
+        stalled = any(start <= at <= self.get_reconnect_deadline(end) for start, end in stalls)
+        return self.ledger.allows(Allowance.LAB_STALL, stalled)
 
-    def claimed_at(self, node: str, at: float) -> bool:
-        """Whether Pacemaker on a node was starting or running the resource a fresh claim ago."""
-        is_delayed = any(put.kind_name == "events_late" for put in self.facts.faults)
-        late = FRESH_SECONDS + self.allowances.extra_seconds(Allowance.SLOW_DELIVERY)
-        late += self.allowances.extra_seconds(Allowance.INJECTED_DELAY, is_delayed)
-        return any(
-            since - ROUNDING_SECONDS <= at <= until + late for since, until in self._claims(node)
-        )
+    def had_valid_claim(self, node: str, at: float) -> bool:
+        """Return True if the node had recently been starting or running the resource."""
+        is_delayed = any(fault.name == "events_late" for fault in self.record.faults)
+        max_age = _CLAIM_VALID_SECONDS + self.ledger.extra_seconds(Allowance.SLOW_DELIVERY)
+        max_age += self.ledger.extra_seconds(Allowance.INJECTED_DELAY, is_delayed)
+        claims = find_intervals(sorted(self._find_claim_transitions(node)))
+        return any(start - ROUNDING_SECONDS <= at <= end + max_age for start, end in claims)
 
-    def _claims(self, node: str) -> Iterator[tuple[float, float]]:
-        """The times in which Pacemaker on a node starts or runs it, and the node is alive."""
-        since = -inf if node == self.facts.holder else None
-        for when, now in sorted([*self._attempts(node), *self._standstills(node)]):
-            if now and since is None:
-                since = when
-            elif not now and since is not None:
-                yield since, when
-                since = None
-        if since is not None:
-            yield since, inf
+    def was_waiting_for_ec2(self, node: str, at: float) -> bool:
+        """Return True if the node had the grant, but a fault may have blocked the move.
 
-    def _attempts(self, node: str) -> Iterator[tuple[float, bool]]:
-        for operation in self.of(node):
-            if operation.action == "start" and operation.rc is None:
-                yield operation.at, True
-        yield from self._turns(node)
-
-    def _standstills(self, node: str) -> Iterator[tuple[float, bool]]:
-        for put in self.puts_on(node, "freeze"):
-            yield put.in_force_at, False
-            # It goes on where it stood, if with a start or a copy that will have to end.
-            yield put.clearing_at, True
-
-    def puts_on(self, node: str, *kinds: str) -> list[Put]:
-        """The faults of these kinds that hit a node."""
-        return [p for p in self.facts.faults if p.kind_name in kinds and p.hits(node)]
-
-    def location_at(self, at: float) -> str:
-        """Where EC2 had the address."""
-        where = self.facts.holder
-        for move in self.facts.moves:
-            if move.at <= at:
-                where = move.target
-        return where
-
-    def waits_for_ec2(self, node: str, at: float) -> bool:
-        """Whether a node had the grant then, and EC2 may not have carried it out for a fault.
-
-        The service starts without its address then, unless its tags say otherwise.
+        The service then starts without its IP, unless the IP's tags forbid that.
         """
-        grants = [line for line in self.facts.grants if line.at <= at]
+        grant = self.find_last_grant(at)
         is_waiting = (
-            bool(grants)
-            and grants[-1].node == node
-            and any(
-                put.kind_name in EC2_FAULTS and put.overlaps(grants[-1].at, at)
-                for put in self.facts.faults
-            )
+            grant is not None
+            and grant.node == node
+            and any(f.name in _EC2_FAULTS and f.overlaps(grant.at, at) for f in self.record.faults)
         )
-        return self.allowances.allows(Allowance.AWS_FAULT, is_waiting)
+        return self.ledger.allows(Allowance.AWS_FAULT, is_waiting)
 
     def was_frozen_with_ip(self, node: str, at: float) -> bool:
         """Return True if the node has just resumed from a freeze in which it had the IP or a grant.
 
         Its start may then end with a result that was correct before the freeze ended.
         """
-        facts = self.facts
-        arrivals = [(move.at, move.target) for move in facts.moves]
-        arrivals += [(line.at, line.node) for line in facts.grants]
-        for put in self.puts_on(node, "freeze", "freeze_agent"):
-            if at < put.put_at or not self.allowances.covers(
-                Allowance.FROZEN_START, at - put.lifted_at
-            ):
+        record = self.record
+        arrivals = [(move.at, move.target) for move in record.moves]
+        arrivals += [(grant.at, grant.node) for grant in record.grants]
+        for fault in self._list_faults(node, "freeze", "freeze_agent"):
+            elapsed = at - fault.cleared_at
+            if at < fault.started_at or not self.ledger.covers(Allowance.FROZEN_START, elapsed):
                 continue
             # The metadata service may already have been out of date when the node froze.
-            since = put.put_at - self.allowances.extra_seconds(Allowance.METADATA_LAG)
-            earlier = [line.node for line in facts.grants if line.at <= since]
-            later = [target for when, target in arrivals if since < when <= at]
-            if node in (self.location_at(since), *earlier[-1:], *later):
+            since = fault.started_at - self.ledger.extra_seconds(Allowance.METADATA_LAG)
+            earlier = [grant.node for grant in record.grants if grant.at <= since]
+            later = [target for arrived_at, target in arrivals if since < arrived_at <= at]
+            if node in (self.locate_ip(since), *earlier[-1:], *later):
                 return True
         return False
 
-    def was_muted(self, node: str, at: float) -> str:
-        """What kept a node's words from the control plane, long enough by then; else empty."""
-        if not self.allowances.allows(Allowance.NODE_UNREACHABLE):
-            return ""
-        # The node's last report may already be one interval old when the fault begins.
-        silent = Limit.RESPONSE.seconds - Limit.FAST_REPORT.seconds
-        for mute in self.facts.mute:
-            if mute.node == node and mute.since + silent <= at <= self.reconnected_at(mute.until):
-                return "a move had taken its way to AWS"
-        for put in self.facts.faults:
-            muted = put.hits(node) and put.kind.mutes
-            if muted and put.put_at + silent <= at <= self.reconnected_at(put.lifted_at):
-                return str(put)
-        return ""
+    def may_lose_ip(self, node: str, at: float) -> bool:
+        """Return True if the arbiter had a valid reason to move the IP off this node.
 
-    def _after_partition(self) -> float:
-        return self.allowances.extra_seconds(Allowance.AFTER_PARTITION)
+        The valid reasons are: the node was not running the resource, its Pacemaker was dead, it
+        had lost contact with both its peers and the arbiter, or it had no quorum.
+        """
+        if not self._was_running(node, at):
+            return True
+        for fault in self._list_faults(node, "kill_corosync", "kill_pacemaker"):
+            if fault.started_at <= at <= self.get_reconnect_deadline(fault.cleared_at):
+                return True
+        partitioned, silent = self._was_partitioned(at), self._was_unable_to_report(node, at)
+        return (partitioned and silent) or self._was_in_minority(node, at)
 
-    def was_divided(self, at: float) -> Put | None:
-        """A fault that may have kept nodes out of each other's sight until then."""
-        for put in self.facts.faults:
-            until = self.reconnected_at(put.lifted_at) + self._after_partition()
-            if put.kind.divides and put.put_at <= at <= until:
-                return put
-        return None
-
-    def lost_quorum(self, node: str, at: float) -> Put | None:
-        """The cut that left a node on the side without a real quorum."""
-        if len(self.facts.nodes) < REAL_QUORUM:
-            return None
-        for put in self.puts_on(node, "partition", "loss_in", "loss_out"):
-            if put.put_at <= at <= put.lifted_at + self._after_partition():
-                return put
-        return None
-
-    def excuse(self, node: str, at: float) -> str:
-        """Why an address may leave a node then, by the faults and by Pacemaker; else empty."""
-        if not self.runs_at(node, at):
-            return "it does not run there"
-        for put in self.puts_on(node, "kill_corosync", "kill_pacemaker"):
-            if put.put_at <= at <= self.reconnected_at(put.lifted_at):
-                return f"{put}: its Pacemaker is gone"
-        divided, muted = self.was_divided(at), self.was_muted(node, at)
-        if divided and muted:
-            return f"{divided}, and it was not heard: {muted}"
-        alone = self.lost_quorum(node, at)
-        return f"{alone}: without a quorum" if alone else ""
-
-    def disturbers(self) -> list[Put]:
-        """The faults on account of which the holder's service may rightly be stopped."""
-        holder, puts = self.facts.holder, self.facts.faults
-        real_quorum = len(self.facts.nodes) >= REAL_QUORUM
-        found = []
-        for put in puts:
-            on_holder = put.node == holder
-            isolates = real_quorum and put.kind.divides
-            if on_holder and (put.kind.ends_service or isolates):
-                found.append(put)
-            divided = any(
-                other.kind.divides
-                and other.overlaps(put.put_at - self._after_partition(), put.lifted_at)
-                for other in puts
-                if other is not put
+    def may_interrupt_service(self) -> bool:
+        """Return True if a fault justifies stopping the service on the initial holder."""
+        holder, faults = self.record.holder, self.record.faults
+        justified = False
+        for fault in faults:
+            loses_quorum = self._has_majority_quorum and fault.kind.partitions
+            justified |= fault.node == holder and (fault.kind.ends_service or loses_quorum)
+            during_partition = any(
+                other.overlaps(fault.started_at - self._get_partition_margin(), fault.cleared_at)
+                for other in faults
+                if other is not fault and other.kind.partitions
             )
-            if put.hits(holder) and put.kind.mutes and divided:
-                found.append(put)
-        return found
+            justified |= fault.affects(holder) and fault.kind.blocks_reports and during_partition
+        return justified
+
+    def _list_faults(self, node: str, *names: str) -> list[InjectedFault]:
+        return [f for f in self.record.faults if f.name in names and f.affects(node)]
+
+    def _was_running(self, node: str, at: float) -> bool:
+        transitions = sorted(self._find_resource_transitions(node))
+        return [is_running for changed_at, is_running in transitions if changed_at <= at][-1]
+
+    def _find_resource_transitions(self, node: str) -> Iterator[Transition]:
+        """Yield when the resource started or stopped running on a node, in no particular order."""
+        yield -inf, node == self.record.holder
+        for operation in self.list_operations(node):
+            action, rc = operation.action, operation.rc
+            if rc == OCF_SUCCESS and action in ("start", "monitor", "probe"):
+                yield operation.at, True
+            elif rc is None and action == "stop":
+                yield operation.at, False
+            elif rc not in (None, OCF_SUCCESS) and action in ("start", "monitor"):
+                # The agent reports the failure to the arbiter before Pacemaker logs it.
+                lead_seconds = self.ledger.extra_seconds(Allowance.MONITOR_RESULT)
+                yield operation.at - lead_seconds - ROUNDING_SECONDS, False
+        for fault in self.record.faults:
+            if fault.kind.powers_off and fault.node == node:
+                yield fault.effective_at if fault.name == "reboot" else fault.started_at, False
+
+    def _find_claim_transitions(self, node: str) -> Iterator[Transition]:
+        """Yield when a node started or stopped claiming the IP, in no particular order."""
+        yield from self._find_resource_transitions(node)
+        for operation in self.list_operations(node):
+            if operation.action == "start" and operation.rc is None:
+                yield operation.at, True
+        for fault in self._list_faults(node, "freeze"):
+            yield fault.effective_at, False
+            # A node that resumes may still be starting or running the resource.
+            yield fault.clearing_at, True
+
+    def _was_unable_to_report(self, node: str, at: float) -> bool:
+        """Return True if the node's reports had been blocked long enough to miss a deadline."""
+        if not self.ledger.allows(Allowance.NODE_UNREACHABLE):
+            return False
+        outages = [(o.since, o.until) for o in self.record.offline_periods if o.node == node]
+        outages += [
+            (fault.started_at, fault.cleared_at)
+            for fault in self.record.faults
+            if fault.affects(node) and fault.kind.blocks_reports
+        ]
+        # The node's last report may already be one interval old when the outage begins.
+        min_seconds = Limit.RESPONSE.seconds - Limit.FAST_REPORT.seconds
+        return any(
+            start + min_seconds <= at <= self.get_reconnect_deadline(end) for start, end in outages
+        )
+
+    def _get_partition_margin(self) -> float:
+        return self.ledger.extra_seconds(Allowance.AFTER_PARTITION)
+
+    def _was_partitioned(self, at: float) -> bool:
+        """Return True if any nodes may have been out of contact at this time or shortly before."""
+        for fault in self.record.faults:
+            end = self.get_reconnect_deadline(fault.cleared_at) + self._get_partition_margin()
+            if fault.kind.partitions and fault.started_at <= at <= end:
+                return True
+        return False
+
+    def _was_in_minority(self, node: str, at: float) -> bool:
+        return self._has_majority_quorum and any(
+            fault.started_at <= at <= fault.cleared_at + self._get_partition_margin()
+            for fault in self._list_faults(node, "partition", "loss_in", "loss_out")
+        )

@@ -1,8 +1,9 @@
-"""The invariants of the design, judged from outside: EC2's journal and Pacemaker's own log.
+"""The invariant checks for a run of random faults.
 
-Each is a function of a story that lists what is wrong, in sentences. The arbiter's history is only
-asked for what it owes: a sentence for each move, under a term that grows. The limits and the
-allowances are in `tools.lab.limits`.
+Each check yields one message per violation. The checks rely on evidence from outside the product:
+the EC2 call journal and Pacemaker's log. They read the arbiter's history only to match each move to
+a grant. Labels such as I1 are the IDs of the invariants in docs/internals/. All limits and
+allowances are defined in `tools.lab.limits`.
 """
 
 from __future__ import annotations
@@ -12,316 +13,308 @@ from functools import partial
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from tools.lab.random_faults import quorum_invariants
-from tools.lab.random_faults.analysis import API_FAULTS, Story
-from tools.lab.random_faults.record import Line, Move, Operation, RunRecord
+from tools.lab.random_faults.analysis import API_FAULTS, RunAnalysis
+from tools.lab.random_faults.record import OCF_SUCCESS, Move, Operation, RunRecord
 from tools.spec.histories import NoHistoryError, read
 from tools.spec.spinning import ModelError, missing_tools
 from tools.spec.validate import validate
 
-MOVERS = ("Arbitration", "ArbitrationUrgent", "Reconciler")
-NODES_MAY = ("events", "PutEvents"), ("dynamodb", "GetItem"), ("lambda", "InvokeFunctionUrl")
-_OK = 0
+_FUNCTIONS_THAT_MOVE_IPS = ("Arbitration", "ArbitrationUrgent", "Reconciler")
+_ALLOWED_NODE_CALLS = ("events:PutEvents", "dynamodb:GetItem", "lambda:InvokeFunctionUrl")
+
+Check = Callable[[RunAnalysis], Iterator[str]]
 
 
-def faults_were_real(story: Story) -> Iterator[str]:
-    """Each fault did what its name says."""
-    for put in story.facts.faults:
-        if put.not_real:
-            yield f"{put} was no such fault: {put.not_real}"
-    if len(story.facts.faults) != len(story.facts.plan.faults):
-        yield f"only {len(story.facts.faults)} faults were put on"
+def check_faults_took_effect(run: RunAnalysis) -> Iterator[str]:
+    """Check that every planned fault was injected and verified."""
+    injected, planned = run.record.faults, run.record.plan.faults
+    for fault in injected:
+        if fault.verification_error:
+            yield f"{fault} did not take effect: {fault.verification_error}"
+    if len(injected) != len(planned):
+        yield f"only {len(injected)} of {len(planned)} faults were injected"
 
 
-def terms_grow(story: Story) -> Iterator[str]:
-    """I1: terms only grow, one grant a term, and the table ends with the last of them."""
-    facts = story.facts
-    terms = [line.term for line in facts.grants]
-    expected = [facts.term + 1 + index for index in range(len(terms))]
-    if terms != expected:
-        yield f"the grants' terms after {facts.term} are {terms}"
-    if facts.end.table_term != (terms or [facts.term])[-1]:
-        yield f"the table ends with term {facts.end.table_term}, the history with {terms}"
+def check_terms_increase(run: RunAnalysis) -> Iterator[str]:
+    """Check that each grant increments the term, and that the table has the last term (I1)."""
+    record = run.record
+    terms = [grant.term for grant in record.grants]
+    if terms != [record.term + 1 + index for index in range(len(terms))]:
+        yield f"term {record.term} was followed by grants with the terms {terms}"
+    if record.final.table_term != (terms or [record.term])[-1]:
+        yield f"the table has term {record.final.table_term}, but the grants have {terms}"
 
 
-def moves_are_told(story: Story) -> Iterator[str]:
-    """Every association is where the grant in force put it, and has its line in the history."""
-    for move in story.facts.moves:
-        grant = _grant_of(story.facts, move)
+def check_moves_match_grants(run: RunAnalysis) -> Iterator[str]:
+    """Check that each move goes to the node of the most recent grant, soon after that grant."""
+    for move in run.record.moves:
+        grant = run.find_last_grant(move.at + ROUNDING_SECONDS)
         if grant is None or grant.node != move.target:
-            yield f"{_told(story, move)}, while the last grant before was {grant}"
+            yield f"{_describe(run, move)} does not match the most recent grant: {grant}"
         elif move.at - grant.at > Limit.MOVE_AFTER_GRANT.seconds:
-            yield f"{_told(story, move)}, {move.at - grant.at:.1f} s after its grant"
+            yield f"{_describe(run, move)} came {move.at - grant.at:.1f} s after its grant"
 
 
-def only_the_arbiter_calls_ec2(story: Story) -> Iterator[str]:
-    """I8, as far as there is no IAM here: nodes put events and read; the arbiter alone moves."""
-    for principal, call in sorted(story.facts.calls):
-        if principal in story.facts.nodes and tuple(call.split(":")) not in NODES_MAY:
-            yield f"{principal} called {call}"
-    for move in story.facts.moves:
-        if move.principal not in MOVERS:
-            yield f"{_told(story, move)} by {move.principal}"
+def check_only_arbiter_calls_ec2(run: RunAnalysis) -> Iterator[str]:
+    """Check that nodes only report and read, and that only the arbiter moves IPs (I8).
 
-
-def never_with_nobody(story: Story) -> Iterator[str]:
-    """No address is taken off a node before another one has it."""
-    for move in story.facts.moves:
-        if not move.target:
-            yield f"{_told(story, move)}: nobody had it"
-
-
-def moves_follow_claims(story: Story) -> Iterator[str]:
-    """I3: an address goes only to a node whose Pacemaker starts or runs the resource.
-
-    So it never goes to one that has been without power or frozen for longer than a claim counts.
+    The AWS emulator does not enforce IAM policies, so this check inspects the calls instead.
     """
-    for move in story.facts.moves:
-        grant = _grant_of(story.facts, move)
-        at = grant.at if grant else move.at
-        if move.target and not story.claimed_at(move.target, at):
-            yield f"{_told(story, move)}, but Pacemaker did not claim it there"
+    for principal, call in sorted(run.record.calls):
+        if principal in run.record.nodes and call not in _ALLOWED_NODE_CALLS:
+            yield f"{principal} called {call}"
+    for move in run.record.moves:
+        if move.principal not in _FUNCTIONS_THAT_MOVE_IPS:
+            yield f"{_describe(run, move)} was called by {move.principal}"
 
 
-def holders_are_kept(story: Story) -> Iterator[str]:
-    """I2: an address leaves only a node that does not run it, cannot speak, or is in a minority."""
-    for move in story.facts.moves:
-        grant = _grant_of(story.facts, move)
-        at = grant.at if grant else move.at
-        if move.source not in ("", move.target) and not story.excuse(move.source, at):
-            yield f"{_told(story, move)}, which ran it and could speak"
+def check_ip_stays_assigned(run: RunAnalysis) -> Iterator[str]:
+    """Check that the IP always moves directly from one node to another."""
+    for move in run.record.moves:
+        if not move.target:
+            yield f"{_describe(run, move)} left the IP unassigned"
 
 
-def healthy_service_is_left_alone(story: Story) -> Iterator[str]:
-    """I10 and more: where no fault is a reason, nothing moves, stops, fails or restarts."""
-    facts = story.facts
-    if story.disturbers():
+def check_moves_follow_claims(run: RunAnalysis) -> Iterator[str]:
+    """Check that the IP moves only to a node that is starting or running the resource (I3).
+
+    This excludes a node that has been powered off or frozen for longer than a claim is valid.
+    """
+    for move in run.record.moves:
+        if move.target and not run.had_valid_claim(move.target, run.find_decision_time(move)):
+            yield f"{_describe(run, move)}: the target was not starting or running the resource"
+
+
+def check_healthy_holder_keeps_ip(run: RunAnalysis) -> Iterator[str]:
+    """Check that the IP stays on a node that runs the resource, reports and has quorum (I2)."""
+    for move in run.record.moves:
+        decided_at = run.find_decision_time(move)
+        if move.source not in ("", move.target) and not run.may_lose_ip(move.source, decided_at):
+            yield f"{_describe(run, move)}: the source was running the resource and could report"
+
+
+def check_service_not_interrupted(run: RunAnalysis) -> Iterator[str]:
+    """Check that nothing moves, stops, fails or restarts unless a fault justifies it (I10)."""
+    record = run.record
+    if run.may_interrupt_service():
         return
-    for move in facts.moves:
-        yield f"{_told(story, move)}, for no reason"
-    for operation in story.of(facts.holder):
-        if operation.action in ("start", "stop") or operation.rc not in (None, _OK):
-            yield f"Pacemaker on {facts.holder}: {operation.action}, rc {operation.rc}"
-    if facts.mark_before != facts.mark_after:
-        yield f"the service on {facts.holder} was started anew"
+    for move in record.moves:
+        yield f"{_describe(run, move)} was not justified by any fault"
+    for operation in run.list_operations(record.holder):
+        if operation.action in ("start", "stop") or operation.rc not in (None, OCF_SUCCESS):
+            yield f"Pacemaker ran {operation.action} on {record.holder} (rc {operation.rc})"
+    if record.service_start_before != record.service_start_after:
+        yield f"the service on {record.holder} was stopped or restarted"
 
 
-def one_move_a_fault(story: Story) -> Iterator[str]:
-    """I7: one fault causes at most one move, its end included; only moves off a node count."""
-    moves = [move for move in story.facts.moves if move.source != move.target]
-    movers = [p for p in story.facts.faults if p.kind.ends_service or p.kind.divides]
-    if len(moves) > len(movers):
-        yield f"{len(moves)} moves, and only {len(movers)} faults that may cause one"
+def check_one_move_per_fault(run: RunAnalysis) -> Iterator[str]:
+    """Check that a fault, including the recovery from it, causes at most one move (I7)."""
+    moves = run.record.count_moves()
+    causes = sum(fault.kind.ends_service or fault.kind.partitions for fault in run.record.faults)
+    if moves > causes:
+        yield f"the IP moved {moves} times, but the faults justify at most {causes}"
 
 
-def starts_succeed_where_granted(story: Story) -> Iterator[str]:
-    """A start succeeds only on the node that EC2 has the address on: "Started" means it is there.
+def check_start_requires_ip(run: RunAnalysis) -> Iterator[str]:
+    """Check that a start succeeds only on the node that has the IP according to EC2.
 
     The exceptions are a node that had the IP when it froze, and a node that was granted the IP
     while EC2 could not move it.
     """
-    for operation in story.facts.operations:
-        if operation.action != "start" or operation.rc != _OK:
+    for operation in run.record.operations:
+        if operation.action != "start" or operation.rc != OCF_SUCCESS:
             continue
         node, at = operation.node, operation.at + ROUNDING_SECONDS
-        just_before = at - story.allowances.extra_seconds(Allowance.GRANT_JUST_LOST)
-        if node in (story.location_at(at), story.location_at(just_before)):
+        just_before = at - run.ledger.extra_seconds(Allowance.GRANT_JUST_LOST)
+        if node in (run.locate_ip(at), run.locate_ip(just_before)):
             continue
-        if not story.was_frozen_with_ip(node, at) and not story.waits_for_ec2(node, at):
-            yield f"{node} started it while {story.location_at(at)} had the address"
+        if not run.was_frozen_with_ip(node, at) and not run.was_waiting_for_ec2(node, at):
+            yield f"the start on {node} succeeded while {run.locate_ip(at)} had the IP"
 
 
-def the_lost_is_taken_over(story: Story) -> Iterator[str]:
-    """What the fault is about does happen: without it, no invariant would have been tried."""
-    if len(story.facts.faults) != 1:
+def check_failover_happens(run: RunAnalysis) -> Iterator[str]:
+    """Check that the IP moves if a single fault disables the holder for long enough.
+
+    Without this check, an arbiter that never moves an IP would pass most runs.
+    """
+    record = run.record
+    if len(record.faults) != 1 or record.faults[0].node != record.holder:
         return
-    (put,) = story.facts.faults
-    if put.node != story.facts.holder:
-        return
-    lasted = put.clearing_at - put.in_force_at
-    long_enough = put.kind_name in ("power_loss", "kill_corosync", "kill_pacemaker", "freeze")
-    is_its_turn = lasted >= story.facts.turn * story.allowances.extra_seconds(Allowance.GROUP_ORDER)
-    due = (put.kind_name == "stop" and is_its_turn) or (
-        long_enough and lasted >= Limit.TAKEOVER.seconds
-    )
-    if put.kind_name != "stop" and quorum_invariants.has_just_gained_quorum(story, put.clearing_at):
-        return
-    if due and not any(move.at <= put.clearing_at for move in story.facts.moves):
-        yield f"nobody took over from {put.node} while {put} lasted"
+    (fault,) = record.faults
+    duration = fault.clearing_at - fault.effective_at
+    if fault.name == "stop":
+        is_due = duration >= record.group_position * run.ledger.extra_seconds(Allowance.GROUP_ORDER)
+    else:
+        is_due = (
+            fault.name in ("power_loss", "kill_corosync", "kill_pacemaker", "freeze")
+            and duration >= Limit.TAKEOVER.seconds
+            and not quorum_invariants.has_just_gained_quorum(run, fault.clearing_at)
+        )
+    if is_due and not any(move.at <= fault.clearing_at for move in record.moves):
+        yield f"the IP did not move during {duration:.1f} s of {fault}"
 
 
-def tables_agree(story: Story) -> Iterator[str]:
-    """All route tables of an overlay address lead to one node, soon after a move or a fault."""
-    facts = story.facts
-    over = max((put.lifted_at for put in facts.faults), default=facts.began_at)
-    stood_still = sum(end - begin for begin, end in facts.stalls)
-    limit = Limit.ROUTES_AGREE.seconds
-    limit += stood_still if story.allowances.allows(Allowance.LAB_STALL, stood_still) else 0.0
-    for begin, end in facts.torn:
-        if end > max(begin, over) + limit:
-            since, until = begin - facts.began_at, end - facts.began_at
+def check_routes_agree(run: RunAnalysis) -> Iterator[str]:
+    """Check that all routes of an overlay IP point to one node soon after a move or a fault."""
+    record = run.record
+    limit_seconds = Limit.ROUTES_AGREE.seconds
+    stalled_seconds = sum(end - start for start, end in record.stalls)
+    if run.ledger.allows(Allowance.LAB_STALL, stalled_seconds):
+        limit_seconds += stalled_seconds
+    for start, end in record.route_mismatches:
+        if end > max(start, record.faults_cleared_at) + limit_seconds:
             yield (
-                f"the route tables of {facts.resource} differed from {since:+.2f} to {until:+.2f} "
-                f"s; the last fault ended at {over - facts.began_at:+.2f} s"
+                f"the routes of {record.resource} differed from {record.format_time(start)} to "
+                f"{record.format_time(end)}, but the last fault ended at "
+                f"{record.format_time(record.faults_cleared_at)}"
             )
 
 
-def all_is_well_again(story: Story) -> Iterator[str]:
-    """I6: one node runs it, EC2 and the table have it there, and no failure or ban is left."""
-    end = story.facts.end
-    # A run waits beyond the limit only in a layout in which a move cuts a node's path to AWS.
-    is_late = story.facts.mute and end.seconds > Limit.HEALTHY_IN_LAB.seconds
-    if end.trouble:
-        yield f"not whole after {end.seconds:.0f} s: {end.trouble}"
-    elif is_late and not story.allowances.allows(Allowance.NEW_PUBLIC_ADDRESS):
-        yield f"healthy only after {end.seconds:.0f} s"
-    if len(end.started_on) != 1 or {end.ec2_holder, end.table_holder} != {*end.started_on}:
+def check_cluster_recovers(run: RunAnalysis) -> Iterator[str]:
+    """Check that Pacemaker, EC2 and the table end on one node, without failures or bans (I6)."""
+    final = run.record.final
+    # A run waits beyond the limit only in a layout in which a move removes a node's path to AWS.
+    is_late = run.record.offline_periods and final.recovery_seconds > Limit.HEALTHY_IN_LAB.seconds
+    if final.problem:
+        yield f"the cluster is unhealthy after {final.recovery_seconds:.0f} s: {final.problem}"
+    elif is_late and not run.ledger.allows(Allowance.NEW_PUBLIC_ADDRESS):
+        yield f"the cluster took {final.recovery_seconds:.0f} s to recover"
+    if len(final.started_on) != 1 or {final.ec2_holder, final.table_holder} != {*final.started_on}:
         yield (
-            f"it runs on {' '.join(end.started_on) or 'nobody'}, EC2 has it on "
-            f"{end.ec2_holder or 'nobody'}, the table on {end.table_holder or 'nobody'}"
+            f"the resource runs on {' '.join(final.started_on) or 'no node'}, EC2 has the IP on "
+            f"{final.ec2_holder or 'no node'}, and the table on {final.table_holder or 'no node'}"
         )
-    if end.phase != "settled":
-        yield f"the table says {end.phase}"
-    yield from (f"a failure is left: {failure}" for failure in end.failures)
-    if end.constraints:
-        yield f"{end.constraints} constraints of moves are left"
+    if final.phase != "settled":
+        yield f"the IP is still in the phase {final.phase}"
+    yield from (f"Pacemaker still lists a failure: {failure}" for failure in final.failures)
+    if final.constraints:
+        yield f"{final.constraints} move or ban constraints were not removed"
 
 
-def functions_do_not_fail(story: Story) -> Iterator[str]:
-    """No function fails, and nothing is a dead letter.
+def check_functions_succeed(run: RunAnalysis) -> Iterator[str]:
+    """Check that no Lambda invocation fails and that the dead-letter queue stays empty.
 
-    A service that answers with errors may fail an invocation. So may a machine that let the
-    embedded AWS stand still. Nobody tries a report again: it is a dead letter then.
+    An invocation may fail while an AWS service returns errors or the lab is stalled. Reports are
+    not retried, so each report that fails for such a reason may become a dead letter.
     """
-    lost = 0
-    for at, error in story.facts.function_errors:
-        if story.stalled(at):
-            lost += 1
-        elif story.allowances.allows(Allowance.AWS_FAULT) and any(
-            put.kind_name in API_FAULTS and put.put_at <= at <= story.reconnected_at(put.lifted_at)
-            for put in story.facts.faults
+    allowed_dead_letters = 0
+    for at, error in run.record.function_errors:
+        if run.was_lab_stalled(at):
+            allowed_dead_letters += 1
+        elif run.ledger.allows(Allowance.AWS_FAULT) and any(
+            fault.started_at <= at <= run.get_reconnect_deadline(fault.cleared_at)
+            for fault in run.record.faults
+            if fault.name in API_FAULTS
         ):
-            lost += error.startswith("Arbitration:")
+            allowed_dead_letters += error.startswith("Arbitration:")
         else:
             yield f"a function failed: {error}"
-    if story.facts.end.dead_letters > lost:
-        yield f"{story.facts.end.dead_letters} dead letters"
+    if run.record.final.dead_letters > allowed_dead_letters:
+        yield f"the dead-letter queue received {run.record.final.dead_letters} messages"
 
 
-def agents_do_not_end(story: Story) -> Iterator[str]:
-    """No agent ends that nobody killed."""
-    for node in story.facts.agents_ended:
-        yield f"the agent on {node} ended by itself"
+def check_agents_keep_running(run: RunAnalysis) -> Iterator[str]:
+    """Check that no agent exits unless a fault kills it."""
+    for node in run.record.crashed_agents:
+        yield f"the agent on {node} exited unexpectedly"
 
 
-Invariant = Callable[[Story], Iterator[str]]
-
-
-def steps_are_specified(story: Story) -> Iterator[str]:
-    """The history so far is a run of the protocol's specification; not judged without Spin."""
-    if not story.facts.export or missing_tools():
+def check_history_matches_spec(run: RunAnalysis) -> Iterator[str]:
+    """Check that the formal specification allows the arbiter's history, if Spin is installed."""
+    if not run.record.history_export or missing_tools():
         return
     try:
-        answer = validate(read(story.facts.export))
+        result = validate(read(run.record.history_export))
     except (ModelError, NoHistoryError) as error:
-        yield f"no verdict: {error}"
+        yield f"cannot validate the history: {error}"
         return
-    if not answer.allowed:
-        yield answer.sentence
+    if not result.allowed:
+        yield result.sentence
 
 
-INVARIANTS: Mapping[str, Invariant] = {
-    invariant.__name__: invariant
-    for invariant in (
-        faults_were_real,
-        terms_grow,
-        moves_are_told,
-        only_the_arbiter_calls_ec2,
-        never_with_nobody,
-        moves_follow_claims,
-        holders_are_kept,
-        healthy_service_is_left_alone,
-        one_move_a_fault,
-        starts_succeed_where_granted,
-        the_lost_is_taken_over,
-        tables_agree,
-        all_is_well_again,
-        functions_do_not_fail,
-        agents_do_not_end,
-        steps_are_specified,
-        quorum_invariants.one_copy_of_the_service,
-        quorum_invariants.one_half_is_quorate,
-        quorum_invariants.healthy_copy_is_left_alone,
+INVARIANTS: Mapping[str, Check] = {
+    check.__name__.removeprefix("check_"): check
+    for check in (
+        check_faults_took_effect,
+        check_terms_increase,
+        check_moves_match_grants,
+        check_only_arbiter_calls_ec2,
+        check_ip_stays_assigned,
+        check_moves_follow_claims,
+        check_healthy_holder_keeps_ip,
+        check_service_not_interrupted,
+        check_one_move_per_fault,
+        check_start_requires_ip,
+        check_failover_happens,
+        check_routes_agree,
+        check_cluster_recovers,
+        check_functions_succeed,
+        check_agents_keep_running,
+        check_history_matches_spec,
+        quorum_invariants.check_single_database,
+        quorum_invariants.check_single_quorate_partition,
+        quorum_invariants.check_database_not_interrupted,
     )
 }
 
 
-def find_violations(facts: RunRecord, allowances: AllowanceLedger | None = None) -> tuple[str, ...]:
+def find_violations(record: RunRecord, ledger: AllowanceLedger | None = None) -> tuple[str, ...]:
     """Return the violations of a run, each prefixed with the name of its invariant.
 
     A violation that concerns only another IP of the cluster ends with that IP's resource name.
 
     Args:
-        facts: What happened in the run.
-        allowances: Counts the allowances that the invariants needed.
+        record: What happened in the run.
+        ledger: Counts the allowances that the checks needed.
     """
-    ledger = allowances or AllowanceLedger()
-    found = _evaluate(Story(facts, ledger), INVARIANTS)
+    ledger = ledger or AllowanceLedger()
+    violations = _evaluate(RunAnalysis(record, ledger), INVARIANTS)
 
-    def later_ip_is_left_alone(story: Story) -> Iterator[str]:
-        if not _claimed_in_a_heal(facts, ledger):
-            yield from healthy_service_is_left_alone(story)
+    def check_later_ip_not_interrupted(run: RunAnalysis) -> Iterator[str]:
+        if not run.ledger.allows(Allowance.START_DURING_REJOIN, _has_start_during_rejoin(record)):
+            yield from check_service_not_interrupted(run)
 
-    invariants = {**INVARIANTS, healthy_service_is_left_alone.__name__: later_ip_is_left_alone}
-    for other in facts.others:
-        of_other = [it for it in _evaluate(Story(other, ledger), invariants) if it not in found]
-        found += [f"{it} ({other.resource})" for it in of_other]
-    return tuple(found)
-
-
-def _claimed_in_a_heal(facts: RunRecord, ledger: AllowanceLedger) -> bool:
-    """Whether a start began so shortly before two nodes joined that Pacemaker could not stop it.
-
-    It takes the refused start for a second copy of the address then, and restarts what comes after
-    that in the group on the holder. No resource agent can say that it never ran. A node that has no
-    way to AWS until then cannot know before that it is refused.
-    """
-    begun = [
-        operation
-        for operation in facts.operations
-        if operation.action == "start" and operation.node != facts.holder and operation.rc is None
-    ]
-    margin = Allowance.START_DURING_REJOIN.seconds
-    joined = [put.lifted_at - margin for put in facts.faults if put.kind.divides]
-    return ledger.allows(
-        Allowance.START_DURING_REJOIN,
-        any(start.at > at or _is_mute(facts, start, at) for start in begun for at in joined),
-    )
+    checks = {**INVARIANTS, "service_not_interrupted": check_later_ip_not_interrupted}
+    for other in record.other_ips:
+        messages = _evaluate(RunAnalysis(other, ledger), checks)
+        violations += [f"{text} ({other.resource})" for text in messages if text not in violations]
+    return tuple(violations)
 
 
-def _is_mute(facts: RunRecord, start: Operation, until: float) -> bool:
-    """Whether the node that starts has no way to AWS from then until later than this."""
-    return any(
-        put.kind.mutes and put.hits(start.node) and put.put_at < start.at and put.lifted_at > until
-        for put in facts.faults
-    )
-
-
-def _evaluate(story: Story, invariants: Mapping[str, Invariant]) -> list[str]:
-    """Return the violations that concern one IP."""
+def _evaluate(run: RunAnalysis, checks: Mapping[str, Check]) -> list[str]:
     return [
         f"{name}: {violation}"
-        for name, invariant in invariants.items()
-        for violation in story.allowances.evaluate(partial(invariant, story))
+        for name, check in checks.items()
+        for violation in run.ledger.evaluate(partial(check, run))
     ]
 
 
-def _grant_of(facts: RunRecord, move: Move) -> Line | None:
-    """The last grant before a move, which is the one that it carries out."""
-    before = [line for line in facts.grants if line.at <= move.at + ROUNDING_SECONDS]
-    return before[-1] if before else None
+def _has_start_during_rejoin(record: RunRecord) -> bool:
+    """Return True if a standby node's start could not be cleaned up before a partition ended.
+
+    Pacemaker then treats the refused start as a second instance of the IP, because a resource agent
+    cannot report that it never ran. It restarts the later members of the group on the holder. This
+    happens if the start begins just before the nodes rejoin, or if the node cannot reach AWS until
+    then and therefore learns too late that it was refused.
+    """
+    margin = Allowance.START_DURING_REJOIN.seconds
+    cutoffs = [fault.cleared_at - margin for fault in record.faults if fault.kind.partitions]
+    return any(
+        operation.at > cutoff or _is_blocked_until(record, operation, cutoff)
+        for operation in record.operations
+        if operation.action == "start" and operation.node != record.holder and operation.rc is None
+        for cutoff in cutoffs
+    )
 
 
-def _told(story: Story, move: Move) -> str:
-    since = move.at - story.facts.began_at
-    names = f"{move.source or 'nobody'} -> {move.target or 'nobody'}"
-    return f"{move.operation} at {since:+.2f} s, {names}"
+def _is_blocked_until(record: RunRecord, start: Operation, until: float) -> bool:
+    """Return True if a fault blocked the node's reports from before its start until this time."""
+    return any(
+        fault.started_at < start.at and fault.cleared_at > until
+        for fault in record.faults
+        if fault.kind.blocks_reports and fault.affects(start.node)
+    )
+
+
+def _describe(run: RunAnalysis, move: Move) -> str:
+    return f"{move} at {run.record.format_time(move.at)}"

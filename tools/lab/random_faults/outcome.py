@@ -1,150 +1,109 @@
-"""What is told of a round: its verdict, its figures, and a timeline that a person can read."""
+"""The result of a run, which a worker sends to the main process as JSON."""
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from math import inf
-from typing import Any
 
 from tools.lab.limits import AllowanceLedger
-from tools.lab.random_faults.quorum_invariants import two_copies
+from tools.lab.random_faults.invariants import find_violations
+from tools.lab.random_faults.quorum_invariants import measure_database_overlaps
 from tools.lab.random_faults.record import RunRecord
 
+_Event = tuple[float, str, str]
+"""The time, source and text of a line in the timeline."""
 
-@dataclasses.dataclass(frozen=True)
+
+@dataclass
 class Outcome:
-    """One round, judged. `faults` are as they were put on; times are seconds.
+    """The result of one run in either mode.
 
-    `two_copies`: for each time that the database ran twice, its seconds by reason.
-    `allowances_used`: how often the checks needed each allowance.
+    Attributes:
+        number: The run number.
+        size: The number of nodes.
+        plan: A description of the plan.
+        categories: The rows of the summary table in which the run counts.
+        violations: One message per violation, prefixed with the name of the check.
+        details: The timeline of the run, or the prediction and the actual result.
+        moves: How often the IP moved to another node.
+        recovery_seconds: The time from the end of the last fault to a healthy cluster. For a
+            prediction run, the time from the fault to the failover, or None if there was none.
+        allowances_used: How often the run needed each allowance.
+        database_overlaps: For each time the database ran on both nodes, the seconds by reason.
+        replays: The cause and the error message of each discarded attempt at this run.
     """
 
-    seed: int
     number: int
     size: int
-    layout: str
     plan: str
-    kinds: tuple[str, ...]
-    faults: str
-    holder: str
-    moves: int
-    whole_seconds: float
-    seconds: float
-    violations: tuple[str, ...]
-    timeline: tuple[str, ...]
-    overlay: bool = False
-    third_vote: str = ""
-    two_copies: tuple[dict[str, float], ...] = ()
-    allowances_used: dict[str, int] = dataclasses.field(default_factory=dict)
-
-    @property
-    def ok(self) -> bool:
-        """Whether no invariant was violated."""
-        return not self.violations
-
-    @property
-    def replay(self) -> str:
-        """The command that plays this one round again."""
-        overlay = " --overlay" if self.overlay else ""
-        vote = f" --quorum-device {self.third_vote}" if self.third_vote else ""
-        arguments = f"--first {self.number} --layout {self.layout}{overlay}{vote} --timeline"
-        return f"make lab-faults SEED={self.seed} ROUNDS=1 ARGS='{arguments}'"
+    categories: list[str]
+    violations: list[str]
+    details: list[str] = field(default_factory=list)
+    moves: int = 0
+    recovery_seconds: float | None = None
+    allowances_used: dict[str, int] = field(default_factory=dict)
+    database_overlaps: list[dict[str, float]] = field(default_factory=list)
+    replays: list[dict[str, str]] = field(default_factory=list)
 
 
-def outcome_of(
-    facts: RunRecord,
-    violations: tuple[str, ...],
-    seconds: float,
-    layout: str = "dual-stack",
-    allowances_used: Mapping[str, int] | None = None,
-) -> Outcome:
-    """Sums a round up."""
+def evaluate_record(record: RunRecord) -> Outcome:
+    """Check the invariants of a fault run and summarize the run."""
+    ledger = AllowanceLedger()
+    violations = find_violations(record, ledger)
     return Outcome(
-        seed=facts.plan.seed,
-        number=facts.plan.number,
-        size=facts.plan.size,
-        layout=layout,
-        plan=str(facts.plan),
-        kinds=tuple(fault.kind for fault in facts.plan.faults),
-        faults=" + ".join(_with_role(facts, str(put), put.node) for put in facts.faults),
-        holder=facts.holder,
-        moves=len([move for move in facts.moves if move.source != move.target]),
-        whole_seconds=round(facts.end.seconds, 2),
-        seconds=round(seconds, 2),
-        violations=violations,
-        timeline=tuple(timeline(facts)),
-        overlay=facts.plan.overlay,
-        third_vote=facts.voting.policy if facts.voting else "",
-        two_copies=tuple(seconds for _, seconds in two_copies(facts, AllowanceLedger())),
-        allowances_used=dict(allowances_used or {}),
+        number=record.plan.number,
+        size=record.plan.size,
+        plan=str(record.plan),
+        categories=[fault.kind for fault in record.plan.faults],
+        violations=list(violations),
+        details=_format_timeline(record),
+        moves=record.count_moves(),
+        recovery_seconds=round(record.final.recovery_seconds, 2),
+        allowances_used=dict(ledger.used),
+        database_overlaps=[seconds for _, seconds in measure_database_overlaps(record, ledger)],
     )
 
 
-def timeline(facts: RunRecord) -> Iterator[str]:
-    """All that happened in a round in the order of time, one line each."""
-    lines: list[tuple[float, str, str]] = []
-    for put in facts.faults:
-        where = "" if put.kind.everywhere else f" on {put.node}"
-        lines.append((put.put_at, "fault", f"{put.kind_name} is put{where}"))
-        lines.append((put.clearing_at, "fault", f"{put.kind_name} is lifted{where}"))
-    lines += [(heard.at, "report", f"{heard.node}: {heard.text}") for heard in facts.heard]
-    for one in (facts, *facts.others):
-        lines += _of_address(one)
-    lines += _of_the_vote(facts)
-    for begin, end in facts.stalls:
-        lines.append((begin, "lab", f"the lab itself stands still for {end - begin:.1f} s"))
-    for at, error in facts.function_errors:
-        lines.append((at, "error", error[:200]))
-    for at, mark, text in sorted(set(lines)):
-        yield f"{at - facts.began_at:+8.2f} s  {mark:6}  {text}"
+def _format_timeline(record: RunRecord) -> list[str]:
+    events = {*_list_cluster_events(record), *_list_quorum_events(record)}
+    for ip_record in (record, *record.other_ips):
+        events.update(_list_ip_events(ip_record))
+    return [f"{record.format_time(at):>10}  {src:9}  {text}" for at, src, text in sorted(events)]
 
 
-def _of_the_vote(facts: RunRecord) -> Iterator[tuple[float, str, str]]:
-    """When the database began and ceased to run on a node, and a node to be quorate alone."""
-    if facts.voting is None:
+def _list_cluster_events(record: RunRecord) -> Iterator[_Event]:
+    yield record.started_at, "lab", f"the run starts with {record.holder} as the active node"
+    for fault in record.faults:
+        yield fault.started_at, "lab", f"injecting {fault}"
+        yield fault.clearing_at, "lab", f"clearing {fault}"
+    for start, end in record.stalls:
+        yield start, "lab", f"the lab's process stalls for {end - start:.1f} s"
+    yield from ((at, "report", summary) for at, summary in record.reports)
+    yield from ((at, "error", error[:200]) for at, error in record.function_errors)
+
+
+def _list_quorum_events(record: RunRecord) -> Iterator[_Event]:
+    if record.quorum is None:
         return
-    both = {
-        "runs the database": facts.voting.copies,
-        "is quorate alone": facts.voting.quorate_alone,
-    }
-    for what, spans in both.items():
+    for condition, spans in (
+        ("runs the database", record.quorum.database_active),
+        ("has quorum alone", record.quorum.quorate_alone),
+    ):
         for span in spans:
-            if span.since > facts.began_at:
-                yield span.since, "vote", f"{span.node} {what}"
+            if span.since > record.started_at:
+                yield span.since, "quorum", f"{span.node} {condition}"
             if span.until < inf:
-                yield span.until, "vote", f"{span.node} {what} no longer"
+                yield span.until, "quorum", f"{span.node} no longer {condition}"
 
 
-def _of_address(facts: RunRecord) -> Iterator[tuple[float, str, str]]:
-    """What Pacemaker, the arbiter and EC2 did about one address."""
-    name = f" of {facts.resource}" if facts.others or facts.turn else ""
-    for operation in facts.operations:
-        what = "begins" if operation.rc is None else f"ends, rc {operation.rc}"
+def _list_ip_events(record: RunRecord) -> Iterator[_Event]:
+    for operation in record.operations:
         if operation.rc is not None or operation.action != "monitor":
-            text = f"Pacemaker on {operation.node}: {operation.action}{name} {what}"
-            yield operation.at, "crm", text
-    yield from ((line.at, line.rule, line.sentence) for line in facts.history)
-    for move in facts.moves:
-        text = f"{move.operation}{name}: {move.source or 'nobody'} -> {move.target or 'nobody'}"
-        yield move.at, "EC2", text
-    for begin, end in facts.torn:
-        yield begin, "EC2", f"the route tables{name} differ for {end - begin:.2f} s"
-
-
-def to_json(outcome: Outcome) -> dict[str, Any]:
-    """As plain JSON."""
-    return dataclasses.asdict(outcome)
-
-
-def from_json(data: dict[str, Any]) -> Outcome:
-    """What `to_json` gave."""
-    lists = {name: tuple(data[name]) for name in ("kinds", "violations", "timeline", "two_copies")}
-    return Outcome(**{**data, **lists})
-
-
-def _with_role(facts: RunRecord, text: str, node: str) -> str:
-    kind, _, rest = text.partition(f" {node} ")
-    if not rest:
-        return text
-    return f"{kind} {node}{' (holder)' if node == facts.holder else ''} {rest}"
+            result = "begins" if operation.rc is None else f"returns {operation.rc}"
+            text = f"{operation.node}: {operation.action} of {record.resource} {result}"
+            yield operation.at, "Pacemaker", text
+    yield from ((entry.at, entry.rule, entry.message) for entry in record.history)
+    yield from ((move.at, "EC2", f"{record.resource}: {move}") for move in record.moves)
+    for start, end in record.route_mismatches:
+        yield start, "EC2", f"{record.resource}: the routes differ for {end - start:.2f} s"

@@ -1,7 +1,7 @@
-"""What a round does to its cluster: one fault, or two that overlap, drawn from a seed.
+"""Draws the plan of a run from a seed: one fault, or two faults that overlap.
 
-A plan is a value, drawn without a look at any cluster. It names nodes by their role when the round
-begins, so that the same round means the same on a cluster that has just been started.
+A plan does not depend on the state of a cluster. It identifies nodes by their role at the start of
+the run, so any run can be repeated alone on a new cluster.
 """
 
 from __future__ import annotations
@@ -9,200 +9,177 @@ from __future__ import annotations
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 
 HOLDER = 0
-"""The role of the node that runs the resource when the round begins; 1 and 2 are the others."""
+"""The role of the node that has the IP at the start of the run. The standby nodes are 1 and 2."""
 
-Token = tuple[str, int | None]
-"""A part of the site that a fault occupies, on one node or (None) on all of it."""
-
-PAIRS = 0.45
-_TRIES = 100
+_SECOND_FAULT_PROBABILITY = 0.45
+_MAX_DRAWS = 100
+_NODE_COMPONENTS = ("stack", "agent", "metadata", "packet_filter", "crm_mon")
+_SHARED_COMPONENTS = ("ring", "packet_filter", "services", "events", "cib")
 
 
 @dataclass(frozen=True)
-class Kind:
-    """One kind of fault.
+class FaultKind:
+    """How a kind of fault is drawn, and which effects the invariant checks expect from it.
 
-    `weight` among the others, `seconds` it lasts at least and at most, `occupies`: two faults that
-    occupy the same part exclude each other. What it does to its node, as the judge sees it:
-    `ends_service`: the resource may rightly go elsewhere; `divides`: others may lose sight of the
-    node, or it of them; `mutes`: the control plane may not hear it; `powers_off`: nothing runs
-    there; `stays`: it is not lifted before the round is judged, so the others must do without.
-    `least_nodes`: the smallest cluster that it can be put on; `alone`: the others' help is needed,
-    so that no other fault goes with it; `of_routes`: it is drawn only where there is an overlay
-    address.
+    Attributes:
+        weight: The relative probability of drawing this kind.
+        seconds: The minimum and maximum duration.
+        components: What the fault manipulates. Two faults cannot share a component.
+        all_nodes: The fault affects every node.
+        ends_service: The fault is a valid reason for the resource to leave the node.
+        partitions: The node and its peers may lose contact.
+        blocks_reports: The node's reports may not reach the arbiter.
+        powers_off: Nothing runs on the node.
+        permanent: The fault is not cleared, so the cluster must recover without the node.
+        min_nodes: The smallest cluster that supports the fault.
+        exclusive: The injector needs healthy peers, so no other fault may overlap with it.
+        needs_overlay: The fault applies only to a cluster with an overlay IP.
     """
 
     weight: int
     seconds: tuple[float, float]
-    occupies: tuple[str, ...]
-    everywhere: bool = False
+    components: tuple[str, ...]
+    all_nodes: bool = False
     ends_service: bool = False
-    divides: bool = False
-    mutes: bool = False
+    partitions: bool = False
+    blocks_reports: bool = False
     powers_off: bool = False
-    stays: bool = False
-    least_nodes: int = 2
-    alone: bool = False
-    of_routes: bool = False
+    permanent: bool = False
+    min_nodes: int = 2
+    exclusive: bool = False
+    needs_overlay: bool = False
 
 
-KINDS: Mapping[str, Kind] = {
-    "stop": Kind(4, (1, 12), ("stack",), ends_service=True, divides=True),
-    "power_loss": Kind(
-        5,
-        (1, 16),
-        ("stack", "agent", "metadata", "filter", "crm_mon"),
-        ends_service=True,
-        divides=True,
-        mutes=True,
-        powers_off=True,
+_stack_fault = partial(FaultKind, ends_service=True, partitions=True)
+_power_fault = partial(_stack_fault, blocks_reports=True, powers_off=True)
+_reporting_fault = partial(FaultKind, blocks_reports=True)
+_route_fault = partial(FaultKind, components=("services",), all_nodes=True, needs_overlay=True)
+
+# The keys are those of `tools.lab.faults.INJECTORS`. Any change to the order, the weights or the
+# durations changes the plans of all seeds.
+KINDS: Mapping[str, FaultKind] = {
+    "stop": _stack_fault(4, (1, 12), ("stack",)),
+    "power_loss": _power_fault(5, (1, 16), _NODE_COMPONENTS),
+    "reboot": _power_fault(3, (1, 12), _NODE_COMPONENTS),
+    "permanent_power_loss": _power_fault(
+        3, (1, 4), (*_NODE_COMPONENTS, "ring", "services", "events", "aws"), permanent=True
     ),
-    "reboot": Kind(
-        3,
-        (1, 12),
-        ("stack", "agent", "metadata", "filter", "crm_mon"),
-        ends_service=True,
-        divides=True,
-        mutes=True,
-        powers_off=True,
-    ),
-    "permanent_power_loss": Kind(
-        3,
-        (1, 4),
-        ("stack", "agent", "metadata", "filter", "crm_mon", "ring", "services", "events", "aws"),
-        ends_service=True,
-        divides=True,
-        mutes=True,
-        powers_off=True,
-        stays=True,
-    ),
-    "leaves_and_joins": Kind(
-        4,
-        (1, 8),
-        ("stack", "agent", "metadata", "filter", "crm_mon"),
-        ends_service=True,
-        divides=True,
-        mutes=True,
-        powers_off=True,
-        least_nodes=3,
-        alone=True,
-    ),
-    "freeze": Kind(
-        5, (0.5, 12), ("stack", "agent", "metadata"), ends_service=True, divides=True, mutes=True
-    ),
-    "kill_corosync": Kind(3, (1, 12), ("stack",), ends_service=True, divides=True),
-    "kill_pacemaker": Kind(3, (1, 12), ("stack",), ends_service=True, divides=True),
-    "partition": Kind(6, (0.5, 24), ("ring",), divides=True),
-    "loss_in": Kind(3, (0.5, 16), ("ring", "filter"), divides=True),
-    "loss_out": Kind(3, (0.5, 16), ("ring", "filter"), divides=True),
-    "kill_agent": Kind(3, (1, 12), ("agent",), mutes=True),
-    "freeze_agent": Kind(2, (1, 12), ("agent",), mutes=True),
-    "aws_unreachable": Kind(2, (1, 14), ("aws",), mutes=True),
-    "aws_refused": Kind(2, (1, 14), ("aws",), mutes=True),
-    "aws_blackhole": Kind(3, (1, 14), ("aws",), mutes=True),
-    "aws_blackhole_all": Kind(2, (1, 14), ("aws",), everywhere=True, mutes=True),
-    "aws_errors": Kind(3, (1, 12), ("services",), everywhere=True, mutes=True),
-    "aws_throttles": Kind(3, (1, 12), ("services",), everywhere=True, mutes=True),
-    "ec2_errors": Kind(3, (1, 12), ("services",), everywhere=True),
-    "events_lost": Kind(2, (1, 12), ("events",), everywhere=True, mutes=True),
-    "events_late": Kind(2, (1, 12), ("events",), everywhere=True, mutes=True),
-    "crm_mon_hangs": Kind(4, (1, 20), ("crm_mon",)),
-    "crm_mon_fails": Kind(3, (1, 20), ("crm_mon",)),
-    "crm_mon_not_connected": Kind(3, (0.5, 3), ("crm_mon",)),
-    "acl_on": Kind(2, (1, 20), ("cib",), everywhere=True),
-    "metadata_refused": Kind(2, (1, 14), ("metadata",)),
-    "metadata_hangs": Kind(2, (1, 14), ("metadata",)),
-    "table_refused": Kind(9, (1, 12), ("services",), everywhere=True, of_routes=True),
-    "table_throttled": Kind(9, (1, 12), ("services",), everywhere=True, of_routes=True),
-    "tables_unreadable": Kind(6, (1, 12), ("services",), everywhere=True, of_routes=True),
-    "routes_late": Kind(9, (1, 12), ("services",), everywhere=True, of_routes=True),
+    "leaves_and_joins": _power_fault(4, (1, 8), _NODE_COMPONENTS, min_nodes=3, exclusive=True),
+    "freeze": _stack_fault(5, (0.5, 12), ("stack", "agent", "metadata"), blocks_reports=True),
+    "kill_corosync": _stack_fault(3, (1, 12), ("stack",)),
+    "kill_pacemaker": _stack_fault(3, (1, 12), ("stack",)),
+    "partition": FaultKind(6, (0.5, 24), ("ring",), partitions=True),
+    "loss_in": FaultKind(3, (0.5, 16), ("ring", "packet_filter"), partitions=True),
+    "loss_out": FaultKind(3, (0.5, 16), ("ring", "packet_filter"), partitions=True),
+    "kill_agent": _reporting_fault(3, (1, 12), ("agent",)),
+    "freeze_agent": _reporting_fault(2, (1, 12), ("agent",)),
+    "aws_unreachable": _reporting_fault(2, (1, 14), ("aws",)),
+    "aws_refused": _reporting_fault(2, (1, 14), ("aws",)),
+    "aws_blackhole": _reporting_fault(3, (1, 14), ("aws",)),
+    "aws_blackhole_all": _reporting_fault(2, (1, 14), ("aws",), all_nodes=True),
+    "aws_errors": _reporting_fault(3, (1, 12), ("services",), all_nodes=True),
+    "aws_throttles": _reporting_fault(3, (1, 12), ("services",), all_nodes=True),
+    "ec2_errors": FaultKind(3, (1, 12), ("services",), all_nodes=True),
+    "events_lost": _reporting_fault(2, (1, 12), ("events",), all_nodes=True),
+    "events_late": _reporting_fault(2, (1, 12), ("events",), all_nodes=True),
+    "crm_mon_hangs": FaultKind(4, (1, 20), ("crm_mon",)),
+    "crm_mon_fails": FaultKind(3, (1, 20), ("crm_mon",)),
+    "crm_mon_not_connected": FaultKind(3, (0.5, 3), ("crm_mon",)),
+    "acl_on": FaultKind(2, (1, 20), ("cib",), all_nodes=True),
+    "metadata_refused": FaultKind(2, (1, 14), ("metadata",)),
+    "metadata_hangs": FaultKind(2, (1, 14), ("metadata",)),
+    "table_refused": _route_fault(9, (1, 12)),
+    "table_throttled": _route_fault(9, (1, 12)),
+    "tables_unreadable": _route_fault(6, (1, 12)),
+    "routes_late": _route_fault(9, (1, 12)),
 }
-"""All that is put on, by name. `filter`: the packet filters, which a loss of power would take."""
-
-_CLUSTER_WIDE = ("ring", "filter", "services", "events", "cib")
 
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault of a plan: `at` counts from the round's begin, in seconds; `role` is whom it hits."""
+    """A planned fault.
+
+    Attributes:
+        kind: A key of `KINDS`.
+        role: The target node: `HOLDER`, or the number of a standby node.
+        at: When the fault begins, in seconds after the start of the run.
+        seconds: How long the fault lasts.
+    """
 
     kind: str
     role: int
     at: float
     seconds: float
 
-    @property
-    def occupies(self) -> frozenset[Token]:
-        """The parts of the site that no other fault may touch meanwhile."""
-        everywhere = KINDS[self.kind].everywhere
-        return frozenset(
-            (part, None if everywhere or part in _CLUSTER_WIDE else self.role)
-            for part in KINDS[self.kind].occupies
-        )
-
-    def excludes(self, other: Fault) -> bool:
-        """Whether both cannot be put on at the same time."""
-        return any(KINDS[fault.kind].alone for fault in (self, other)) or any(
-            part == other_part and (role == other_role or None in (role, other_role))
-            for part, role in self.occupies
-            for other_part, other_role in other.occupies
-        )
+    def conflicts_with(self, other: Fault) -> bool:
+        """Return True if the two faults cannot be in effect at the same time."""
+        kind, other_kind = KINDS[self.kind], KINDS[other.kind]
+        if kind.exclusive or other_kind.exclusive:
+            return True
+        same_node = self.role == other.role or kind.all_nodes or other_kind.all_nodes
+        common = set(kind.components) & set(other_kind.components)
+        return any(same_node or component in _SHARED_COMPONENTS for component in common)
 
     def __str__(self) -> str:
-        where = "" if KINDS[self.kind].everywhere else f" of {role_name(self.role)}"
-        return f"{self.kind}{where} at {self.at:.1f} s for {self.seconds:.1f} s"
+        node = "the active node" if self.role == HOLDER else f"standby node {self.role}"
+        target = "" if KINDS[self.kind].all_nodes else f" on {node}"
+        return f"{self.kind}{target} at {self.at:.1f} s for {self.seconds:.1f} s"
 
 
 @dataclass(frozen=True)
 class Plan:
-    """One round: its number, the size of its cluster, and its faults by the time they begin.
-
-    `overlay`: the cluster has an overlay address beside its Elastic IP.
-    """
+    """The faults of one run on a cluster of `size` nodes, ordered by start time."""
 
     seed: int
     number: int
     size: int
     faults: tuple[Fault, ...]
-    overlay: bool = False
 
     def __str__(self) -> str:
-        return " + ".join(str(fault) for fault in self.faults)
+        return " + ".join(map(str, self.faults))
 
 
-def role_name(role: int) -> str:
-    """A role in words."""
-    return "the holder" if role == HOLDER else f"standby {role}"
+def get_cluster_size(run_number: int) -> int:
+    """Return the number of nodes: two for odd runs and three for even runs."""
+    return 2 if run_number % 2 else 3
 
 
-def draw(seed: int, number: int, *, overlay: bool = False) -> Plan:
-    """The plan of a round; odd rounds are for two nodes, even ones for three."""
-    rng = random.Random(f"{seed}/{number}")  # noqa: S311 - repeatable on purpose
-    size = 2 if number % 2 else 3
-    kinds = {
+def create_rng(*seed_parts: object) -> random.Random:
+    """Return a random number generator that depends only on the arguments."""
+    return random.Random("/".join(map(str, seed_parts)))  # noqa: S311 - Runs must be repeatable.
+
+
+def draw_name(rng: random.Random, weights: Mapping[str, int]) -> str:
+    """Draw one key, with a probability that is proportional to its weight."""
+    return rng.choices(list(weights), list(weights.values()))[0]
+
+
+def draw_plan(seed: int, number: int, *, overlay: bool = False) -> Plan:
+    """Draw the plan of a run. With `overlay`, route table faults can be drawn too."""
+    rng, size = create_rng(seed, number), get_cluster_size(number)
+    weights = {
         name: kind.weight
         for name, kind in KINDS.items()
-        if kind.least_nodes <= size and (overlay or not kind.of_routes)
+        if kind.min_nodes <= size and (overlay or not kind.needs_overlay)
     }
-    first = _fault(rng, kinds, size, 0.0)
-    if rng.random() >= PAIRS or KINDS[first.kind].alone:
-        return Plan(seed, number, size, (first,), overlay)
-    for _ in range(_TRIES):
-        # Trouble in the middle of what other trouble has set off.
-        second = _fault(rng, kinds, size, round(rng.uniform(0.0, first.seconds), 2))
-        if not first.excludes(second):
-            return Plan(seed, number, size, (first, second), overlay)
-    raise AssertionError("some fault goes with every other one")
+    first = _draw_fault(rng, weights, size, at=0.0)
+    if rng.random() >= _SECOND_FAULT_PROBABILITY or KINDS[first.kind].exclusive:
+        return Plan(seed, number, size, (first,))
+    for _ in range(_MAX_DRAWS):
+        # The second fault begins while the cluster is still reacting to the first.
+        second = _draw_fault(rng, weights, size, at=round(rng.uniform(0.0, first.seconds), 2))
+        if not first.conflicts_with(second):
+            return Plan(seed, number, size, (first, second))
+    raise AssertionError(f"Found no fault that can overlap with {first}")
 
 
-def _fault(rng: random.Random, kinds: Mapping[str, int], size: int, at: float) -> Fault:
-    """One of these kinds, which have weights, on a cluster of this size."""
-    (name,) = rng.choices(list(kinds), list(kinds.values()))
-    low, high = KINDS[name].seconds
-    # Short ones are as likely as long ones: many races live below a few seconds.
-    seconds = low * (high / low) ** rng.random()
-    # The holder as often as all others together.
+def _draw_fault(rng: random.Random, weights: Mapping[str, int], size: int, at: float) -> Fault:
+    name = draw_name(rng, weights)
+    shortest, longest = KINDS[name].seconds
+    # The duration is log-uniform, because many races need a fault of only a few seconds.
+    seconds = shortest * (longest / shortest) ** rng.random()
     role = HOLDER if rng.random() < 1 / 2 else rng.randrange(1, size)
     return Fault(name, role, at, round(seconds, 2))

@@ -1,77 +1,70 @@
-"""What a round with the third vote has besides: its fake services, and who was quorate alone."""
+"""Observes Corosync's quorum and the fake services on a cluster with the quorum device."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from math import inf
 
 from tools.lab.faults.base import Lab
 from tools.lab.quorum_device import CLONE, DB, read_service_history
-from tools.lab.random_faults.pacemaker_log import monotonic_of
-from tools.lab.random_faults.record import Put, Span, Voting
+from tools.lab.random_faults.analysis import Transition, find_intervals
+from tools.lab.random_faults.pacemaker_log import TIMESTAMP_PATTERN, parse_timestamp
+from tools.lab.random_faults.record import InjectedFault, QuorumRecord, Span
 
-_LOG = "var/log/corosync/corosync.log"
-_SAID = re.compile(
-    r"^(?P<at>\w{3} +\d+ \d\d:\d\d:\d\d\.\d+) .*(?:within the (?P<side>\S+) component"
+_COROSYNC_LOG = "var/log/corosync/corosync.log"
+# Matches a quorum change, a membership change, and Corosync's startup and shutdown.
+_COROSYNC_EVENT = re.compile(
+    TIMESTAMP_PATTERN + r" .*(?:within the (?P<component>\S+) component"
     r"|\[QUORUM\] Members\[(?P<members>\d)\]|Corosync Cluster Engine|Unloading all Corosync)",
     re.MULTILINE,
 )
-Turn = tuple[float, bool]
 
 
-def not_whole(lab: Lab, living: Sequence[str], holder: str) -> str:
-    """What is wrong with the fake services or the vote; empty if nothing is."""
-    for service, wanted in ((DB, {holder}), (CLONE, set(living))):
+def find_quorum_problem(lab: Lab, live_nodes: Sequence[str], holder: str) -> str:
+    """Return a message if a fake service is misplaced or a node lacks the quorum device's vote."""
+    for service, expected in ((DB, {holder}), (CLONE, set(live_nodes))):
         running = read_service_history(lab.cluster, service).running
-        if running != wanted:
+        if running != expected:
             return f"{service} runs on {sorted(running)}"
-    for node in living:
-        said = lab.cluster.run(node, ["corosync-quorumtool", "-s"], check=False).stdout
-        if said.count(" A,V,") != len(living):
-            return f"the third vote is missing, says {node}"
+    for node in live_nodes:
+        output = lab.cluster.run(node, ["corosync-quorumtool", "-s"], check=False).stdout
+        if output.count(" A,V,") != len(live_nodes):  # The flags mean "alive" and "voting".
+            return f"{node} reports that the quorum device is not voting for all nodes"
     return ""
 
 
-def voting(lab: Lab, since: float, puts: Sequence[Put]) -> Voting:
-    """What the database and Corosync wrote down in a round."""
-    db = read_service_history(lab.cluster, DB)
-    copies: list[Span] = []
-    alone: list[Span] = []
+def read_quorum_record(lab: Lab, since: float, faults: Sequence[InjectedFault]) -> QuorumRecord:
+    """Read the logs of the fake database and of Corosync for the run that started at `since`."""
+    database = read_service_history(lab.cluster, DB)
+    database_active: list[Span] = []
+    quorate_alone: list[Span] = []
     for name in lab.cluster.nodes:
         node = lab.cluster.node(name)
-        off = [(at, False) for at in node.power_off_times]
-        starts = [(at, True) for at, where in db.starts if where == name]
-        stops = [(at, False) for at, where in db.stops if where == name]
-        copies += spans(name, [*starts, *stops, *off], since)
-        killed = [
-            (p.put_at, False) for p in puts if p.kind_name == "kill_corosync" and p.hits(name)
+        power_losses = [(at, False) for at in node.power_off_times]
+        starts = [(at, True) for at, host in database.starts if host == name]
+        stops = [(at, False) for at, host in database.stops if host == name]
+        database_active += _build_spans(name, [*starts, *stops, *power_losses], since)
+        kills = [
+            (f.started_at, False) for f in faults if f.name == "kill_corosync" and f.affects(name)
         ]
-        logged = quorate_alone((node.disk / _LOG).read_text(errors="replace"))
-        alone += spans(name, [*logged, *killed, *off], since)
-    return Voting(lab.third_vote, tuple(copies), tuple(alone))
+        logged = parse_quorate_alone((node.disk / _COROSYNC_LOG).read_text(errors="replace"))
+        quorate_alone += _build_spans(name, [*logged, *kills, *power_losses], since)
+    return QuorumRecord(lab.no_quorum_policy, tuple(database_active), tuple(quorate_alone))
 
 
-def quorate_alone(log: str) -> Iterator[Turn]:
-    """Whether a node was quorate without its peer, each time that its Corosync said something.
+def parse_quorate_alone(log: str) -> Iterator[Transition]:
+    """Yield whether a node had quorum without its peer, after each event in its Corosync log.
 
-    Corosync logs a change of the quorum before the members that it applies to.
+    Corosync logs a quorum change before the membership that the change applies to.
     """
-    quorate = False
-    for said in _SAID.finditer(log):
-        if not said["members"]:
-            quorate = said["side"] == "primary"
-        if not said["side"]:
-            yield monotonic_of(said["at"]), quorate and said["members"] == "1"
+    is_quorate = False
+    for event in _COROSYNC_EVENT.finditer(log):
+        if not event["members"]:
+            is_quorate = event["component"] == "primary"
+        if not event["component"]:
+            yield parse_timestamp(event["at"]), is_quorate and event["members"] == "1"
 
 
-def spans(node: str, turns: Iterable[Turn], since: float) -> Iterator[Span]:
-    """From when to when something was so on a node, unless it ended before `since`."""
-    begin = None
-    for at, is_so in [*sorted(turns, key=lambda turn: turn[0]), (inf, False)]:
-        if is_so and begin is None:
-            begin = at
-        elif not is_so and begin is not None:
-            if at >= since:
-                yield Span(node, begin, at)
-            begin = None
+def _build_spans(node: str, transitions: Iterable[Transition], since: float) -> list[Span]:
+    intervals = find_intervals(sorted(transitions, key=lambda transition: transition[0]))
+    return [Span(node, start, end) for start, end in intervals if end >= since]

@@ -1,135 +1,144 @@
-"""The invariants of a cluster with the third vote: one quorate half, one copy of the database."""
+"""The invariant checks for a two-node cluster with the quorum device.
+
+Such a cluster runs a fake database, which represents a service that must not be active on both
+nodes. A period in which the database is active on both nodes is called an overlap.
+"""
 
 from __future__ import annotations
 
 import itertools
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from math import inf
 
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
-from tools.lab.random_faults.analysis import Story
+from tools.lab.random_faults.analysis import RunAnalysis
 from tools.lab.random_faults.record import RunRecord, Span
 
-LEARNING = "the loser learns it and stops"
+_NORMAL_STOP = "the losing node is stopping the database"
 _CANNOT_STOP = {
-    "freeze": "a machine is frozen",
+    "freeze": "a node is frozen",
     "kill_corosync": "Corosync or Pacemaker was killed",
     "kill_pacemaker": "Corosync or Pacemaker was killed",
 }
-_START_WAITS = "after that, a start waits for AWS"
-_NO_AGENT, _NO_AWS = "cut off, and its agent is dead or hung", "cut off, and no answer from AWS"
-_NO_ANSWER = {
+_NO_AGENT = "partitioned, and the agent is dead or frozen"
+_NO_AWS = "partitioned, and AWS does not respond"
+_NO_RESPONSE = {
     **dict.fromkeys(("kill_agent", "freeze_agent"), _NO_AGENT),
-    **dict.fromkeys(
-        ("aws_unreachable", "aws_refused", "aws_blackhole", "aws_blackhole_all"), _NO_AWS
-    ),
-    **dict.fromkeys(("aws_errors", "aws_throttles"), _NO_AWS),
+    **dict.fromkeys(("aws_unreachable", "aws_refused", "aws_blackhole"), _NO_AWS),
+    **dict.fromkeys(("aws_blackhole_all", "aws_errors", "aws_throttles"), _NO_AWS),
 }
 
-
-def two_copies(
-    facts: RunRecord, ledger: AllowanceLedger
-) -> Iterator[tuple[float, dict[str, float]]]:
-    """Each time that the database ran twice: since when, and for how many seconds by reason."""
-    for older, begin, end in _at_once(facts, facts.voting.copies if facts.voting else ()):
-        excuses = list(_excuses(facts, older, ledger))
-        edges = {at for _, since, until in excuses for at in (since, until) if begin < at < end}
-        seconds: dict[str, float] = defaultdict(float)
-        for left, right in itertools.pairwise(sorted({begin, *edges, end})):
-            reasons = (why for why, since, until in excuses if since <= left and right <= until)
-            seconds[next(reasons, LEARNING)] += right - left
-        yield begin, dict(seconds)
+_Exemption = tuple[str, float, float]
+"""The reason, start and end of a period in which an overlap is unavoidable."""
 
 
-def _excuses(
-    facts: RunRecord, older: str, ledger: AllowanceLedger
-) -> Iterator[tuple[str, float, float]]:
-    """Why two copies must be, from and to. Each ends with its fault, or with the join after it."""
-    rejoin_seconds = ledger.extra_seconds(Allowance.REJOIN)
-    for put in (p for p in facts.faults if p.kind_name in _CANNOT_STOP):
-        if ledger.allows(Allowance.CANNOT_STOP):
-            yield _CANNOT_STOP[put.kind_name], put.put_at, put.lifted_at
-        # Pacemaker plans nothing new while the other node's start of the address waits for AWS.
-        for aws in (p for p in facts.faults if _NO_ANSWER.get(p.kind_name) == _NO_AWS):
-            if ledger.allows(
-                Allowance.START_WAITS_FOR_AWS, aws.put_at < put.lifted_at < aws.lifted_at
-            ):
-                yield _START_WAITS, put.lifted_at, aws.lifted_at + rejoin_seconds
-    if ledger.allows(Allowance.NO_VOTE_RESPONSE, facts.voting and facts.voting.policy == "freeze"):
-        yield from _find_missing_responses(facts, older)
-    for cut in facts.faults:
-        if cut.kind.divides:
-            yield "Pacemaker joins the nodes again", cut.lifted_at, cut.lifted_at + rejoin_seconds
-    if ledger.allows(Allowance.LAB_STALL):
-        yield from (("the lab stood still", *stall) for stall in facts.stalls)
+def check_single_database(run: RunAnalysis) -> Iterator[str]:
+    """Check that an overlap lasts no longer than the losing node needs to stop the database."""
+    for start, seconds in measure_database_overlaps(run.record, run.ledger):
+        if seconds.get(_NORMAL_STOP, 0.0) > Limit.DUPLICATE_SERVICE.seconds:
+            yield (
+                f"the database was active on both nodes from {run.record.format_time(start)}, "
+                f"including {seconds[_NORMAL_STOP]:.1f} s that no fault explains"
+            )
 
 
-def _find_missing_responses(facts: RunRecord, node: str) -> Iterator[tuple[str, float, float]]:
-    """Yield the reason, start and end of each time that a partitioned node got no response.
+def check_single_quorate_partition(run: RunAnalysis) -> Iterator[str]:
+    """Check that the two nodes never both have quorum while they are partitioned."""
+    record, quorum = run.record, run.record.quorum
+    for _, start, end in _find_overlaps(record, quorum.quorate_alone if quorum else ()):
+        if end - start > ROUNDING_SECONDS:
+            yield f"both nodes had quorum for {end - start:.1f} s from {record.format_time(start)}"
 
-    Such a node keeps its services running. Without a partition, Pacemaker needs no response.
+
+def check_database_not_interrupted(run: RunAnalysis) -> Iterator[str]:
+    """Check that the database neither stops nor starts unless a fault justifies it.
+
+    With `no-quorum-policy=freeze`, a holder that gets no response from the arbiter must keep the
+    database running, unless the other node has received the vote.
     """
-    unanswered = [(_NO_AWS, m.since, m.until) for m in facts.mute if m.node == node] + [
-        (_NO_ANSWER[put.kind_name], put.put_at, put.lifted_at)
-        for put in facts.faults
-        if put.kind_name in _NO_ANSWER and put.hits(node)
-    ]
-    for (why, since, until), cut in itertools.product(unanswered, facts.faults):
-        if cut.kind.divides:
-            yield why, max(since, cut.put_at), min(until, cut.lifted_at)
+    record, quorum = run.record, run.record.quorum
+    holder_failed = any(f.kind.ends_service and f.affects(record.holder) for f in record.faults)
+    if quorum is None or holder_failed:
+        return
+    outvoted_times = [span.since for span in quorum.quorate_alone if span.node != record.holder]
+    for span in quorum.database_active:
+        is_new = span.since > record.started_at
+        event, at = ("started", span.since) if is_new else ("stopped", span.until)
+        is_outvoted = any(since <= at + ROUNDING_SECONDS for since in outvoted_times)
+        policy_allows = quorum.policy == "stop" or is_outvoted
+        if at != inf and not (policy_allows and run.may_interrupt_service()):
+            yield f"the database {event} on {span.node} at {record.format_time(at)}"
 
 
-def _at_once(facts: RunRecord, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:
-    """When something was so on both nodes: on which one first, from and to."""
-    over = max((put.lifted_at for put in facts.faults), default=facts.began_at) + facts.end.seconds
+def has_just_gained_quorum(run: RunAnalysis, at: float) -> bool:
+    """Return True if the standby node got the vote too recently to have taken over by this time."""
+    quorum = run.record.quorum
+    return quorum is not None and any(
+        run.ledger.covers(Allowance.LATE_QUORUM, at - span.since)
+        for span in quorum.quorate_alone
+        if span.node != run.record.holder and span.since <= at
+    )
+
+
+def measure_database_overlaps(
+    record: RunRecord, ledger: AllowanceLedger
+) -> Iterator[tuple[float, dict[str, float]]]:
+    """Yield the start of each overlap, and its duration in seconds broken down by reason."""
+    spans = record.quorum.database_active if record.quorum else ()
+    for old_node, start, end in _find_overlaps(record, spans):
+        exemptions = list(_find_exemptions(record, old_node, ledger))
+        edges = {at for _, since, until in exemptions for at in (since, until) if start < at < end}
+        seconds: dict[str, float] = defaultdict(float)
+        for left, right in itertools.pairwise(sorted({start, *edges, end})):
+            reasons = (text for text, since, until in exemptions if since <= left <= right <= until)
+            seconds[next(reasons, _NORMAL_STOP)] += right - left
+        yield start, dict(seconds)
+
+
+def _find_overlaps(record: RunRecord, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:
+    """Yield the earlier span's node, and the common start and end, for spans that intersect."""
+    run_ended_at = record.faults_cleared_at + record.final.recovery_seconds
     for first, second in itertools.combinations(sorted(spans, key=lambda span: span.since), 2):
-        end = min(first.until, second.until, over)
+        end = min(first.until, second.until, run_ended_at)
         if second.since < end:
             yield first.node, second.since, end
 
 
-def has_just_gained_quorum(story: Story, at: float) -> bool:
-    """Whether the standby had the vote by then, but too late for its Pacemaker to take over."""
-    facts = story.facts
-    alone = facts.voting.quorate_alone if facts.voting else ()
-    return any(
-        story.allowances.covers(Allowance.LATE_QUORUM, at - span.since)
-        for span in alone
-        if span.node != facts.holder and span.since <= at
-    )
+def _find_exemptions(
+    record: RunRecord, old_node: str, ledger: AllowanceLedger
+) -> Iterator[_Exemption]:
+    """Yield the exemptions of a run. Each ends with its fault or when the nodes have rejoined."""
+    rejoin_seconds = ledger.extra_seconds(Allowance.REJOIN)
+    for crash in (fault for fault in record.faults if fault.name in _CANNOT_STOP):
+        if ledger.allows(Allowance.CANNOT_STOP):
+            yield _CANNOT_STOP[crash.name], crash.started_at, crash.cleared_at
+        # Pacemaker schedules nothing new while the other node's start of the IP waits for AWS.
+        for outage in (fault for fault in record.faults if _NO_RESPONSE.get(fault.name) == _NO_AWS):
+            outlasts_crash = outage.started_at < crash.cleared_at < outage.cleared_at
+            if ledger.allows(Allowance.START_WAITS_FOR_AWS, outlasts_crash):
+                yield "a start waits for AWS", crash.cleared_at, outage.cleared_at + rejoin_seconds
+    policy_is_freeze = record.quorum and record.quorum.policy == "freeze"
+    if ledger.allows(Allowance.NO_VOTE_RESPONSE, policy_is_freeze):
+        yield from _find_missing_responses(record, old_node)
+    for fault in record.faults:
+        if fault.kind.partitions:
+            yield "the nodes are rejoining", fault.cleared_at, fault.cleared_at + rejoin_seconds
+    if ledger.allows(Allowance.LAB_STALL):
+        yield from (("the lab is stalled", *stall) for stall in record.stalls)
 
 
-def one_copy_of_the_service(story: Story) -> Iterator[str]:
-    """The database runs twice no longer than the loser needs to learn it and stop."""
-    for begin, seconds in two_copies(story.facts, story.allowances):
-        if seconds.get(LEARNING, 0.0) > Limit.DUPLICATE_SERVICE.seconds:
-            yield (
-                f"two copies from {begin - story.facts.began_at:+.2f} s on, for "
-                f"{seconds[LEARNING]:.1f} s that no fault excuses"
-            )
+def _find_missing_responses(record: RunRecord, node: str) -> Iterator[_Exemption]:
+    """Yield the periods in which a partitioned node got no response from the arbiter.
 
-
-def one_half_is_quorate(story: Story) -> Iterator[str]:
-    """Never are both nodes quorate, each without the other."""
-    facts = story.facts
-    for _, begin, end in _at_once(facts, facts.voting.quorate_alone if facts.voting else ()):
-        if end - begin > ROUNDING_SECONDS:
-            yield f"both were, from {begin - facts.began_at:+.2f} s on for {end - begin:.1f} s"
-
-
-def healthy_copy_is_left_alone(story: Story) -> Iterator[str]:
-    """Where no fault is a reason, the database neither stops nor starts a second time.
-
-    With `freeze` it is no reason that the holder gets no answer, unless the other got the vote.
+    Such a node keeps its services running. Without a partition, Pacemaker needs no response.
     """
-    facts, voting = story.facts, story.facts.voting
-    if voting is None or any(p.kind.ends_service and p.hits(facts.holder) for p in facts.faults):
-        return
-    outvoted = [span.since for span in voting.quorate_alone if span.node != facts.holder]
-    for copy in voting.copies:
-        what, at = (
-            ("started", copy.since) if copy.since > facts.began_at else ("stopped", copy.until)
-        )
-        may = voting.policy == "stop" or any(since <= at + ROUNDING_SECONDS for since in outvoted)
-        if at != float("inf") and not (may and story.disturbers()):
-            yield f"the database {what} on {copy.node} at {at - facts.began_at:+.2f} s"
+    outages = [(_NO_AWS, o.since, o.until) for o in record.offline_periods if o.node == node]
+    outages += [
+        (_NO_RESPONSE[fault.name], fault.started_at, fault.cleared_at)
+        for fault in record.faults
+        if fault.name in _NO_RESPONSE and fault.affects(node)
+    ]
+    for (reason, since, until), fault in itertools.product(outages, record.faults):
+        if fault.kind.partitions:
+            yield reason, max(since, fault.started_at), min(until, fault.cleared_at)

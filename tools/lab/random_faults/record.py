@@ -1,6 +1,7 @@
-"""What a judge knows of a round, all of it from outside the arbiter, as plain values.
+"""The record of a run, which is the only input of the invariant checks.
 
-Times are `time.monotonic()` seconds; nodes are named as Pacemaker names them, "" is nobody.
+Timestamps are `time.monotonic()` values. Nodes are identified by their Pacemaker names, and an
+empty name means no node.
 """
 
 from __future__ import annotations
@@ -8,45 +9,56 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from tools.lab.emulator.connectivity import OfflinePeriod
-from tools.lab.random_faults.plan import KINDS, Kind, Plan
+from tools.lab.random_faults.plan import KINDS, FaultKind, Plan
+
+OCF_SUCCESS = 0
+
+Interval = tuple[float, float]
+"""A start time and an end time. The end is infinite if the interval has not ended."""
 
 
 @dataclass(frozen=True)
-class Put:
-    """A fault as it really was: being put on, in force, being lifted, lifted.
+class InjectedFault:
+    """A fault with its measured times.
 
-    `not_real` says in what way it did not do what its name says; empty when it did.
+    Attributes:
+        name: A key of `KINDS`.
+        node: The target node.
+        started_at: When the injector started.
+        effective_at: When the fault was fully in effect.
+        clearing_at: When the injector started to clear the fault.
+        cleared_at: When the fault was fully cleared.
+        verification_error: Why the fault did not take effect. Empty if it did.
     """
 
-    kind_name: str
+    name: str
     node: str
-    put_at: float
-    in_force_at: float
+    started_at: float
+    effective_at: float
     clearing_at: float
-    lifted_at: float
-    not_real: str = ""
+    cleared_at: float
+    verification_error: str = ""
 
     @property
-    def kind(self) -> Kind:
-        """What is known of its kind."""
-        return KINDS[self.kind_name]
+    def kind(self) -> FaultKind:
+        """The properties of this kind of fault."""
+        return KINDS[self.name]
 
-    def hits(self, node: str) -> bool:
-        """Whether this node is among those it was put on."""
-        return self.node == node or self.kind.everywhere
+    def affects(self, node: str) -> bool:
+        """Return True if the fault was injected on this node or on all nodes."""
+        return self.node == node or self.kind.all_nodes
 
-    def overlaps(self, since: float, until: float) -> bool:
-        """Whether it was, in part at least, there in this time."""
-        return self.put_at <= until and self.lifted_at >= since
+    def overlaps(self, start: float, end: float) -> bool:
+        """Return True if the fault was present during any part of the interval."""
+        return self.started_at <= end and self.cleared_at >= start
 
     def __str__(self) -> str:
-        where = f" {self.node}" if not self.kind.everywhere else ""
-        return f"{self.kind_name}{where} {self.clearing_at - self.in_force_at:.1f} s"
+        return self.name if self.kind.all_nodes else f"{self.name} on {self.node}"
 
 
 @dataclass(frozen=True)
 class Operation:
-    """One line of Pacemaker's log about the resource: an operation begins (`rc` None) or ended."""
+    """An entry in Pacemaker's log: a resource operation began (`rc` is None) or returned `rc`."""
 
     at: float
     node: str
@@ -56,7 +68,7 @@ class Operation:
 
 @dataclass(frozen=True)
 class Move:
-    """One change of the address's association in EC2's journal."""
+    """An EC2 call by `principal` that moved the IP from the node `source` to the node `target`."""
 
     at: float
     operation: str
@@ -64,34 +76,41 @@ class Move:
     source: str
     target: str
 
+    def __str__(self) -> str:
+        return f"{self.operation} from {self.source or 'no node'} to {self.target or 'no node'}"
+
 
 @dataclass(frozen=True)
-class Line:
-    """One line of the arbiter's history; `node` is whom a grant is for."""
+class HistoryEntry:
+    """An entry in the arbiter's history. For a grant, `node` is the node that gets the IP."""
 
     at: float
     kind: str
     term: int
     rule: str
-    sentence: str
+    message: str
     node: str
 
 
 @dataclass(frozen=True)
-class Heard:
-    """A report that reached AWS, as far as it says something new of its node."""
+class FinalState:
+    """The state of the cluster at the end of a run.
 
-    at: float
-    node: str
-    text: str
+    Attributes:
+        recovery_seconds: How long the run waited for recovery after the last fault.
+        problem: Why the cluster was still unhealthy. Empty if it recovered.
+        started_on: The nodes on which Pacemaker runs the resource.
+        ec2_holder: The node that has the IP according to EC2.
+        table_holder: The node that has the IP according to the arbiter's DynamoDB table.
+        table_term: The term in that table.
+        phase: The phase of the IP in that table.
+        failures: The failed operations that Pacemaker still lists.
+        constraints: The number of constraints that moves and bans left behind.
+        dead_letters: The number of messages that the run added to the dead-letter queue.
+    """
 
-
-@dataclass(frozen=True)
-class End:
-    """How a round ended. `trouble` says what was still wrong when nobody waited any longer."""
-
-    seconds: float
-    trouble: str
+    recovery_seconds: float
+    problem: str
     started_on: tuple[str, ...]
     ec2_holder: str
     table_holder: str
@@ -104,7 +123,7 @@ class End:
 
 @dataclass(frozen=True)
 class Span:
-    """From when to when something was so on a node; `until` is infinite if it still is."""
+    """A period during which a condition held on a node. `until` is infinite if it still holds."""
 
     node: str
     since: float
@@ -112,55 +131,91 @@ class Span:
 
 
 @dataclass(frozen=True)
-class Voting:
-    """Of a cluster with the third vote: its `no-quorum-policy`, and when its database ran where."""
+class QuorumRecord:
+    """Additional observations on a cluster with the quorum device.
+
+    Attributes:
+        policy: Pacemaker's `no-quorum-policy`.
+        database_active: When the fake database ran on each node.
+        quorate_alone: When each node had quorum without its peer.
+    """
 
     policy: str
-    copies: tuple[Span, ...]
+    database_active: tuple[Span, ...]
     quorate_alone: tuple[Span, ...]
 
 
 @dataclass(frozen=True)
 class RunRecord:
-    """Everything about one round.
+    """What happened to one floating IP during a run.
 
-    `holder` and `term` are those of its begin; `mark_before` and `mark_after` tell when the
-    resource that runs on that node at its begin and at its end was started there. `calls` says who
-    called what, `agents_ended` whose agent ended by itself. `export` is the whole history since the
-    cluster was made, as a query of the table gives it; empty where there is none. `mute`: when a
-    move had taken a node's own way to AWS. `stalls`: from when to when the lab itself stood still.
-
-    All this is of one address, `resource`; `others` has the same of the cluster's others, whose
-    resources Pacemaker starts after it, `turn` by `turn`. An overlay address is where all its route
-    tables lead; `torn`: from when to when they differed.
+    Attributes:
+        plan: The planned faults.
+        nodes: All nodes of the cluster.
+        holder: The node that had the IP at the start of the run.
+        term: The arbiter's term at the start of the run.
+        started_at: When the run started.
+        faults: The injected faults, ordered by start time.
+        final: The state at the end of the run.
+        resource: The Pacemaker resource of the IP.
+        group_position: How many IPs Pacemaker starts before this one.
+        operations: Pacemaker's operations on the resource.
+        moves: The moves of the IP. An overlay IP has moved once all of its routes have changed.
+        history: The arbiter's history entries for the IP.
+        route_mismatches: When the routes of an overlay IP pointed to different nodes.
+        offline_periods: When a node could not reach AWS because a move had removed its public IP.
+        stalls: When the lab's own process was stalled.
+        other_ips: The records of the cluster's other IPs. This field and all following fields
+            describe the whole cluster, and are set only in the record of the first IP.
+        crashed_agents: The nodes whose agent exited although no fault killed it.
+        reports: The time and summary of each report that differed from the node's previous one.
+        function_errors: The time and message of each failed Lambda invocation.
+        calls: The AWS calls, as pairs of principal and "service:Operation".
+        service_start_before: When the service on `holder` was last started, read before the run.
+        service_start_after: The same time, read after the run. None if the service is stopped.
+        history_export: The cluster's complete history, as the JSON result of a DynamoDB query.
+        quorum: The quorum observations, if the cluster uses the quorum device.
     """
 
     plan: Plan
     nodes: tuple[str, ...]
     holder: str
     term: int
-    began_at: float
-    agents_ended: tuple[str, ...]
-    faults: tuple[Put, ...]
-    operations: tuple[Operation, ...]
-    moves: tuple[Move, ...]
-    history: tuple[Line, ...]
-    heard: tuple[Heard, ...]
-    function_errors: tuple[tuple[float, str], ...]
-    calls: frozenset[tuple[str, str]]
-    mark_before: float | None
-    mark_after: float | None
-    end: End
-    export: str = ""
-    mute: tuple[OfflinePeriod, ...] = ()
-    stalls: tuple[tuple[float, float], ...] = ()
+    started_at: float
+    faults: tuple[InjectedFault, ...]
+    final: FinalState
     resource: str = "eip"
-    turn: int = 0
-    torn: tuple[tuple[float, float], ...] = ()
-    others: tuple[RunRecord, ...] = ()
-    voting: Voting | None = None
+    group_position: int = 0
+    operations: tuple[Operation, ...] = ()
+    moves: tuple[Move, ...] = ()
+    history: tuple[HistoryEntry, ...] = ()
+    route_mismatches: tuple[Interval, ...] = ()
+    offline_periods: tuple[OfflinePeriod, ...] = ()
+    stalls: tuple[Interval, ...] = ()
+    other_ips: tuple[RunRecord, ...] = ()
+    crashed_agents: tuple[str, ...] = ()
+    reports: tuple[tuple[float, str], ...] = ()
+    function_errors: tuple[tuple[float, str], ...] = ()
+    calls: frozenset[tuple[str, str]] = frozenset()
+    service_start_before: float | None = None
+    service_start_after: float | None = None
+    history_export: str = ""
+    quorum: QuorumRecord | None = None
 
     @property
-    def grants(self) -> tuple[Line, ...]:
-        """The lines of the history that give the address to somebody."""
-        return tuple(line for line in self.history if line.kind == "grant")
+    def grants(self) -> tuple[HistoryEntry, ...]:
+        """The history entries that assign the IP to a node."""
+        return tuple(entry for entry in self.history if entry.kind == "grant")
+
+    @property
+    def faults_cleared_at(self) -> float:
+        """The time at which the last fault was cleared."""
+        return max((fault.cleared_at for fault in self.faults), default=self.started_at)
+
+    def count_moves(self) -> int:
+        """Count the moves, except those that left the IP on the same node."""
+        return sum(move.source != move.target for move in self.moves)
+
+    def format_time(self, at: float) -> str:
+        """Format a timestamp relative to the start of the run, as in the timeline."""
+        return f"{at - self.started_at:+.2f} s"

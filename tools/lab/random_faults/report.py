@@ -1,77 +1,87 @@
-"""What a person sees of fault rounds: a line for each, what was wrong, and a table at the end."""
+"""Formats the outcomes of runs for the terminal and as JSON."""
 
 from __future__ import annotations
 
+import dataclasses
 import statistics
-import sys
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import Any
 
+from tools.lab.limits import Suite, describe_usage, format_usage
 from tools.lab.random_faults.outcome import Outcome
-from tools.lab.random_faults.plan import KINDS
-
-_GREEN, _RED, _BOLD = "32", "31", "1"
 
 
-def coloured(text: str, colour: str) -> str:
-    """Coloured on a terminal, plain elsewhere."""
-    return f"\033[{colour}m{text}\033[0m" if sys.stdout.isatty() else text
-
-
-def line(outcome: Outcome, done: int, total: int) -> str:
-    """One round in one line."""
-    verdict = coloured("ok", _GREEN) if outcome.ok else coloured("VIOLATION", _RED)
-    moves = f"{outcome.moves} move{'' if outcome.moves == 1 else 's'}"
+def format_run(outcome: Outcome) -> str:
+    """Format one run as a line of progress output."""
+    result = "VIOLATION" if outcome.violations else "ok"
     return (
-        f"{done:4}/{total}  round {outcome.number:<4} {outcome.size} nodes  {moves:<7}"
-        f" whole {outcome.whole_seconds:5.1f} s  {verdict}  {outcome.faults}"
+        f"run {outcome.number:<4} {outcome.size} nodes  moves {outcome.moves}  "
+        f"recovery {_format_seconds(outcome.recovery_seconds):>7}  {result}  {outcome.plan}"
     )
 
 
-def violation(outcome: Outcome) -> str:
-    """All that a person needs to understand a violation, and to see it again."""
-    parts = [
-        coloured(f"round {outcome.number} of seed {outcome.seed}: {outcome.plan}", _BOLD),
-        *(coloured(f"  {sentence}", _RED) for sentence in outcome.violations),
-        *(f"  {text}" for text in outcome.timeline),
-        f"  again: {outcome.replay}",
-    ]
-    return "\n".join(parts)
-
-
-def table(outcomes: Sequence[Outcome]) -> str:
-    """Rounds by fault: a round with two faults counts in both lines."""
-    header = (
-        f"{'fault':<18}{'rounds':>8}{'moves':>7}{'whole, median':>15}{'most':>8}{'violations':>12}"
+def format_summary(outcomes: Sequence[Outcome], suite: Suite) -> Iterator[str]:
+    """Yield the lines of the final report. A run with two faults counts in two table rows."""
+    yield f"{'':<24}{'runs':>6}{'moves':>7}{'median recovery':>17}{'maximum':>9}{'failed':>8}"
+    for category in sorted({name for outcome in outcomes for name in outcome.categories}):
+        yield _format_row(category, [run for run in outcomes if category in run.categories])
+    yield _format_row("total", outcomes)
+    yield from _format_database_overlaps(outcomes)
+    yield ""
+    if suite is Suite.PREDICTIONS:
+        # A run requests its prediction only once, so the result without the wait is unknown.
+        meaning = "how many runs waited for the allowance before they requested a prediction"
+        yield from format_usage(suite, _count_allowances(outcomes), meaning)
+    else:
+        yield from format_usage(suite, _count_allowances(outcomes))
+    replays, failed = _count_replays(outcomes), _list_failed_runs(outcomes)
+    yield (
+        f"\nReplayed runs: {replays['slow_machine']} after a wrong prediction on a slow machine, "
+        f"{replays['lab_failure']} after a failure of the lab"
     )
-    rows = [header]
-    for kind in KINDS:
-        mine = [outcome for outcome in outcomes if kind in outcome.kinds]
-        if mine:
-            rows.append(_row(kind, mine))
-    return "\n".join([*rows, _row("all", outcomes)])
+    yield f"VIOLATIONS in runs {failed}" if failed else f"No violations in {len(outcomes)} runs"
 
 
-def two_copies(outcomes: Sequence[Outcome]) -> str:
-    """How often and how long the database ran twice, by reason: each excuse is counted."""
-    times = [seconds for outcome in outcomes for seconds in outcome.two_copies]
-    rows = [f"two copies of the database: {len(times)} times"]
-    for why in sorted({why for seconds in times for why in seconds}):
-        mine = [seconds[why] for seconds in times if why in seconds]
-        rows.append(f"  {why:<40}{len(mine):>4} times, {max(mine):4.1f} s at most")
-    return "\n".join(rows)
+def build_json_report(outcomes: Sequence[Outcome], suite: Suite) -> dict[str, Any]:
+    """Return the totals and all outcomes as a JSON object."""
+    return {
+        "failed_runs": _list_failed_runs(outcomes),
+        "replays": _count_replays(outcomes),
+        "allowances": describe_usage(suite, _count_allowances(outcomes)),
+        "runs": [dataclasses.asdict(outcome) for outcome in outcomes],
+    }
 
 
-def count_allowances(outcomes: Sequence[Outcome]) -> Counter[str]:
-    """Return how often the checks of all runs needed each allowance."""
+def _format_row(title: str, outcomes: Sequence[Outcome]) -> str:
+    times = [run.recovery_seconds for run in outcomes if run.recovery_seconds is not None]
+    median = _format_seconds(statistics.median(times) if times else None)
+    maximum = _format_seconds(max(times, default=None))
+    moves, failed = sum(run.moves for run in outcomes), len(_list_failed_runs(outcomes))
+    return f"{title:<24}{len(outcomes):>6}{moves:>7}{median:>17}{maximum:>9}{failed:>8}"
+
+
+def _format_database_overlaps(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    overlaps = [overlap for outcome in outcomes for overlap in outcome.database_overlaps]
+    if overlaps:
+        yield f"\nThe database was active on both nodes {len(overlaps)} times:"
+    for reason in sorted({reason for overlap in overlaps for reason in overlap}):
+        seconds = [overlap[reason] for overlap in overlaps if reason in overlap]
+        yield f"  {reason}: {len(seconds)} times, at most {max(seconds):.1f} s"
+
+
+def _format_seconds(seconds: float | None) -> str:
+    return "-" if seconds is None else f"{seconds:.1f} s"
+
+
+def _list_failed_runs(outcomes: Sequence[Outcome]) -> list[int]:
+    return sorted(outcome.number for outcome in outcomes if outcome.violations)
+
+
+def _count_allowances(outcomes: Sequence[Outcome]) -> Counter[str]:
     return sum((Counter(outcome.allowances_used) for outcome in outcomes), Counter())
 
 
-def _row(title: str, outcomes: Sequence[Outcome]) -> str:
-    whole = [outcome.whole_seconds for outcome in outcomes]
-    moves = sum(outcome.moves for outcome in outcomes)
-    wrong = sum(not outcome.ok for outcome in outcomes)
-    return (
-        f"{title:<18}{len(outcomes):>8}{moves:>7}{statistics.median(whole):>13.1f} s"
-        f"{max(whole):>6.1f} s{wrong:>12}"
-    )
+def _count_replays(outcomes: Sequence[Outcome]) -> dict[str, int]:
+    causes = [replay["cause"] for outcome in outcomes for replay in outcome.replays]
+    return {cause: causes.count(cause) for cause in ("slow_machine", "lab_failure")}

@@ -1,4 +1,4 @@
-"""Notes when the lab itself stood still: then the embedded AWS answers nobody, whose fault ever."""
+"""Detects when an overloaded machine stalls the lab's process, and with it the AWS emulator."""
 
 from __future__ import annotations
 
@@ -6,25 +6,25 @@ import threading
 import time
 
 _TICK_SECONDS = 0.1
-_NOTED_SECONDS = 0.5
-"""A machine with more processes than cores is often late by less, and no call fails of it."""
+_MIN_STALL_SECONDS = 0.5
+"""Shorter delays are common on a busy machine and do not make AWS calls fail."""
 
 
-class Stalls:
-    """Watches this process's clock from a thread of its own."""
+class StallDetector:
+    """Runs a background thread that records when it wakes up late."""
 
     def __init__(self) -> None:
-        self._noted: list[tuple[float, float]] = []
-        threading.Thread(target=self._watch, name="stalls", daemon=True).start()
+        self._stalls: list[tuple[float, float]] = []
+        threading.Thread(target=self._watch, name="stall-detector", daemon=True).start()
 
-    def since(self, at: float) -> tuple[tuple[float, float], ...]:
-        """When it stood still, from and to, in monotonic seconds."""
-        return tuple(stall for stall in self._noted if stall[1] >= at)
+    def list_stalls(self, since: float) -> tuple[tuple[float, float], ...]:
+        """Return the monotonic start and end time of each stall that ended after `since`."""
+        return tuple((start, end) for start, end in self._stalls if end >= since)
 
     def _watch(self) -> None:
-        seen = time.monotonic()
+        now = time.monotonic()
         while True:
             time.sleep(_TICK_SECONDS)
-            last, seen = seen, time.monotonic()
-            if seen - last >= _TICK_SECONDS + _NOTED_SECONDS:
-                self._noted.append((last, seen))
+            previous, now = now, time.monotonic()
+            if now - previous >= _TICK_SECONDS + _MIN_STALL_SECONDS:
+                self._stalls.append((previous, now))

@@ -1,7 +1,8 @@
-"""Plays rounds on one real cluster, in a sandbox of its own, and tells of each as it ends.
+"""A worker process, which executes runs on one real cluster at a time inside its own sandbox.
 
-`python -m tools.lab.random_faults.worker SIZE SEED NUMBERS DESCRIPTOR LAYOUT SECONDS OVERLAY VOTE [LOGS]`:
-outcomes go to the descriptor, a line of JSON each.
+The main process passes three arguments: the `Options` as JSON, the batches as JSON, and a file
+descriptor. A batch is a list of the numbers of runs that can share a cluster. The worker writes
+each `Outcome` to the descriptor as a line of JSON.
 """
 
 from __future__ import annotations
@@ -10,10 +11,9 @@ import contextlib
 import dataclasses
 import json
 import os
+import subprocess
 import sys
-import time
-import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tools.lab.cluster.protocol import ClusterError
@@ -21,107 +21,136 @@ from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.environment import install, real_cluster
 from tools.lab.faults.base import Lab
-from tools.lab.limits import AllowanceLedger
 from tools.lab.quorum_device import QUORUM_DEVICE_CONFIG, add_services, set_quorum_policy
-from tools.lab.random_faults.execution import NotCalmError, execute_plan
-from tools.lab.random_faults.invariants import find_violations
-from tools.lab.random_faults.outcome import Outcome, outcome_of, to_json
-from tools.lab.random_faults.plan import draw
+from tools.lab.random_faults.execution import execute_plan
+from tools.lab.random_faults.health import UnhealthyClusterError
+from tools.lab.random_faults.outcome import Outcome, evaluate_record
+from tools.lab.random_faults.plan import draw_plan, get_cluster_size
+from tools.lab.random_faults.predictions.cluster import start_prediction_lab
+from tools.lab.random_faults.predictions.execution import SlowMachineError, evaluate_prediction
+from tools.lab.random_faults.predictions.plan import draw_prediction_plan
 from tools.lab.random_faults.recorder import Recorder
 
-TOKEN_MS = 1000
-_MOST_CLUSTERS = 4
-"""A cluster that does not come back is a violation, and is made anew so often."""
+DEFAULT_LAYOUT = "dual-stack"
+_MAX_CLUSTERS_PER_FAULT_BATCH = 4
+_LAB_ERRORS = UnhealthyClusterError, ClusterError, RuntimeError, OSError, subprocess.SubprocessError
+
+
+@dataclasses.dataclass(frozen=True)
+class Options:
+    """The command-line options that affect a worker. `--help` describes them."""
+
+    seed: int = 1
+    predictions: bool = False
+    layout: str = DEFAULT_LAYOUT
+    new_address_seconds: float = 20.0
+    overlay: bool = False
+    quorum_device: str = ""
+    logs: str = ""
 
 
 @contextlib.contextmanager
 def start_lab(
-    size: int,
-    layout: Layout = LAYOUTS["dual-stack"],
-    *,
-    overlay: bool = False,
-    third_vote: str = "",
+    size: int, layout: Layout = LAYOUTS[DEFAULT_LAYOUT], *, overlay: bool = False, policy: str = ""
 ) -> Iterator[tuple[Lab, Recorder]]:
-    """A fresh cluster with the product installed, and what records it.
+    """Start a cluster for fault runs, install the product, and begin recording.
 
-    `overlay`: it has an overlay address beside its Elastic IP. `third_vote`: it has the third vote
-    with this `no-quorum-policy`, a fake database and a clone.
+    Args:
+        size: The number of nodes.
+        layout: How the nodes reach AWS.
+        overlay: Add an overlay IP to the Elastic IP.
+        policy: If set, use the quorum device with this `no-quorum-policy`, and add fake services.
     """
     overlays = {"vip": OVERLAY_IP} if overlay else None
-    quorum = QUORUM_DEVICE_CONFIG if third_vote else ""
-    with real_cluster(
-        size, token_ms=TOKEN_MS, quorum=quorum, layout=layout, overlays=overlays
-    ) as place:
-        lab = Lab(install(place), place.cluster, place.aws, place.world, third_vote)
-        if third_vote:
-            set_quorum_policy(place.cluster, third_vote)
-            add_services(place.cluster, "service" if len(place.world.resources) > 1 else "eip")
+    quorum = QUORUM_DEVICE_CONFIG if policy else ""
+    with real_cluster(size, token_ms=1000, quorum=quorum, layout=layout, overlays=overlays) as env:
+        lab = Lab(install(env), env.cluster, env.aws, env.world, policy)
+        if policy:
+            set_quorum_policy(env.cluster, policy)
+            add_services(env.cluster, "service" if len(env.world.resources) > 1 else "eip")
         yield lab, Recorder(lab)
 
 
-def rounds(
-    size: int,
-    seed: int,
-    numbers: list[int],
-    layout: Layout,
-    logs: Path | None,
-    *,
-    overlay: bool,
-    third_vote: str,
-) -> Iterator[Outcome]:
-    """Plays these rounds in order; a lab that is spoiled is replaced by a new one."""
-    left = list(numbers)
-    for _ in range(_MOST_CLUSTERS):
-        with start_lab(size, layout, overlay=overlay, third_vote=third_vote) as (lab, recorder):
-            while left:
-                plan, began = draw(seed, left[0], overlay=overlay), time.monotonic()
-                try:
-                    facts = execute_plan(lab, recorder, plan)
-                except NotCalmError as error:
-                    print(f"round {plan.number} could not begin: {error}", flush=True)
-                    break
-                left.pop(0)
-                ledger = AllowanceLedger()
-                violations = find_violations(facts, ledger)
-                if logs is not None:
-                    folder = logs / f"round-{plan.number}"
-                    folder.mkdir(parents=True, exist_ok=True)
-                    (folder / "history.json").write_text(facts.export)
-                    if violations:
-                        lab.cluster.save_logs(folder)
-                yield outcome_of(
-                    facts, violations, time.monotonic() - began, layout.name, ledger.used
-                )
-                if facts.end.trouble:
-                    break
-        if not left:
-            return
-    raise ClusterError(f"rounds {left} could not be played: the clusters did not come up")
+def run_batch(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
+    """Execute the runs in order, and replace the cluster whenever it becomes unusable.
 
+    A run that produces no valid result is replayed once on a new cluster, and counts as a violation
+    if that happens again. A fault run is replayed only if no fault had been injected yet.
 
-def main() -> int:
-    """Reads the command line, plays and tells."""
-    size, seed, numbers, descriptor, name, seconds, overlay, vote, *rest = sys.argv[1:]
-    layout = dataclasses.replace(LAYOUTS[name], new_address_seconds=float(seconds))
-    logs = Path(rest[0]) if rest else None
-    played = rounds(
-        int(size),
-        int(seed),
-        json.loads(numbers),
-        layout,
-        logs,
-        overlay=overlay == "overlay",
-        third_vote=vote,
-    )
-    with os.fdopen(int(descriptor), "w", buffering=1) as told:
+    Raises:
+        ClusterError: A batch of fault runs needed too many clusters.
+    """
+    run_on_new_cluster = _run_predictions if options.predictions else _run_faults
+    replayable_errors = _LAB_ERRORS if options.predictions else (UnhealthyClusterError,)
+    max_clusters = 2 * len(numbers) if options.predictions else _MAX_CLUSTERS_PER_FAULT_BATCH
+    pending = list(numbers)
+    replays: list[dict[str, str]] = []
+    for _ in range(max_clusters):
         try:
-            for outcome in played:
-                told.write(json.dumps(to_json(outcome)) + "\n")
-        except (ClusterError, OSError):
-            told.write(json.dumps({"broken": traceback.format_exc()}) + "\n")
-            return 1
-    return 0
+            for outcome in run_on_new_cluster(options, tuple(pending)):
+                pending.remove(outcome.number)
+                outcome.replays, replays = replays, []
+                yield outcome
+        except replayable_errors as error:
+            cause = "slow_machine" if isinstance(error, SlowMachineError) else "lab_failure"
+            message = f"{type(error).__name__}: {error}"
+            if replays:
+                outcome = _build_failure(options, pending.pop(0), f"{cause}: {message}")
+                outcome.replays, replays = replays, []
+                yield outcome
+            else:
+                replays = [{"cause": cause, "error": message}]
+        if not pending:
+            return
+    raise ClusterError(f"Cannot execute runs {pending}: {max_clusters} clusters became unhealthy")
+
+
+def _run_faults(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
+    """Execute fault runs on a new cluster. Stop early if the cluster does not recover."""
+    size, overlay = get_cluster_size(numbers[0]), options.overlay
+    layout = LAYOUTS[options.layout]
+    layout = dataclasses.replace(layout, new_address_seconds=options.new_address_seconds)
+    with start_lab(size, layout, overlay=overlay, policy=options.quorum_device) as (lab, recorder):
+        for number in numbers:
+            record = execute_plan(lab, recorder, draw_plan(options.seed, number, overlay=overlay))
+            outcome = evaluate_record(record)
+            if options.logs:
+                folder = Path(options.logs, f"run-{number}")
+                folder.mkdir(parents=True, exist_ok=True)
+                (folder / "history.json").write_text(record.history_export)
+                if outcome.violations:
+                    lab.cluster.save_logs(folder)
+            yield outcome
+            if record.final.problem:
+                return
+
+
+def _run_predictions(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
+    plans = [draw_prediction_plan(options.seed, number) for number in numbers]
+    with start_prediction_lab(plans[0].cluster) as lab:
+        for plan in plans:
+            outcome = evaluate_prediction(lab, plan)
+            if options.logs and outcome.violations:
+                lab.cluster.save_logs(Path(options.logs, f"prediction-{plan.number}"))
+            yield outcome
+
+
+def _build_failure(options: Options, number: int, violation: str) -> Outcome:
+    if options.predictions:
+        plan = str(draw_prediction_plan(options.seed, number))
+    else:
+        plan = str(draw_plan(options.seed, number, overlay=options.overlay))
+    return Outcome(number, get_cluster_size(number), plan, ["no result"], [violation])
+
+
+def main() -> None:
+    """Execute the batches. If this raises an exception, the main process prints the traceback."""
+    options, batches, descriptor = map(json.loads, sys.argv[1:])
+    with os.fdopen(descriptor, "w", buffering=1) as pipe:
+        for batch in batches:
+            for outcome in run_batch(Options(**options), batch):
+                print(json.dumps(dataclasses.asdict(outcome)), file=pipe)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
