@@ -68,7 +68,7 @@ def test_forced_failover_changes_nothing_if_ec2_denies_the_move(deployment: Depl
     active, standby = wait_until_ok(deployment)
     before = run_cli_json(deployment.aws, "history")[1]["entries"]
     fault = deployment.aws.faults.set(
-        "error", operation="AssociateAddress", code="UnauthorizedOperation", exit_code=403
+        "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
     )
     response = force_failover(deployment, standby)
     fault.clear()

@@ -94,6 +94,6 @@ def test_interrupted_leave_causes_no_move_or_restart(migration: Migration) -> No
     assert 'type="awseip"' in read_configuration(migration)
 
 
-@pytest.mark.parametrize("how", ["stop", "power loss"])
+@pytest.mark.parametrize("fault", ["stop", "power loss"])
 def test_awseip_moves_the_ip_after_leaving(migration: Migration, fault: str) -> None:
     assert migration.fail_over(fault, "eip") <= {"n1", "n2"}

@@ -93,7 +93,7 @@ def test_interrupted_leave_causes_no_route_change_or_restart(
     assert has_local_address(migration) == [True, False]
 
 
-@pytest.mark.parametrize("how", ["stop", "power loss"])
+@pytest.mark.parametrize("fault", ["stop", "power loss"])
 def test_vpc_move_ip_moves_the_routes_after_leaving(migration: Migration, fault: str) -> None:
     assert migration.fail_over(fault, "vip") <= {"n1", "n2"}
     assert has_local_address(migration) == [True, False]

@@ -52,7 +52,7 @@ def test_setup_adds_the_ip_to_a_group_without_a_restart(migration: Migration) ->
 
 
 def test_leave_without_a_replacement_works_after_the_stack_is_deleted(migration: Migration) -> None:
-    fault = migration.env.aws.faults.set("error", principal="n[12]", exit_code=400)
+    fault = migration.env.aws.faults.set("error", principal="n[12]", status=400)
     migration.leave("to nothing", interrupt=True)
     fault.clear()
     assert migration.env.world.holder() == migration.nodes[0]

@@ -184,7 +184,7 @@ def _run_ip(lines: list[str], pid: int | None = None) -> None:
 
 
 def _run(argv: list[str], stdin: str = "") -> str:
-    result = subprocess.run(argv, input=stdin, check=False, capture_output=True, stdin=True)
+    result = subprocess.run(argv, input=stdin, check=False, capture_output=True, text=True)
     if result.returncode != 0:
         raise OSError(f"{' '.join(argv)}: {result.stderr.strip()}\n{stdin}")
     return result.stdout
