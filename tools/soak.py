@@ -51,7 +51,7 @@ class Part:
 
 
 def _simulation(seed: int) -> tuple[Sequence[str], int]:
-    return ("sim", "SEEDS=200", f"ARGS=--quiet --first {seed}"), 200
+    return ("sim", "SEEDS=200", f"ARGS=--no-shrink --first {seed}"), 200
 
 
 def _fault_rounds(seed: int) -> tuple[Sequence[str], int]:

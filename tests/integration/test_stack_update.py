@@ -12,7 +12,7 @@ from eip_arbiter.config import EC2_READ_SECONDS
 from eip_arbiter.decision.models import Phase
 from eip_contract.state import from_attribute, to_attribute
 
-from tests.simulation.versions import newer_item
+from tests.simulation.model.versions import newer_item
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import Local

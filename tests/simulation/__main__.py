@@ -1,6 +1,6 @@
-"""`python -m tests.simulation --seeds N`: many runs, what was injected, what came of it, what broke.
+"""Runs the simulation for a range of seeds and prints a summary.
 
-Run from `tests/`. Exits with 1 if an invariant was broken, and shows the first such seed: its
+Exits with 1 if an invariant was broken, and shows the first such seed: its
 schedule, shrunk as far as it goes, and the timeline of that.
 """
 
@@ -9,26 +9,17 @@ schedule, shrunk as far as it goes, and the timeline of that.
 from __future__ import annotations
 
 import argparse
-import dataclasses
-import functools
 import gc
 import multiprocessing
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
-from typing import Any
-
-ROOT = Path(__file__).parents[2]
+from collections.abc import Iterator
 
 from tests.simulation import digests
-from tests.simulation.report import Summary, write_json
-from tests.simulation.setup import Setup, make_setup, strangers_setup
+from tests.simulation.setups import Setup, make_setup
 from tests.simulation.shrink import shrink
+from tests.simulation.summary import Summary, write_json
 from tests.simulation.world import Result, run
-
-Make = Callable[[int], Setup]
-"""Makes the setup of a seed."""
 
 PROGRESS_SECONDS = 10.0
 CHUNK = 8
@@ -45,16 +36,7 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=2, help="processes")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     parser.add_argument("--timeline", action="store_true", help="show all that one seed does")
-    parser.add_argument("--quiet", action="store_true", help="do not shrink what fails")
-    parser.add_argument("--mutants", action="store_true", help="plant bugs and see them caught")
-    parser.add_argument("--strangers", action="store_true", help="other instances have the tag")
-    parser.add_argument(
-        "--challenge-timeout-ms", type=int, help="how docs/how-it-works.md chose it"
-    )
-    parser.add_argument(
-        "--report-seconds", type=float, help="how docs/alternatives-and-cost.md chose them"
-    )
-    parser.add_argument("--only", default="", help="mutants whose name has this in it")
+    parser.add_argument("--no-shrink", action="store_true", help="do not shrink what fails")
     parser.add_argument(
         "--digests",
         choices=("compare", "record"),
@@ -74,45 +56,32 @@ def main() -> int:
         return check_digests(arguments)
     if arguments.diff is not None:
         return digests.diff(arguments.first, arguments.diff)
-    if arguments.mutants:
-        # The planted bugs import the product's internals, which ordinary runs must not depend on.
-        from tests.simulation import mutants  # noqa: PLC0415
-
-        return mutants.hunt(arguments.seeds, arguments.first, arguments.jobs, arguments.only)
-    chosen = {
-        "challenge_timeout_ms": arguments.challenge_timeout_ms,
-        "report_seconds": arguments.report_seconds,
-    }
-    changes = {name: value for name, value in chosen.items() if value is not None}
-    make = functools.partial(
-        _setup, strangers_setup if arguments.strangers else make_setup, changes
-    )
     if arguments.events:
-        print("\n".join(run(make(arguments.first), keep_timeline=True).event_lines))
+        print("\n".join(run(make_setup(arguments.first), keep_timeline=True).event_lines))
         return 0
     if arguments.timeline:
-        setup = make(arguments.first)
+        setup = make_setup(arguments.first)
         result = run(setup, keep_timeline=True)
         print("\n".join(result.timeline))
         print(f"violations: {result.violations or 'none'}")
         return bool(result.violations)
-    return many(arguments, make)
+    return many(arguments)
 
 
 def check_digests(arguments: argparse.Namespace) -> int:
     """Compare or record digests. Recording runs all seeds, so the file describes one version."""
     if arguments.digests == "record":
-        return digests.record(list(results(digests.RECORDED_SEEDS, arguments.jobs, make_setup)))
+        return digests.record(list(results(digests.RECORDED_SEEDS, arguments.jobs)))
     seeds = range(arguments.first, arguments.first + arguments.seeds)
-    return digests.compare(list(results(seeds, arguments.jobs, make_setup)))
+    return digests.compare(list(results(seeds, arguments.jobs)))
 
 
-def many(arguments: argparse.Namespace, make: Make) -> int:
+def many(arguments: argparse.Namespace) -> int:
     """Runs seeds and tells what came of them."""
     began = told = time.monotonic()
     seeds, first = arguments.seeds, arguments.first
     summary = Summary()
-    for result in results(range(first, first + seeds), arguments.jobs, make):
+    for result in results(range(first, first + seeds), arguments.jobs):
         summary.add(result)
         if result.violations:
             print(f"seed {result.setup.seed}: {result.violations[0]}", flush=True)
@@ -129,23 +98,22 @@ def many(arguments: argparse.Namespace, make: Make) -> int:
         write_json(arguments.json, summary.as_json())
     if not summary.failed:
         return 0
-    if arguments.quiet:
+    if arguments.no_shrink:
         return 1
     broken = min(summary.failed)
-    show(make(broken), summary.failed[broken])
+    show(make_setup(broken), summary.failed[broken])
     return 1
 
 
-def results(seeds: range, jobs: int, make: Make) -> Iterator[Result]:
+def results(seeds: range, jobs: int) -> Iterator[Result]:
     """The results of many seeds, as they come."""
-    play = functools.partial(one, make=make)
     if jobs <= 1:
-        yield from map(play, seeds)
+        yield from map(one, seeds)
         return
     with multiprocessing.get_context("fork").Pool(
         jobs, _collect_seldom, maxtasksperchild=25
     ) as pool:
-        yield from pool.imap_unordered(play, seeds, CHUNK)
+        yield from pool.imap_unordered(one, seeds, CHUNK)
 
 
 def _collect_seldom() -> None:
@@ -154,18 +122,13 @@ def _collect_seldom() -> None:
     gc.set_threshold(200_000, 20, 100)
 
 
-def one(seed: int, make: Make) -> Result:
+def one(seed: int) -> Result:
     """Run one seed. A crash counts as a violation, so that it does not end a long run."""
-    setup = make(seed)
+    setup = make_setup(seed)
     try:
         return run(setup)
     except Exception as error:  # noqa: BLE001 - running the seed with --timeline shows the traceback
         return Result(setup, violations=[f"0 s: crash: {error!r}"])
-
-
-def _setup(make: Make, changes: Mapping[str, Any], seed: int) -> Setup:
-    """A seed's setup, with the fields that a person chose."""
-    return dataclasses.replace(make(seed), **changes)
 
 
 def show(setup: Setup, violations: list[str]) -> None:
@@ -174,7 +137,8 @@ def show(setup: Setup, violations: list[str]) -> None:
     small = shrink(setup, violations)
     result = run(small, keep_timeline=True)
     print(
-        f"shrunk from {len(setup.faults)} to {len(small.faults)} faults, climate {small.climate}:"
+        f"shrunk from {len(setup.faults)} to {len(small.faults)} faults, "
+        f"base error rates {small.base_error_rates}:"
     )
     for fault in small.faults:
         print(f"  {fault}")

@@ -11,13 +11,15 @@ import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from tests.simulation.setup import make_setup
+from tests.simulation.setups import make_setup
 from tests.simulation.world import Result, run
 
 ROOT = Path(__file__).parents[2]
 DIGESTS = Path(__file__).with_name("digests.txt")
 RECORDED_SEEDS = range(1, 201)
-RECORD_COMMAND = 'make sim ARGS="--digests record"'
+FAST_SEEDS = range(1, 26)
+"""The seeds that `make test` runs."""
+RECORD_COMMAND = "python -m tests.simulation --digests record"
 CONTEXT_EVENTS = 10
 COMMAND_TIMEOUT_SECONDS = 300
 
@@ -48,7 +50,8 @@ def describe_changes(results: Sequence[Result], recorded: Mapping[int, str]) -> 
     return (
         f"{len(seeds)} of {len(results)} seeds do not match their recorded digests: "
         f"{', '.join(map(str, seeds))}\n"
-        f'To see the first event that differs, run: make sim ARGS="--diff --first {seeds[0]}"\n'
+        f"To see the first event that differs, run: "
+        f"python -m tests.simulation --diff --first {seeds[0]}\n"
         f"If the change in behavior is intended, run: {RECORD_COMMAND}"
     )
 

@@ -1,8 +1,7 @@
 """The simulation's adapter: the only module that imports `eip_agent` and `eip_arbiter`.
 
-If a product module is moved or renamed, only this module changes. There are two exceptions. The
-planted bugs (`planted_*.py`) exist to replace the product's internals, and `eip_contract` is the
-public interface between the agent and the arbiter.
+If a product module is moved or renamed, only this module changes. The exception is
+`eip_contract`, the public interface between the agent and the arbiter.
 """
 
 # ruff: noqa: F401 - the other modules import these names from here

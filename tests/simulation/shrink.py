@@ -4,28 +4,28 @@ from __future__ import annotations
 
 import dataclasses
 
-from tests.simulation.setup import Setup
+from tests.simulation.setups import Setup
 from tests.simulation.world import run
 
 MOST_RUNS = 250
 
 
-def broken(violations: list[str]) -> set[str]:
+def get_violated_checks(violations: list[str]) -> set[str]:
     """The names of the invariants that were broken."""
     return {text.split(" s: ", 1)[1].split(":", 1)[0] for text in violations}
 
 
 def shrink(setup: Setup, violations: list[str]) -> Setup:
     """A setup with fewer faults, and no climate if it can be, that breaks the same invariant."""
-    wanted = broken(violations)
+    wanted = get_violated_checks(violations)
     runs = 0
 
     def fails(candidate: Setup) -> bool:
         nonlocal runs
         runs += 1
-        return runs <= MOST_RUNS and bool(wanted & broken(run(candidate).violations))
+        return runs <= MOST_RUNS and bool(wanted & get_violated_checks(run(candidate).violations))
 
-    calm = dataclasses.replace(setup, climate={})
+    calm = dataclasses.replace(setup, base_error_rates={})
     if fails(calm):
         setup = calm
     size = max(1, len(setup.faults) // 2)

@@ -11,37 +11,33 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulation import liveness, serving, standing_by
-from tests.simulation.faults import Fault
-from tests.simulation.node import Node
-from tests.simulation.report import Summary
-from tests.simulation.stage import Stage, scene
+from tests.simulation.faults.schedules import Fault
+from tests.simulation.invariants import availability, liveness, service
+from tests.simulation.model.node import Node
+from tests.simulation.scripted_run import ScriptedRun, make_scripted_setup
+from tests.simulation.summary import Summary
 from tests.simulation.world import run
 from tools.lab.limits import Allowance, AllowanceLedger
 
 HERE = Path(__file__).parent
 PRODUCT = ("eip_", "tests.simulation.product")
-CHECK_MODULES = (
-    *("bounds", "deadline", "evidence", "invariants", "liveness", "operators", "routing"),
-    *("sampler", "serving", "standing_by", "stopped_target", "strangers", "told_by_nodes"),
-    *("told_by_region", "truth", "watch", "ways", "witness"),
-)
+CHECK_MODULES = sorted(HERE.glob("invariants/[a-z]*.py"))
 
 
-def wait(stage: Stage, seconds: float) -> None:
-    stage.world.loop.run_until(stage.world.loop.now + seconds)
+def wait(sim: ScriptedRun, seconds: float) -> None:
+    sim.world.loop.run_until(sim.world.loop.now + seconds)
 
 
-def list_violated_checks(stage: Stage) -> list[str]:
-    return [violation.split(": ")[1] for violation in stage.world.watch.violations]
+def list_violated_checks(sim: ScriptedRun) -> list[str]:
+    return [violation.split(": ")[1] for violation in sim.world.observer.violations]
 
 
 # Where the limits come from.
 
 
-@pytest.mark.parametrize("module", CHECK_MODULES)
-def test_check_reads_no_number_from_the_product(module: str) -> None:
-    nodes = list(ast.walk(ast.parse((HERE / f"{module}.py").read_text())))
+@pytest.mark.parametrize("module", CHECK_MODULES, ids=lambda path: path.stem)
+def test_check_reads_no_number_from_the_product(module: Path) -> None:
+    nodes = list(ast.walk(ast.parse(module.read_text())))
     imported = {
         alias.name: getattr(importlib.import_module(node.module or ""), alias.name, None)
         for node in nodes
@@ -56,8 +52,8 @@ def test_check_reads_no_number_from_the_product(module: str) -> None:
 
 def test_every_allowance_in_the_table_is_granted_by_a_check() -> None:
     lab = HERE.parents[1] / "tools/lab"
-    files = [*(HERE / f"{module}.py" for module in CHECK_MODULES), HERE / "test_third_vote.py"]
-    files += [*lab.glob("rounds/*.py"), *lab.glob("promises/*.py")]
+    files = [*CHECK_MODULES, HERE / "test_quorum_device.py"]
+    files += [path for path in lab.rglob("*.py") if path.name != "limits.py"]
     granted = {name for file in files for name in re.findall(r"Allowance\.(\w+)", file.read_text())}
     assert granted == set(Allowance.__members__)
 
@@ -89,59 +85,63 @@ def test_ledger_counts_an_allowance_only_if_the_check_needed_it(
 
 @pytest.mark.parametrize(
     ("seconds", "violated", "used"),
-    [(5, [], {}), (22, [], {"drift_repair": 1}), (40, ["i6_in_time"], {})],
+    [(5, [], {}), (22, [], {"drift_repair": 1}), (40, ["recovery_is_in_time"], {})],
 )
 def test_recovery_check_counts_the_allowance_of_an_outage_once(
     seconds: int, violated: list[str], used: dict[str, int]
 ) -> None:
     """An operator takes the IP off the active node. Only the check's clock runs meanwhile."""
-    stage = Stage(1)
-    world = stage.world
-    recovery = liveness.Recovery(world.watch)
-    world.meddle(stage.cluster, stage.active, takes_off=True)
+    sim = ScriptedRun(1)
+    world = sim.world
+    recovery = liveness.RecoveryChecker(world.observer)
+    world.move_ip_manually(sim.cluster, sim.active, disassociate=True)
     for _ in range(seconds):
         recovery.step()
         world.loop.now += 1.0
-    world.meddle(stage.cluster, stage.active, takes_off=False)
+    world.move_ip_manually(sim.cluster, sim.active, disassociate=False)
     recovery.step()
-    assert list_violated_checks(stage) == violated
-    assert world.watch.allowances.used == used
+    assert list_violated_checks(sim) == violated
+    assert world.observer.allowances.used == used
 
 
 @pytest.mark.parametrize(
     ("seconds", "fault", "violated", "used"),
     [
         (55, "", [], {}),
-        (65, "", ["lost_copy_runs_on"], {}),
+        (65, "", ["resource_stops_without_ip"], {}),
         (55, "aws_fault", [], {}),
         (75, "aws_fault", [], {"aws_fault": 1}),
-        (85, "aws_fault", ["lost_copy_runs_on"], {}),
+        (85, "aws_fault", ["resource_stops_without_ip"], {}),
         (85, "node_unreachable", [], {"node_unreachable": 1}),
-        (95, "node_unreachable", ["lost_copy_runs_on"], {}),
+        (95, "node_unreachable", ["resource_stops_without_ip"], {}),
     ],
 )
 def test_service_without_its_ip_must_stop_within_the_limit(
     seconds: int, fault: str, violated: list[str], used: dict[str, int]
 ) -> None:
     """From 10 s to 30 s, an AWS fault suspends the clock, and an unreachable node restarts it."""
-    stage = Stage(1)
-    world, (standby,) = stage.world, stage.others
-    check = liveness.Lasting(world.watch)
+    sim = ScriptedRun(1)
+    world, (standby,) = sim.world, sim.others
+    check = liveness.LostIpChecker(world.observer)
     for second in range(seconds):
         if fault == "aws_fault" and second in (10, 30):
-            (world.weather.begin if second == 10 else world.weather.end)("ec2_error", 1.0)
-        standby.cuts_from_aws = int(fault == "node_unreachable" and 10 <= second < 30)
-        check.look(stage.cluster, "eip", [stage.active, standby])
+            (world.error_rates.begin if second == 10 else world.error_rates.end)("ec2_error", 1.0)
+        standby.aws_disconnections = int(fault == "node_unreachable" and 10 <= second < 30)
+        check.sample(sim.cluster, "eip", [sim.active, standby])
         world.loop.now += 1.0
-    check.look(stage.cluster, "eip", [stage.active])
-    assert list_violated_checks(stage) == violated
-    assert world.watch.allowances.used == used
+    check.sample(sim.cluster, "eip", [sim.active])
+    assert list_violated_checks(sim) == violated
+    assert world.observer.allowances.used == used
 
 
 def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> None:
-    setup = scene(1, 70.0, Fault("holder_dies", 40.0, 20.0, 0, 0, 0.9))
+    setup = make_scripted_setup(1, 70.0, Fault("holder_dies", 40.0, 20.0, 0, 0, 0.9))
     summary = Summary()
-    for changed in (setup, replace(setup, serial=True), replace(setup, serial=True, lasting=True)):
+    for changed in (
+        setup,
+        replace(setup, serial=True),
+        replace(setup, serial=True, persistent=True),
+    ):
         result = run(changed)
         result.allowances_used["frozen_start"] += 1
         summary.add(result)
@@ -160,108 +160,112 @@ def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> 
 # product does not produce the faulty ones.
 
 
-def freeze(stage: Stage, node: Node, seconds: float) -> None:
+def freeze(sim: ScriptedRun, node: Node, seconds: float) -> None:
     node.freeze()
-    wait(stage, seconds)
+    wait(sim, seconds)
     node.thaw()
-    stage.world.watch.disturb(node)
+    sim.world.observer.mark_disturbed(node)
 
 
-def end_start(stage: Stage, node: Node) -> list[str]:
+def end_start(sim: ScriptedRun, node: Node) -> list[str]:
     """Record a successful start on the node, and return the checks that reject it."""
-    stage.world.watch.check(serving.i11_started_where_granted, node, "eip")
-    return list_violated_checks(stage)
+    sim.world.observer.check(service.check_start_has_grant, node, "eip")
+    return list_violated_checks(sim)
 
 
 def test_start_without_the_ip_is_rejected_after_a_fault_that_is_no_freeze() -> None:
-    stage = Stage(1)
-    (standby,) = stage.others
-    stage.world.watch.started(standby, "eip")
-    stage.world.watch.fault(stage.cluster, Fault("cut_aws_all", 60.0, 1.0, 0, 0, 0.5))
-    assert end_start(stage, standby) == ["i11_started_where_granted"]
+    sim = ScriptedRun(1)
+    (standby,) = sim.others
+    sim.world.observer.on_start(standby, "eip")
+    sim.world.observer.on_fault_start(
+        sim.cluster, Fault("aws_unreachable_for_all", 60.0, 1.0, 0, 0, 0.5)
+    )
+    assert end_start(sim, standby) == ["start_has_grant"]
 
 
 def test_start_is_rejected_after_a_freeze_if_the_node_never_had_the_ip() -> None:
-    stage = Stage(1)
-    (standby,) = stage.others
-    stage.world.watch.started(standby, "eip")
-    freeze(stage, standby, 30)
-    assert end_start(stage, standby) == ["i11_started_where_granted"]
+    sim = ScriptedRun(1)
+    (standby,) = sim.others
+    sim.world.observer.on_start(standby, "eip")
+    freeze(sim, standby, 30)
+    assert end_start(sim, standby) == ["start_has_grant"]
 
 
 def test_start_is_rejected_if_it_began_after_the_freeze() -> None:
-    stage = Stage(1)
-    freeze(stage, stage.active, 30)
-    stage.world.watch.started(stage.active, "eip")
-    assert end_start(stage, stage.active) == ["i11_started_where_granted"]
+    sim = ScriptedRun(1)
+    freeze(sim, sim.active, 30)
+    sim.world.observer.on_start(sim.active, "eip")
+    assert end_start(sim, sim.active) == ["start_has_grant"]
 
 
 def test_start_is_rejected_if_it_ends_long_after_the_freeze() -> None:
-    stage = Stage(1)
-    stage.world.watch.started(stage.active, "eip")
-    freeze(stage, stage.active, 30)
-    wait(stage, 6)
-    assert end_start(stage, stage.active) == ["i11_started_where_granted"]
+    sim = ScriptedRun(1)
+    sim.world.observer.on_start(sim.active, "eip")
+    freeze(sim, sim.active, 30)
+    wait(sim, 6)
+    assert end_start(sim, sim.active) == ["start_has_grant"]
 
 
 def test_start_is_accepted_if_the_node_had_the_ip_when_it_froze() -> None:
-    stage = Stage(1)
-    stage.world.watch.started(stage.active, "eip")
-    freeze(stage, stage.active, 30)
-    assert end_start(stage, stage.active) == []
-    assert stage.world.watch.allowances.used["frozen_start"] == 1
+    sim = ScriptedRun(1)
+    sim.world.observer.on_start(sim.active, "eip")
+    freeze(sim, sim.active, 30)
+    assert end_start(sim, sim.active) == []
+    assert sim.world.observer.allowances.used["frozen_start"] == 1
 
 
 # A failover that takes 35 s while the surviving node cannot reach AWS for 20 s.
 
 
-def cut_path_by_the_move(_stage: Stage, node: Node) -> None:
-    node.way_back_at = node.loop.now + 20
+def cut_path_by_the_move(_stage: ScriptedRun, node: Node) -> None:
+    node.reconnects_at = node.loop.now + 20
 
 
-def cut_network(stage: Stage, node: Node) -> None:
-    node.cuts_from_aws = 1
-    stage.world.loop.at(20, lambda: setattr(node, "cuts_from_aws", 0))
+def cut_network(sim: ScriptedRun, node: Node) -> None:
+    node.aws_disconnections = 1
+    sim.world.loop.at(20, lambda: setattr(node, "aws_disconnections", 0))
 
 
-def hang_agent(stage: Stage, node: Node) -> None:
+def hang_agent(sim: ScriptedRun, node: Node) -> None:
     assert node.agent
-    stage.world.loop.freeze(node.agent.process)
-    stage.world.loop.at(20, lambda: node.restart_agent(cleanly=False))
+    sim.world.loop.freeze(node.agent.process)
+    sim.world.loop.at(20, lambda: node.restart_agent(cleanly=False))
 
 
-def run_slow_failover(stage: Stage, when_ip_arrives: Callable[[Stage, Node], None]) -> None:
+def run_slow_failover(
+    sim: ScriptedRun, when_ip_arrives: Callable[[ScriptedRun, Node], None]
+) -> None:
     """Run the final failover. Pacemaker keeps the service stopped until 35 s have passed."""
-    pacemaker = stage.cluster.pacemaker
+    pacemaker = sim.cluster.pacemaker
 
-    def on_association(_landing: object) -> None:
-        stage.ec2.told = lambda _landing: None
+    def on_association(_ip_change: object) -> None:
+        sim.ec2.on_change = lambda _ip_change: None
         pacemaker.disable("eip")
-        when_ip_arrives(stage, stage.others[0])
+        when_ip_arrives(sim, sim.others[0])
 
-    stage.ec2.told = on_association
-    stage.world.loop.at(35, lambda: pacemaker.enable("eip"))
-    standing_by.run_final_failover(stage.world.watch)
+    sim.ec2.on_change = on_association
+    sim.world.loop.at(35, lambda: pacemaker.enable("eip"))
+    availability.run_final_failover(sim.world.observer)
 
 
 def test_slow_failover_is_accepted_if_the_move_cut_the_path_to_aws() -> None:
-    stage = Stage(1)
-    run_slow_failover(stage, cut_path_by_the_move)
-    assert list_violated_checks(stage) == []
-    assert stage.world.watch.allowances.used["move_cuts_path"] == 1
+    sim = ScriptedRun(1)
+    run_slow_failover(sim, cut_path_by_the_move)
+    assert list_violated_checks(sim) == []
+    assert sim.world.observer.allowances.used["move_cuts_path"] == 1
 
 
 @pytest.mark.parametrize("fault", [cut_network, hang_agent])
 def test_slow_failover_is_rejected_if_the_node_is_unreachable_for_another_reason(
-    fault: Callable[[Stage, Node], None],
+    fault: Callable[[ScriptedRun, Node], None],
 ) -> None:
-    stage = Stage(1)
-    run_slow_failover(stage, fault)
-    assert list_violated_checks(stage) == ["next_failover_works"]
+    sim = ScriptedRun(1)
+    run_slow_failover(sim, fault)
+    assert list_violated_checks(sim) == ["final_failover_works"]
 
 
 def test_slow_failover_is_rejected_if_the_path_was_cut_before_the_ip_arrived() -> None:
-    stage = Stage(1)
-    stage.world.loop.at(0.1, lambda: cut_path_by_the_move(stage, stage.others[0]))
-    run_slow_failover(stage, lambda _stage, _node: None)
-    assert list_violated_checks(stage) == ["next_failover_works"]
+    sim = ScriptedRun(1)
+    sim.world.loop.at(0.1, lambda: cut_path_by_the_move(sim, sim.others[0]))
+    run_slow_failover(sim, lambda _stage, _node: None)
+    assert list_violated_checks(sim) == ["final_failover_works"]

@@ -10,25 +10,26 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from tests.simulation import clock, operators, truth
-from tests.simulation.acts import Scene
-from tests.simulation.clock import Loop
-from tests.simulation.configuration import Configuration
-from tests.simulation.ec2 import MEDDLED, Instance
 from tests.simulation.event_log import EventLog
-from tests.simulation.faults import ACTS, Fault
-from tests.simulation.invocation import Invocation
-from tests.simulation.node import Node
-from tests.simulation.pacemaker import PacemakerCluster
-from tests.simulation.pacemaker_state import Peer
+from tests.simulation.faults.basic_faults import FaultContext
+from tests.simulation.faults.error_rates import ErrorRates
+from tests.simulation.faults.schedules import INJECTORS, Fault
+from tests.simulation.invariants import operators, queries
+from tests.simulation.invariants.observer import NEVER
+from tests.simulation.invariants.run_observer import RunObserver
+from tests.simulation.model import clock
+from tests.simulation.model.clock import Loop
+from tests.simulation.model.configuration import Configuration
+from tests.simulation.model.ec2 import MANUAL_CHANGE_TERM, Instance
+from tests.simulation.model.lambda_runtime import Invocation
+from tests.simulation.model.node import Node
+from tests.simulation.model.pacemaker import PacemakerCluster
+from tests.simulation.model.pacemaker_state import Peer
+from tests.simulation.model.public_ips import PublicIpConnectivity
+from tests.simulation.model.region import Region
 from tests.simulation.product import Address, configure_agent_log
 from tests.simulation.product import Node as NodeFacts
-from tests.simulation.region import Region
-from tests.simulation.setup import Setup
-from tests.simulation.watch import NEVER
-from tests.simulation.ways import PublicWays
-from tests.simulation.weather import Weather
-from tests.simulation.witness import Witness
+from tests.simulation.setups import Setup
 from tools.lab.limits import Limit
 
 RUNS_RED = 4
@@ -40,22 +41,24 @@ class SimulatedCluster:
 
     def __init__(self, world: World, index: int, setup: Setup) -> None:
         self.cluster_id = f"c{index + 1}"
-        resources = ("eip", "web" if setup.plain else "vip")[: setup.addresses]
+        resources = ("eip", "web" if setup.third_party else "vip")[: setup.addresses]
         size = setup.sizes[index]
         names = [f"n{number}" for number in range(1, size + 1)]
-        self.spares = {names[-1]} if setup.spares[index : index + 1] == (True,) else set()
-        self.unable: set[str] = set()
+        self.late_joiners = (
+            {names[-1]} if setup.late_joiners[index : index + 1] == (True,) else set()
+        )
+        self.banned_nodes: set[str] = set()
         """Nodes that are kept off a resource for good."""
 
         configuration = Configuration(
-            [name for name in names if name not in self.spares],
+            [name for name in names if name not in self.late_joiners],
             setup.stops_without_quorum,
-            setup.blocks,
-            plain=frozenset(resources[1:]) if setup.plain else frozenset(),
+            setup.blocks_multiple_active,
+            third_party=frozenset(resources[1:]) if setup.third_party else frozenset(),
             group=resources if setup.group else (),
-            runs_red=setup.seed % RUNS_RED == 0,
+            runs_on_unhealthy_nodes=setup.seed % RUNS_RED == 0,
         )
-        if setup.later:
+        if setup.adds_address_later:
             configuration.absent.update(resources[1:])
         self.nodes: list[Node] = []
         self.pacemaker = PacemakerCluster(
@@ -79,10 +82,10 @@ class SimulatedCluster:
                 instance_id=f"i-{number:017x}",
                 interface_id=f"eni-{number:017x}",
                 rng=random.Random(f"{setup.seed} node {index} {peer.number}"),
-                tell=world.tell,
+                log=world.log,
             )
             self.nodes.append(node)
-            if node.name in self.spares:
+            if node.name in self.late_joiners:
                 node.stays_off = True
                 world.region.ec2.untagged.add(node.instance_id)
             ips = tuple(f"10.{index}.{n}.{peer.number}" for n in range(len(resources)))
@@ -97,7 +100,7 @@ class SimulatedCluster:
         """Gives the cluster its addresses."""
         for number, resource in enumerate(self.nodes[0].resources):
             allocation_id = self._allocate(region, index, number, resource, setup)
-            if setup.later and number:
+            if setup.adds_address_later and number:
                 region.ec2.untagged.add(allocation_id)
 
     def _allocate(
@@ -107,8 +110,8 @@ class SimulatedCluster:
         require_address, overlay = (setup.seed + number + 1) % 4 == 0, setup.overlay
         if overlay and number in overlay.numbers:
             address = overlay.address(index, number, resource, require_address=require_address)
-            tagged = [node for node in self.nodes if node.name not in self.spares]
-            region.routes.carry(
+            tagged = [node for node in self.nodes if node.name not in self.late_joiners]
+            region.routes.add_address(
                 *(self.cluster_id, address),
                 vpc_id=f"vpc-{overlay.vpc(index)}",
                 interface_id=tagged[setup.seed % len(tagged)].interface_id,
@@ -126,12 +129,12 @@ class SimulatedCluster:
         """The node that a fault is about."""
         return self.nodes[fault.node % len(self.nodes)]
 
-    def may_lose(self, node: Node) -> bool:
+    def can_serve_without(self, node: Node) -> bool:
         """Whether the cluster can serve without a node for good."""
         configuration = self.pacemaker.configuration
         left = [n for n in self.nodes if n is not node and not n.stays_off]
-        able = [n for n in left if n.name not in self.unable]
-        enough = len(left) * 2 > len(configuration.names) or not configuration.strict
+        able = [n for n in left if n.name not in self.banned_nodes]
+        enough = len(left) * 2 > len(configuration.names) or not configuration.requires_quorum
         # Not by a quorum device: it is there for a while only.
         return bool(able) and enough
 
@@ -144,14 +147,14 @@ class SimulatedCluster:
             node.agent.push()
 
 
-class Strangers(SimulatedCluster):
+class UnverifiedCluster(SimulatedCluster):
     """A Corosync cluster made from images of the first one; its nodes are off until a fault."""
 
     def __init__(self, world: World, setup: Setup) -> None:
         # One node more, for a name that no member has.
         sizes = (*setup.sizes, setup.sizes[0] + 1)
         super().__init__(world, len(setup.sizes), replace(setup, sizes=sizes))
-        self.pacemaker.configuration.names = list(setup.strangers)
+        self.pacemaker.configuration.names = list(setup.unverified)
 
     def _tag(self, region: Region, _index: int, _setup: Setup) -> None:
         """They have no addresses of their own, and report for the first cluster."""
@@ -171,10 +174,10 @@ class Result:
     setup: Setup
     violations: list[str] = field(default_factory=list)
     injected: Counter[str] = field(default_factory=Counter)
-    happened: Counter[str] = field(default_factory=Counter)
+    error_counts: Counter[str] = field(default_factory=Counter)
     moves: Counter[str] = field(default_factory=Counter)
     claim_to_grant: list[float] = field(default_factory=list)
-    wrong_place: list[float] = field(default_factory=list)
+    misplaced_seconds: list[float] = field(default_factory=list)
     moves_per_fault: Counter[int] = field(default_factory=Counter)
     counts: Counter[str] = field(default_factory=Counter)
     allowances_used: Counter[str] = field(default_factory=Counter)
@@ -199,33 +202,39 @@ class World:
         self.event_log = EventLog(keep_lines=keep_timeline)
         self.loop = clock.CURRENT.loop = Loop()
         self.rng = random.Random(f"{setup.seed} world")
-        self.weather = Weather(random.Random(f"{setup.seed} weather"), dict(setup.climate))
-        self.weather.now = lambda: self.loop.now
-        self.watch = Witness(self)
-        self.region = Region(
-            self.loop, random.Random(f"{setup.seed} region"), self.weather, self.watch, self.tell
+        self.error_rates = ErrorRates(
+            random.Random(f"{setup.seed} weather"), dict(setup.base_error_rates)
         )
-        self.region.calm_from = setup.calm_from
-        self.region.skews = setup.skews
+        self.error_rates.now = lambda: self.loop.now
+        self.observer = RunObserver(self)
+        self.region = Region(
+            self.loop,
+            random.Random(f"{setup.seed} region"),
+            self.error_rates,
+            self.observer,
+            self.log,
+        )
+        self.region.faults_end_at = setup.faults_end_at
+        self.region.clock_skews = setup.clock_skews
         # Most runs keep the shipped default, so that the checks notice if it changes.
         if setup.challenge_timeout_ms != 1000 * Limit.RESPONSE.seconds:
             self.region.set_policy(challenge_timeout_ms=setup.challenge_timeout_ms)
         self.region.metadata_lag_seconds = setup.metadata_lag_seconds
         self.clusters = [SimulatedCluster(self, i, setup) for i in range(len(setup.sizes))]
-        self.strangers = [Strangers(self, setup)] if setup.strangers else []
+        self.unverified = [UnverifiedCluster(self, setup)] if setup.unverified else []
         if setup.overlay:
-            self.region.move_routes()
-        if setup.lasting:
+            self.region.enable_overlay_ips()
+        if setup.persistent:
             self.region.move_seconds = (0.5, 1.5)
-        self.region.has_url = setup.second_way
-        self.region.newer = setup.newer
-        if setup.report_seconds is not None:
-            self.region.report_seconds = setup.report_seconds
-        if setup.public_ways:
-            self.region.ec2.told = PublicWays(self.clusters, setup.seed).landed
+        self.region.has_url = setup.has_function_url
+        self.region.newer_component = setup.newer_component
+        if setup.uses_public_ips:
+            self.region.ec2.on_change = PublicIpConnectivity(
+                self.clusters, setup.seed
+            ).on_association_changed
         self.ended = False
 
-    def tell(self, sentence: str) -> None:
+    def log(self, sentence: str) -> None:
         """A line of the timeline, where it is kept."""
         if self._keep_timeline:
             self.result.timeline.append(f"{self.loop.now:9.3f}  {sentence}")
@@ -239,45 +248,45 @@ class World:
                     node.boot()
         for fault in self.setup.faults:
             self.loop.at(fault.at, lambda f=fault: self._begin(f))  # type: ignore[misc]
-        self.loop.at(self.setup.calm_from, self._calm)
+        self.loop.at(self.setup.faults_end_at, self._calm)
 
     def run(self) -> Result:
         """Runs it to its end and returns what was found."""
         self.begin()
         result = self.result
-        self.watch.run()
-        result.violations = self.watch.violations
-        result.allowances_used = self.watch.allowances.used
-        result.happened = self.weather.happened
+        self.observer.run()
+        result.violations = self.observer.violations
+        result.allowances_used = self.observer.allowances.used
+        result.error_counts = self.error_rates.error_counts
         result.simulated_seconds, result.events = self.loop.now, self.loop.events
         result.event_lines, result.digest = self.event_log.lines, self.event_log.digest
         return result
 
     def _begin(self, fault: Fault) -> None:
         cluster = self.clusters[fault.cluster]
-        self.tell(f"FAULT {fault}")
+        self.log(f"FAULT {fault}")
         self._record_fault("fault-start", fault)
         self.result.injected[fault.kind] += 1
-        self.watch.fault(cluster, fault)
-        end = ACTS[fault.kind](Scene(self, cluster, fault))
+        self.observer.on_fault_start(cluster, fault)
+        end = INJECTORS[fault.kind](FaultContext(self, cluster, fault))
         if end is not None:
             self.loop.at(fault.seconds, lambda: self._end(fault, end))
 
     def _end(self, fault: Fault, end: Any) -> None:
-        self.tell(f"fault is over: {fault}")
+        self.log(f"fault is over: {fault}")
         self._record_fault("fault-end", fault)
-        self.watch.fault_over(self.clusters[fault.cluster], fault)
+        self.observer.on_fault_end(self.clusters[fault.cluster], fault)
         end()
 
     def _record_fault(self, kind: str, fault: Fault) -> None:
         """Identify the fault by its position in the schedule, so that faults can be renamed."""
         node = self.clusters[fault.cluster].node(fault)
-        self.watch.record(kind, node=node.key, fault=self.setup.faults.index(fault))
+        self.observer.record(kind, node=node.key, fault=self.setup.faults.index(fault))
 
     def _calm(self) -> None:
         """All faults end, all that is down comes up."""
-        self.tell("CALM: all faults are over")
-        self.weather.clear()
+        self.log("CALM: all faults are over")
+        self.error_rates.clear()
         for cluster in self.clusters:
             snapshot = self.region.store.read(cluster.cluster_id)
             if snapshot and snapshot.paused_until_ms:
@@ -286,10 +295,10 @@ class World:
             cluster.pacemaker.configuration.heal()
             for resource in sorted(cluster.pacemaker.configuration.disabled):
                 cluster.pacemaker.enable(resource)
-            cluster.pacemaker.configured()
+            cluster.pacemaker.on_configuration_changed()
             for node in cluster.nodes:
-                node.cuts_from_aws = 0
-                node.troubles.clear()
+                node.aws_disconnections = 0
+                node.tool_failures.clear()
                 if node.stays_off:
                     continue
                 if not node.powered:
@@ -299,15 +308,15 @@ class World:
 
     # What faults do beyond nodes.
 
-    def tell_instance_state(self, node: Node, state: str) -> None:
+    def publish_instance_state(self, node: Node, state: str) -> None:
         """EC2 says on the default bus what becomes of an instance."""
-        self.watch.instance_goes(node)
+        self.observer.on_instance_stopping(node)
         self.region.publish_instance_state(node.instance_id, state)
 
     def jump_arbiter_clock(self, seconds: float) -> None:
         """The functions' clock is set."""
         self.region.clock_offset += seconds
-        self.watch.clock_jumped(seconds)
+        self.observer.on_clock_jump(seconds)
 
     def operator_failover(
         self, cluster: SimulatedCluster, node: Node, *, force: bool, cancel_after: float = 0.0
@@ -322,7 +331,7 @@ class World:
     ) -> None:
         """An operator asks Pacemaker to move a resource off the node that runs it."""
         resource = self.rng.choice(node.resources)
-        holders = [n.name for n in cluster.nodes if truth.runs(n, resource)]
+        holders = [n.name for n in cluster.nodes if queries.is_running(n, resource)]
         payload = {"action": "switchover", "active_node": (holders or ["n1"])[0]}
         self._operator_orders(cluster, node, resource, payload, cancel_after)
 
@@ -339,12 +348,12 @@ class World:
         payload |= {"cluster": cluster.cluster_id, "resource": resource, "by": f"op-{number}"}
 
         def answered(answer: Any, invocation: Invocation) -> None:
-            self.tell(f"operator: {payload} -> {answer}")
-            self.watch.check(operators.answer_is_true, payload, answer, invocation)
+            self.log(f"operator: {payload} -> {answer}")
+            self.observer.check(operators.check_response_matches_state, payload, answer, invocation)
             verb = payload["action"]
             if invocation.store is not self.region.store:
                 return  # a table of before took it
-            self.watch.ordered(number, verb, answer)
+            self.observer.on_request_response(number, verb, answer)
 
         self.region.operate(payload, number, answered)
         if cancel_after:
@@ -354,11 +363,11 @@ class World:
     def _operator_cancels(self, about: dict[str, Any], number: str) -> None:
         """An operator takes an order back, whatever became of it."""
         payload = {"action": "cancel", **about, "by": f"canceller-of-{number}"}
-        self.watch.cancelled.add(number)
+        self.observer.canceled_requests.add(number)
 
         def answered(answer: Any, invocation: Invocation) -> None:
-            self.tell(f"operator: {payload} -> {answer}")
-            self.watch.check(operators.answer_is_true, payload, answer, invocation)
+            self.log(f"operator: {payload} -> {answer}")
+            self.observer.check(operators.check_response_matches_state, payload, answer, invocation)
             outcome = answer.get("outcome") if isinstance(answer, dict) else type(answer).__name__
             self.result.counts[f"cancel {outcome}"] += 1
 
@@ -371,19 +380,19 @@ class World:
         """
         payload = {"action": "pause", "cluster": cluster.cluster_id, "minutes": 60}
         shorter = {**payload, "minutes": 1}
-        asked_at = self.loop.now
+        requested_at = self.loop.now
 
         def another() -> None:
-            if asked_at > self.watch.resumed_at.get(cluster.cluster_id, NEVER):
+            if requested_at > self.observer.resumed_at.get(cluster.cluster_id, NEVER):
                 self._operate(shorter, lambda _: None)
 
         def answered(answer: Any) -> None:
-            self.tell(f"operator: {payload} -> {answer}")
-            self.watch.paused(cluster, asked_at, answer)
-            if asked_at <= self.watch.resumed_at.get(cluster.cluster_id, NEVER):
+            self.log(f"operator: {payload} -> {answer}")
+            self.observer.on_pause_response(cluster, requested_at, answer)
+            if requested_at <= self.observer.resumed_at.get(cluster.cluster_id, NEVER):
                 # Whoever resumed meanwhile sees that the pause came last.
                 self.operator_resume(cluster)
-            elif again and cluster.cluster_id in self.watch.paused_from:
+            elif again and cluster.cluster_id in self.observer.paused_from:
                 self.loop.at(3.0, another)
 
         self._operate(payload, answered)
@@ -391,16 +400,16 @@ class World:
     def operator_resume(self, cluster: SimulatedCluster) -> None:
         """An operator resumes a cluster, and asks again until that is done."""
         payload = {"action": "resume", "cluster": cluster.cluster_id}
-        self.watch.resumed(cluster)
+        self.observer.on_resume_request(cluster)
 
         def answered(answer: Any) -> None:
-            self.tell(f"operator: {payload} -> {answer}")
+            self.log(f"operator: {payload} -> {answer}")
             snapshot = self.region.store.read(cluster.cluster_id)
             if snapshot and snapshot.paused_until_ms:
                 self.loop.at(1.0, again)
 
         def again() -> None:
-            if cluster.cluster_id not in self.watch.paused_from:  # else it was paused anew
+            if cluster.cluster_id not in self.observer.paused_from:  # else it was paused anew
                 self._operate(payload, answered)
 
         again()
@@ -414,25 +423,25 @@ class World:
             "resource": resource,
             "request": "long-over",
         }
-        self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
+        self._operate(payload, lambda answer: self.log(f"operator: {payload} -> {answer}"))
 
-    def operator_removes(self, cluster: SimulatedCluster, node: Node) -> None:
+    def operator_remove_node(self, cluster: SimulatedCluster, node: Node) -> None:
         """Remove a node from the cluster's state, as an operator would."""
         payload = {"action": "remove-node", "cluster": cluster.cluster_id, "node": node.name}
-        self._operate(payload, lambda answer: self.tell(f"operator: {payload} -> {answer}"))
+        self._operate(payload, lambda answer: self.log(f"operator: {payload} -> {answer}"))
 
     def _operate(self, payload: dict[str, Any], answered: Callable[[Any], None]) -> None:
         number = f"request-{self.loop.events}"
         payload = {**payload, "by": f"op-{number}"}
 
         def told(answer: Any, invocation: Invocation) -> None:
-            self.watch.check(operators.answer_is_true, payload, answer, invocation)
+            self.observer.check(operators.check_response_matches_state, payload, answer, invocation)
             answered(answer)
 
         self.region.operate(payload, number, told)
 
-    def meddle(
-        self, cluster: SimulatedCluster, node: Node, *, takes_off: bool, resource: str = ""
+    def move_ip_manually(
+        self, cluster: SimulatedCluster, node: Node, *, disassociate: bool, resource: str = ""
     ) -> None:
         """Somebody changes an association by hand."""
         ec2 = self.region.ec2
@@ -444,16 +453,24 @@ class World:
         )
         now, lag = self.loop.now, self.rng.uniform(0.2, 8.0)
         where = ec2.locate(allocation_id)
-        self.tell(f"somebody meddles with {address.ip}")
+        self.log(f"somebody meddles with {address.ip}")
         if address.private_ip_index is None:
-            to = "" if takes_off else node.interface_id
-            self.region.routes.lead_all(now, allocation_id, to, lag=lag)
-        elif takes_off and where:
-            ec2.disassociate(now, where.association_id, term=MEDDLED, asked_at=now, lag=lag)
+            to = "" if disassociate else node.interface_id
+            self.region.routes.set_all_routes_manually(now, allocation_id, to, lag=lag)
+        elif disassociate and where:
+            ec2.disassociate(
+                now, where.association_id, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
+            )
         else:
             ip = ec2.instances[node.instance_id].node.private_ips[address.private_ip_index]
             ec2.associate(
-                now, allocation_id, node.interface_id, ip, term=MEDDLED, asked_at=now, lag=lag
+                now,
+                allocation_id,
+                node.interface_id,
+                ip,
+                term=MANUAL_CHANGE_TERM,
+                requested_at=now,
+                lag=lag,
             )
 
 

@@ -26,7 +26,7 @@ from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-from tests.simulation.memory_store import MemoryStore
+from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
 from tests.support.fake_notifier import Silent
 from tests.support.fake_telemetry import FakeTelemetry

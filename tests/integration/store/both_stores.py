@@ -12,7 +12,7 @@ from botocore.config import Config
 from eip_contract.report import NodeReport
 from eip_contract.state import STATE_SORT_KEY, ClusterStatus, cluster_partition_key, read_status
 
-from tests.simulation.memory_store import MemoryStore
+from tests.simulation.model.memory_store import MemoryStore
 from tests.simulation.product import (
     DYNAMODB_CONFIG,
     Address,

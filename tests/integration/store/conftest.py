@@ -13,9 +13,7 @@ from tests.integration.store.both_stores import (
     report,
     unheld,
 )
-from tests.simulation.product import (
-    ClusterState,
-)
+from tests.simulation.product import ClusterState
 from tests.support import builders
 
 

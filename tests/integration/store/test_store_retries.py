@@ -18,13 +18,7 @@ from tests.integration.store.both_stores import (
     report,
     seen,
 )
-from tests.simulation.product import (
-    ClusterState,
-    Committed,
-    Conflict,
-    Phase,
-    StaleReport,
-)
+from tests.simulation.product import ClusterState, Committed, Conflict, Phase, StaleReport
 from tests.support import builders
 from tests.support.writes import remove_nodes, write_address, write_pause
 

@@ -15,8 +15,7 @@ from typing import Any
 import pytest
 from eip_contract.state import to_attribute
 
-from tests.simulation import mutants
-from tests.simulation.setup import make_setup
+from tests.simulation.setups import make_setup
 from tests.simulation.world import World
 from tests.support.prerequisites import require
 from tools.spec.histories import NoHistoryError, read
@@ -126,25 +125,23 @@ def test_a_history_of_the_simulation_is_a_run_of_the_protocol(seed: int) -> None
     assert answer.sentence == f"{len(lines)} lines: each is a step the specification allows"
 
 
-@pytest.mark.timeout(400)
 @pytest.mark.parametrize(
     "bug",
     [
-        "commit_without_conditions",
-        "term_stays",
-        "claim_from_before_the_grant_counts",
-        "joining_is_giving_up",
-        "order_needs_no_claim",
-        "no_reading_is_a_release",
+        "unconditional_commit",
+        "term_not_incremented",
+        "claim_older_than_grant",
+        "joining_treated_as_release",
+        "request_granted_without_claim",
+        "unknown_state_treated_as_release",
     ],
 )
-def test_the_history_of_a_planted_bug_is_refused(bug: str) -> None:
-    """Which seed shows a bug changes with the simulation, so it takes the first that does.
-
-    Bugs that few seeds show, as a forgotten pause, have a history in `FORGED` instead.
-    """
-    with mutants.planted(bug):
-        assert any(not judged(simulated(seed)).allowed for seed in range(1, 201))
+def test_history_of_a_faulty_arbiter_is_rejected_at_its_last_line(bug: str) -> None:
+    """Each file was recorded in the simulation, with the named bug added to the shipped code."""
+    lines = read((Path(__file__).with_name("faulty_histories") / f"{bug}.jsonl").read_text())
+    result = validate(lines)
+    assert not result.allowed
+    assert result.sentence.startswith(f"line {len(lines)} of ")
 
 
 def test_a_query_of_the_table_is_a_history_with_its_evidence() -> None:

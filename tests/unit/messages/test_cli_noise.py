@@ -28,7 +28,7 @@ from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
 from eip_contract.report import ReasonCode, RequestProgress
 
-from tests.simulation.memory_store import MemoryStore
+from tests.simulation.model.memory_store import MemoryStore
 from tests.support.builders import NOW, POLICY, node_report
 from tests.support.fake_notifier import Silent
 from tests.support.fake_region import CONTEXT, FakeEc2

@@ -23,9 +23,9 @@ from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, RequestProgress
 from eip_contract.vote import LENT, RECALLED, Vote
 
-from tests.simulation.faults import Fault
-from tests.simulation.setup import make_setup
-from tests.simulation.stage import scene
+from tests.simulation.faults.schedules import Fault
+from tests.simulation.scripted_run import make_scripted_setup
+from tests.simulation.setups import make_setup
 from tests.simulation.world import run
 from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
@@ -37,13 +37,13 @@ from tests.unit.rules.reading import corpus
 CODES = (None, *ReasonCode)
 WORDINGS = {**VARIANTS, "empty": ""}
 SIMULATIONS = (
-    scene(
+    make_scripted_setup(
         1,
         100.0,
         Fault("switchover", 40.0, 0.0, 0, 0, 0.1),
         Fault("switchover", 60.0, 0.0, 0, 1, 0.1),
     ),
-    scene(
+    make_scripted_setup(
         1, 180.0, Fault("ban", 40.0, 90.0, 0, 1, 0.5), Fault("holder_dies", 50.0, 80.0, 0, 0, 0.5)
     ),
     make_setup(2),

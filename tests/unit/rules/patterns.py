@@ -16,7 +16,7 @@ from eip_arbiter.decision.models import ELASTIC_IP, Address, ClusterState, Node,
 from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 
-from tests.simulation.memory_store import MemoryStore
+from tests.simulation.model.memory_store import MemoryStore
 from tests.support.fake_notifier import Silent
 
 BEGIN_MS = 1_795_352_400_000

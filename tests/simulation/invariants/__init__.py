@@ -1,0 +1,1 @@
+"""The safety and liveness checks, and the observers that collect their evidence."""

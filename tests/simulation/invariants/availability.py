@@ -1,0 +1,148 @@
+"""No healthy standby waits while the service is down: during lasting faults, and after any run."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tests.simulation.invariants import liveness, queries
+from tools.lab.limits import Allowance, Limit
+
+if TYPE_CHECKING:
+    from tests.simulation.invariants.observer import Observer
+    from tests.simulation.model.node import Node
+    from tests.simulation.world import SimulatedCluster
+
+SERVES_DURING_FAULTS = f"a node serves within {Limit.SERVICE_DURING_FAULTS.seconds} s"
+FINAL_FAILOVER = "the final failover works"
+"""The names under which the summary counts the runs in which these checks applied."""
+
+
+def is_serving(observer: Observer, node: Node) -> bool:
+    """Whether a node runs all resources, and EC2 has their addresses there."""
+    cluster = observer.get_cluster(node)
+    return all(
+        queries.is_running(node, resource)
+        and not queries.is_elsewhere(observer, cluster, resource, [node])
+        for resource in node.resources
+    )
+
+
+def can_serve(observer: Observer, node: Node, resource: str) -> bool:
+    """Whether neither Pacemaker, nor EC2, nor an operator keeps a resource from a healthy node."""
+    return liveness.can_reach_arbiter(node) and is_eligible(observer, node, resource)
+
+
+def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
+    """The same, whether or not the node reaches AWS now."""
+    pacemaker, ec2, partition = node.cluster, observer.world.region.ec2, node.peer.partition
+    configuration = pacemaker.configuration
+    return (
+        node.powered
+        and not any(node.tool_failures.values())
+        and configuration.manages(resource)
+        and not configuration.forbids(resource, node.name)
+        and (not configuration.requires_quorum or pacemaker.quorate(partition))
+        and not ec2.refused[node.interface_id]
+        and not ec2.instances[node.instance_id].node.nofailover
+        and not observer.is_paused(observer.get_cluster(node))
+    )
+
+
+class DowntimeChecker:
+    """For how long a cluster has had no service and no new fault, though a node could serve."""
+
+    def __init__(self, observer: Observer, cluster: SimulatedCluster) -> None:
+        self._observer, self._cluster, self._since = observer, cluster, 0.0
+
+    def sample(self) -> None:
+        """One look."""
+        observer, nodes = self._observer, self._cluster.nodes
+        fit = [n.name for n in nodes if all(can_serve(observer, n, r) for r in n.resources)]
+        if fit and observer.faults:
+            observer.world.result.applied.add(SERVES_DURING_FAULTS)
+        if not fit or not observer.faults or any(is_serving(observer, node) for node in nodes):
+            self._since = observer.now
+        elif (
+            observer.now - max(self._since, observer.faults[-1].at)
+            > Limit.SERVICE_DURING_FAULTS.seconds
+        ):
+            self._since = float("inf")
+            why = "; ".join(
+                liveness.explain_outage(observer, self._cluster, nodes[0].resources[-1])
+            )
+            observer.record_violation(
+                f"service_during_faults: nobody does, though {fit} could: {why}"
+            )
+
+
+def check_paused_start_fails_fast(observer: Observer, node: Node, resource: str) -> str | None:
+    """A start that a pause keeps from the address does not wait out its time."""
+    began = observer.starts[node.instance_id, resource]
+    since = max(began, observer.paused_from.get(node.cluster_id, observer.now))
+    is_holder = queries.get_address(observer, node.cluster_id, resource).holder == node.instance_id
+    if not observer.world.setup.persistent or is_holder:
+        return None
+    is_heard = (
+        liveness.can_reach_arbiter(node)
+        and observer.disturbed_at.get(node.instance_id, 0.0) < since
+    )
+    if observer.now - since <= Limit.PAUSED_START.seconds:
+        return None
+    if observer.allowances.allows(Allowance.NODE_UNREACHABLE, not is_heard):
+        return None
+    return f"{node.key} waited {observer.now - since:.0f} s for {resource} in a paused cluster"
+
+
+def run_final_failover(observer: Observer) -> None:
+    """Cut the power of the first cluster's active node, and check that another node serves."""
+    cluster, resource = observer.world.clusters[0], "eip"
+    active = next((node for node in cluster.nodes if queries.is_running(node, resource)), None)
+    others = [node for node in cluster.nodes if node is not active]
+    if (
+        not active
+        or not cluster.can_serve_without(active)
+        or not liveness.is_cluster_ready(observer, cluster)
+    ):
+        return
+    if not any(can_serve(observer, node, resource) for node in others):
+        return
+    observer.world.result.applied.add(FINAL_FAILOVER)
+    observer.world.log(f"FAULT the next failover: {active.key} loses its power")
+    observer.world.observer.mark_disturbed(active)
+    active.cut_power()
+    limit, began = Limit.SERVICE_DURING_FAULTS.seconds, observer.now
+    waited = cut_seconds = 0
+    while waited < limit + min(cut_seconds, Allowance.MOVE_CUTS_PATH.seconds):
+        observer.world.loop.run_until(observer.now + 1.0)
+        waited += 1
+        if queries.is_served(observer, cluster, resource):
+            observer.allowances.used.update(
+                [Allowance.MOVE_CUTS_PATH.key] if waited > limit else []
+            )
+            return
+        if not any(map(liveness.can_reach_arbiter, others)):
+            cut_seconds += any(_is_cut_by_arriving_ip(observer, node, began) for node in others)
+    reasons = "; ".join(liveness.explain_outage(observer, cluster, resource))
+    observer.record_violation(
+        f"final_failover_works: no node took over from {active.key}: {reasons}"
+    )
+
+
+def _is_cut_by_arriving_ip(observer: Observer, node: Node, since: float) -> bool:
+    """Return True if the node's only problem is an Elastic IP that arrived after `since`.
+
+    EC2 then releases the node's own public address, and the agent must reconnect afterward.
+    """
+    ec2 = observer.world.region.ec2
+    has_new_ip = any(
+        ip_change.at > since
+        and ip_change.after is not None
+        and ip_change.after.interface_id == node.interface_id
+        and ec2.locate(ip_change.allocation_id) == ip_change.after
+        for ip_change in ec2.journal
+    )
+    is_cut = (
+        not node.aws_disconnections
+        and observer.now < node.reconnects_at + Limit.PATH_RECONNECT.seconds
+    )
+    return has_new_ip and is_cut and liveness.is_node_up(node)

@@ -1,0 +1,187 @@
+"""What nodes and faults tell of a run: each is noted, and judged where it can be at once."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from eip_contract.report import NodeReport
+
+from tests.simulation.invariants import availability, liveness, queries, safety, service
+from tests.simulation.invariants.observer import NEVER, Observer
+from tests.simulation.model import public_ips
+from tools.lab.limits import Allowance
+
+if TYPE_CHECKING:
+    from tests.simulation.faults.schedules import Fault
+    from tests.simulation.model.node import Node
+    from tests.simulation.world import SimulatedCluster
+
+NOT_RUNNING = 7
+
+
+def check_release_is_reported(
+    observer: Observer, node: Node, resource: str, incarnation: int
+) -> str | None:
+    """Check that a node that is shutting down has reported the stop of its resource."""
+    stopped_at = observer.planned_stops.get((node.instance_id, resource), NEVER)
+    reported_at = observer.released_at.get((node.instance_id, resource), NEVER)
+    if stopped_at <= observer.now - 4.0 or reported_at >= stopped_at - 1.0:
+        return None
+    ledger, error_rates = observer.allowances, observer.world.error_rates
+    is_unreachable = node.is_disconnected or node.incarnation != incarnation or node.is_frozen
+    if (
+        ledger.covers(Allowance.RECENT_OUTAGE, observer.now - error_rates.last_error_at)
+        or ledger.allows(Allowance.AWS_FAULT, error_rates.has_active_fault)
+        or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
+    ):
+        return None
+    return f"{node.key} stopped {resource} and did not report it"
+
+
+class NodeObserver(Observer):
+    """Notes of what runs where, of what a node says of it, and of what disturbs it."""
+
+    def on_start(self, node: Node, resource: str) -> None:
+        """Pacemaker runs the resource agent's start."""
+        self.starts[node.instance_id, resource] = self.now
+
+    def on_action_finished(
+        self, node: Node, resource: str, action: str, code: int, *, marked: bool
+    ) -> None:
+        """The resource agent ended an action."""
+        self.world.log(f"{node.key}: {action} {resource} -> {code}")
+        self.record("ocf-action", node=node.key, resource=resource, action=action, exit=code)
+        if action == "stop" and code == 0:
+            self.on_resource_stopped(node, resource)
+        if action in ("start", "monitor") and code == 0:
+            self.not_running.pop((node.instance_id, resource), None)
+        if action == "start" and code == 0:
+            self.check(service.check_start_has_grant, node, resource)
+        if action == "start" and code:
+            self.report_checker.failed_at[node.instance_id, resource] = self.now
+        if action == "start" and code == 1 and not self.is_unverified(node):
+            self.check(availability.check_paused_start_fails_fast, node, resource)
+            self.check(service.check_dead_holder_is_replaced, node, resource)
+            self.check(service.check_start_succeeds_with_ip, node, resource)
+        if action == "start" and public_ips.is_reconnecting_after_move(node):
+            change = (
+                self.starts_failed_during_reconnect.add
+                if code
+                else self.starts_failed_during_reconnect.discard
+            )
+            change((node.instance_id, resource))
+        if (action, code) == ("monitor", NOT_RUNNING) or (action == "start" and code):
+            self.not_running.setdefault((node.instance_id, resource), self.now)
+        if action == "monitor" and marked and code not in (0, 124):
+            self.check(service.check_monitor_succeeds_with_ip, node, resource)
+
+    def on_stop_requested(self, node: Node, resource: str) -> None:
+        """The resource agent told the agent that it stops: what needs the address has ended."""
+        self.not_running.setdefault((node.instance_id, resource), self.now)
+
+    def on_resource_stopped(self, node: Node, resource: str) -> None:
+        """Pacemaker stopped a copy; one that had failed was not its own will."""
+        if not node.peer.resources[resource].failed:
+            self.planned_stops[node.instance_id, resource] = self.now
+
+    def on_report_sent(self, node: Node, report: NodeReport) -> None:
+        """A node's report leaves; noted is what really runs there by then."""
+        self._record_report(node, report)
+        key = (report.instance_id, report.incarnation, report.seq)
+        if self._sent_reports.get(key) != report:
+            # Whoever has the node's keys may have used its numbers before.
+            if key in self._sent_reports:
+                self.reused_report_keys.add(key)
+            self._sent_reports[key] = report
+            self.sent_at[key] = self.now
+            for resource, state in report.resources.items():
+                if state.state == "stopped":
+                    self.released_at[report.instance_id, resource] = self.now
+            running = [
+                r
+                for r in node.resources
+                if r in report.resources
+                and queries.is_running(node, r)
+                # The resource agent has told that it stops, a moment before Pacemaker has it so.
+                and (node.instance_id, r) not in self.not_running
+            ]
+            if running and not node.cluster.configuration.unhealthy[node.name]:
+                self.ran_when_sent[key] = frozenset(running)
+                self.changed_just_before |= {
+                    (key, r) for r in running if self._has_just_changed(node, report, r)
+                }
+        if node.agent and report is node.agent.last_report:
+            self.report_checker.on_report_sent(node, report)
+
+    def _record_report(self, node: Node, report: NodeReport) -> None:
+        states = (f"{name}:{each.state}" for name, each in sorted(report.resources.items()))
+        self.record(
+            "report-sent",
+            node=node.key,
+            seq=report.seq,
+            resources=",".join(states),
+            claims=",".join(sorted(report.awaiting)),
+            suspects=",".join(sorted(suspect.node_name for suspect in report.suspects)),
+            next_ms=report.next_report_within_ms,
+        )
+
+    def _has_just_changed(self, node: Node, report: NodeReport, resource: str) -> bool:
+        """Return True after a recent change that the agent sees only at its next poll."""
+        since = self.now - Allowance.STALE_VIEW.seconds
+        has_started = node.is_third_party(resource) and node.peer.resources[resource].since > since
+        has_recovered = self.recovered_at.get(node.instance_id, 0.0) > since
+        return has_started or bool(report.failing and has_recovered)
+
+    def on_reboot(self, node: Node) -> None:
+        """A node that is well is shut down; what it runs is stopped, and that has to be said."""
+        running = [
+            r for r in node.resources if queries.is_running(node, r) and not node.is_third_party(r)
+        ]
+        # An agent whose settings do not name a resource says nothing of it.
+        named = [r for r in running if r in node.watched]
+        managed = [r for r in named if node.cluster.configuration.manages(r)]
+        if not managed or not liveness.can_reach_arbiter(node):
+            return
+        incarnation = node.incarnation
+
+        def check_releases() -> None:
+            for resource in managed:
+                self.check(check_release_is_reported, node, resource, incarnation)
+
+        self.world.loop.at(3.5, check_releases)
+
+    def on_fault_start(self, cluster: SimulatedCluster, fault: Fault) -> None:
+        """A fault begins."""
+        self.faults.append(fault)
+        if any(public_ips.is_reconnecting_after_move(node) for node in cluster.nodes):
+            self.faults_during_reconnect.add(fault)
+        self._disturb(cluster, fault)
+
+    def on_fault_end(self, cluster: SimulatedCluster, fault: Fault) -> None:
+        """A fault is over."""
+        self._disturb(cluster, fault)
+
+    def _disturb(self, cluster: SimulatedCluster, fault: Fault) -> None:
+        """Notes whose reports a fault touches; a cut of the ring touches nobody's."""
+        if fault.kind in safety.FAULTS_NOT_AFFECTING_REPORTS:
+            return
+        every = fault.kind == "aws_unreachable_for_all"
+        for node in cluster.nodes if every else [cluster.node(fault)]:
+            self.mark_disturbed(node)
+
+    def mark_disturbed(self, node: Node) -> None:
+        """Something touches a node's reports."""
+        self.disturbed_at[node.instance_id] = self.now
+
+    def on_instance_stopping(self, node: Node) -> None:
+        """EC2 says that an instance goes; an agent may count further than its start began."""
+        newest = max((n for who, n, _ in self.sent_at if who == node.instance_id), default=0)
+        self.stopping_instances[node.instance_id] = max(node.incarnation, newest)
+
+    def on_tag_removed(self, node: Node) -> None:
+        """A node's cluster tag was taken away."""
+        self.untagged_since[node.instance_id] = self.now
+
+    def on_tag_restored(self, node: Node) -> None:
+        """A node's cluster tag was given back."""
+        self.untagged_since.pop(node.instance_id, None)

@@ -1,0 +1,1 @@
+"""Models of AWS, Pacemaker, Corosync and the nodes, on which the shipped code runs."""

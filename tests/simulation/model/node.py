@@ -1,0 +1,318 @@
+"""One EC2 instance of the model: power, disk, processes, and what runs on it."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from eip_contract.report import ReasonCode
+from greenlet import getcurrent
+
+from tests.simulation.model.agent import AgentProcess
+from tests.simulation.model.clock import EPOCH_SECONDS, Loop, Process
+from tests.simulation.model.configuration import GROUP
+from tests.simulation.model.fake_machine import FakeFiles
+from tests.simulation.model.pacemaker import PacemakerCluster
+from tests.simulation.model.pacemaker_state import Peer
+from tests.simulation.model.region import Region
+from tests.simulation.model.resource_agent import KILLED, ResourceAgent
+from tests.simulation.product import ClusterView
+
+AGENT_START_SECONDS = (0.3, 2.5)
+PARENT_SECONDS = 1.0
+STACK_START_SECONDS = (1.0, 5.0)
+
+
+class Node:
+    """A node of a cluster; its Pacemaker is a `Peer` of the cluster's model."""
+
+    def __init__(
+        self,
+        region: Region,
+        cluster: PacemakerCluster,
+        peer: Peer,
+        *,
+        cluster_id: str,
+        instance_id: str,
+        interface_id: str,
+        rng: random.Random,
+        log: Callable[[str], None],
+    ) -> None:
+        self.region, self.cluster, self.peer, self.rng = region, cluster, peer, rng
+        self.loop: Loop = region.loop
+        self.cluster_id, self.name, self.number = cluster_id, peer.name, peer.number
+        self.instance_id, self.interface_id = instance_id, interface_id
+        self.key = f"{cluster_id}/{peer.name}"
+        self.zone = f"zone-{'abc'[peer.number % 3]}"
+        self.resources = tuple(peer.resources)
+        self._log = log
+        self.incarnation = 0
+        self.clock_offset = 0.0
+        self.powered = False
+        self.powered_off_at = self.frozen_at = self.thawed_at = 0.0
+        self.aws_disconnections = 0
+        self.reconnects_at = float("-inf")
+        self.stays_off = False
+        """Dead for good, or not a part of the cluster yet."""
+
+        self.reported_name, self.watched = peer.name, self.resources
+        """What the agent's settings say: its node's name, and the resources that it watches."""
+
+        self.tool_failures: dict[str, list[str]] = {}
+        self._plain_running: set[str] = set()
+        self._stop_counts = Counter[str]()
+        self.resource_agent = ResourceAgent(
+            self.loop, self.resources, self._ask, self.metadata_ips, self._executor
+        )
+        self.agent: AgentProcess | None = None
+        self.files = FakeFiles(self.resource_agent.files)
+        self._names = {each.number: name for name, each in cluster.peers.items()}
+        self.pacemaker_view: Callable[[], ClusterView] = lambda: cluster.build_view(peer)
+        """Returns what `crm_mon` shows on this node. A scenario can replace it."""
+
+    @property
+    def is_disconnected(self) -> bool:
+        """Whether AWS's endpoints cannot be reached from here."""
+        return self.aws_disconnections > 0 or self.loop.now < self.reconnects_at
+
+    def get_tool_failure(self, command: str) -> str:
+        """What is wrong with one of the cluster's commands here, empty if nothing is."""
+        found = self.tool_failures.get(command)
+        return found[-1] if found else ""
+
+    def is_third_party(self, resource: str) -> bool:
+        """Whether a resource is not of our resource agent."""
+        return resource in self.cluster.configuration.third_party
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether nothing here gets a turn."""
+        return self.peer.process.frozen
+
+    def has_pending_cleanup(self, resource: str) -> bool:
+        """Whether Pacemaker is yet to forget a refused start here."""
+        return self.agent is not None and resource in self.agent.pending_cleanups
+
+    def log(self, line: str) -> None:
+        """Add a line to the timeline under this node's name."""
+        self._log(f"{self.key}: {line}")
+
+    def wall_ms(self) -> int:
+        """The node's wall clock."""
+        return int((self.loop.now + EPOCH_SECONDS + self.clock_offset) * 1000)
+
+    def get_halt_time(self) -> float:
+        """Since when nothing runs here, for want of power or frozen; later than now if it does."""
+        if not self.powered:
+            return self.powered_off_at
+        return self.frozen_at if self.peer.process.frozen else self.loop.now + 1.0
+
+    def boot(self) -> None:
+        """Power on: the agent and the cluster stack come up, each in its time."""
+        self.powered = True
+        self._plain_running.clear()
+        self.files.reboot()
+        self.peer.process = Process(f"{self.key} pacemaker", self.clock_offset)
+        self.start_agent()
+        self.start_stack()
+
+    def start_stack(self) -> None:
+        """Starts Corosync and Pacemaker after a while, unless they run by then."""
+        process = self.peer.process
+
+        def start() -> None:
+            if self.peer.stack != "up" and self.peer.process is process:
+                self.cluster.start(self.peer)
+
+        self.loop.at(self.rng.uniform(*STACK_START_SECONDS), start, process)
+
+    def start_agent(self) -> None:
+        """Starts the agent after a while."""
+        agent = self.agent = AgentProcess(self)
+        self.loop.at(self.rng.uniform(*AGENT_START_SECONDS), agent.start, agent.process)
+
+    def cut_power(self) -> None:
+        """Everything here ends where it stands."""
+        self.powered, self.powered_off_at = False, self.loop.now
+        if self.agent:
+            self.agent.kill()
+        self.peer.process.kill()
+        self.cluster.lose_corosync(self.peer, "down")
+
+    def restart_agent(self, *, cleanly: bool) -> None:
+        """The agent ends, by a restart or a crash, and systemd starts it again."""
+        if self.agent and cleanly:
+            self.agent.terminate(on_exit=self.start_agent)
+            return
+        if self.agent:
+            self.agent.kill()
+        self.start_agent()
+
+    def freeze(self) -> None:
+        """Nothing here gets a turn any more."""
+        self.frozen_at = self.loop.now
+        for process in self._processes():
+            self.loop.freeze(process)
+        self.cluster.corosync.refresh()
+
+    def thaw(self) -> None:
+        """Everything here goes on."""
+        self.thawed_at = self.loop.now
+        for process in self._processes():
+            self.loop.thaw(process)
+        self.cluster.corosync.on_thaw()
+        # What was asked of a DC that stood still is done now.
+        self.cluster.schedule(self.peer.partition)
+
+    def jump_clock(self, seconds: float) -> None:
+        """The wall clock is set."""
+        self.clock_offset += seconds
+        for process in self._processes():
+            process.clock_offset = self.clock_offset
+
+    def _processes(self) -> list[Process]:
+        return [self.peer.process, *([self.agent.process] if self.agent else [])]
+
+    def run_resource_agent(
+        self, resource: str, action: str, seconds: float, done: Callable[[int], None]
+    ) -> Callable[[], None] | None:
+        """Pacemaker's executor runs one action; returns what ends it where it stands, if any."""
+        if self.is_third_party(resource):
+            self._run_plain(resource, action, done)
+            return None
+        was_marked, stop_count = (
+            self.resource_agent.is_marked_started(resource),
+            self._stop_counts[resource],
+        )
+
+        def told(code: int) -> None:
+            # After a crash, a stop by the old Pacemaker can overlap a probe by the new one. The
+            # probe is then right to find the resource stopped.
+            marked = was_marked and self._stop_counts[resource] == stop_count
+            if code != KILLED:
+                self.region.observer.on_action_finished(self, resource, action, code, marked=marked)
+            done(code)
+
+        if action == "start":
+            self.region.observer.on_start(self, resource)
+        return self.resource_agent.run(self.peer.process, resource, action, seconds, told)
+
+    def _run_plain(self, resource: str, action: str, done: Callable[[int], None]) -> None:
+        """An action of somebody else's resource agent, which asks nobody."""
+        running = self._plain_running
+
+        def act() -> None:
+            if action == "start":
+                running.add(resource)
+            elif action == "stop":
+                running.discard(resource)
+                self.region.observer.on_resource_stopped(self, resource)
+            done(7 if action == "monitor" and resource not in running else 0)
+
+        seconds = 0.03 if action == "monitor" else self.rng.uniform(0.1, 1.0)
+        self.loop.at(seconds, act, self.peer.process)
+
+    def links(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
+        """Which nodes Corosync's links reach, None where Corosync does not run."""
+        if self.peer.stack not in ("up", "crashed"):
+            return None
+        return {i: self.cluster.corosync.can_reach(self.peer, self._names[i]) for i in node_ids}
+
+    def metadata_ips(self) -> tuple[str, ...]:
+        """What the metadata service says is on this instance."""
+        return self.region.ec2.get_metadata_ips(self.loop.now, self.interface_id)
+
+    def could_run(self, resource: str) -> bool:
+        """What Pacemaker's scheduler says: whether its group would run here without other nodes."""
+        return self.find_obstacle(resource) is None
+
+    def find_obstacle(self, resource: str) -> ReasonCode | None:
+        """Return why the resource's group could not run on this node, or None if it could."""
+        configuration = self.cluster.configuration
+        if resource not in self.peer.resources:
+            return ReasonCode.RESOURCE_MISSING
+        for each in configuration.group or [resource]:
+            is_started = self.peer.resources[each].role == "Started"
+            obstacles = {
+                ReasonCode.RESOURCE_MISSING: each in configuration.absent,
+                ReasonCode.NODE_STANDBY: configuration.standby[self.name] > 0,
+                ReasonCode.NODE_UNHEALTHY: configuration.excludes_node(self.name),
+                ReasonCode.RESOURCE_DISABLED: each in configuration.disabled,
+                ReasonCode.RESOURCE_UNMANAGED: not (configuration.manages(each) or is_started),
+                ReasonCode.RESOURCE_FAILED: (each, self.name) in self.peer.partition.cib.failures,
+                ReasonCode.BANNED_BY_CONSTRAINT: configuration.forbids(each, self.name),
+            }
+            if code := next((code for code, applies in obstacles.items() if applies), None):
+                return code
+        return None
+
+    def crm_attribute(self, _arguments: list[str]) -> tuple[int, str]:
+        """Take this node out of standby mode; return the exit status and output."""
+        del self.cluster.configuration.standby[self.name]
+        self.cluster.on_configuration_changed()
+        return 0, ""
+
+    def crm_resource(self, arguments: list[str]) -> tuple[int, str]:
+        """Run `crm_resource`; return its exit status and output."""
+        self.region.observer.record("crm-resource", node=self.key, arguments=",".join(arguments))
+        resource = arguments[arguments.index("--resource") + 1]
+        group = self.cluster.configuration.group
+        resource = group[0] if resource == GROUP else resource
+        if resource not in self.peer.resources:
+            return 105, f"Resource '{resource}' not found"
+        node = arguments[arguments.index("--node") + 1]
+        if "--cleanup" in arguments:
+            for each in group or [resource]:
+                self.cluster.clean_up(self.peer, each, node)
+        elif "--refresh" in arguments:
+            self.cluster.refresh(self.peer, resource, node)
+        elif "--clear" in arguments:
+            self.cluster.clear(self.peer, resource, node)
+        else:
+            seconds = int(arguments[arguments.index("--lifetime") + 1].strip("PTS"))
+            constrain = self.cluster.move if "--move" in arguments else self.cluster.ban
+            constrain(self.peer, resource, node, seconds)
+        return 0, ""
+
+    def _executor(self) -> int:
+        """Which life of Pacemaker's executor this is; none while it is dead."""
+        return 0 if self.peer.stack == "crashed" else self.peer.generation
+
+    def _ask(self, request: dict[str, Any], seconds: float) -> str:
+        """The resource agent's side of the socket: waits for the agent, or for its end."""
+        agent, loop = self.agent, self.loop
+        if agent is None or not agent.is_serving:
+            return ""
+        task = getcurrent()
+        answers: list[str] = []
+
+        def answer(text: str) -> None:
+            if not answers:
+                answers.append(text)
+                timer.cancel()
+                loop.at(0.0, task.switch, task.process)  # type: ignore[attr-defined]
+
+        def serve() -> None:
+            if request["op"] == "stop":
+                self._stop_counts[str(request["resource"])] += 1
+                self.region.observer.on_stop_requested(self, str(request["resource"]))
+            reply = agent.handle(request, lambda: not answers)
+            answer(json.dumps(dict(reply), separators=(",", ":")))
+
+        def look_for_parent() -> None:
+            if task.pacemaker_generation != self._executor():  # type: ignore[attr-defined]
+                answer("")
+            elif not answers:
+                loop.at(PARENT_SECONDS, look_for_parent, task.process)  # type: ignore[attr-defined]
+
+        timer = loop.at(seconds, lambda: answer(""), task.process)  # type: ignore[attr-defined]
+        if request["op"] == "start":
+            look_for_parent()
+        agent.waiting.append(answer)
+        loop.spawn(serve, agent.process)
+        loop.pause()
+        agent.waiting.remove(answer)
+        return answers[0]

@@ -1,0 +1,92 @@
+"""What `crm_mon` shows of the modelled Pacemaker."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tests.simulation.model.configuration import GROUP
+from tests.simulation.model.pacemaker_state import Peer, state_of
+from tests.simulation.product import UNREACHABLE_SUFFIX, ClusterView, NodeMembership, ResourceStatus
+
+if TYPE_CHECKING:
+    from tests.simulation.model.pacemaker_transitions import Transitions
+
+RED = ("Pacemaker node health is red",)
+
+
+def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
+    """What `crm_mon` shows on this node, as the agent's parser reads it."""
+    if peer.stack in ("down", "crashed"):
+        return ClusterView(state="offline")
+    if peer.stack == "dead":
+        return ClusterView(state="unknown")
+    partition = peer.partition
+    names = cluster.configuration.names
+    if peer.unprobed and len(partition.members) == 1 and cluster.now < partition.ready_at:
+        ids = {name: cluster.peers[name].number for name in names}
+        others = frozenset(names) - {peer.name}
+        roles = dict.fromkeys(peer.resources, "stopped")
+        return ClusterView(
+            state="pending",
+            membership=NodeMembership(shut_down=others, node_ids=ids),
+            resources=ResourceStatus(roles=roles),
+        )
+    lost = frozenset(n for n in names if n not in partition.members and n not in partition.cib.left)
+    roles, running_on, failed_here, incomplete = {}, {}, set(), {}
+    for resource, here in peer.resources.items():
+        roles[resource] = state_of(here)
+        half = cluster.configuration.partial_groups[resource] > 0
+        if half and roles[resource] == "started":
+            # A group whose first members run alone: nobody knows if the others follow.
+            roles[resource], incomplete[resource] = "starting", "started"
+        running_on[resource] = frozenset(
+            name
+            for name in partition.members
+            if not half
+            and state_of(cluster.peers[name].resources[resource]) == "started"
+            and not (peer.pending and name != peer.name)
+        )
+        if (resource, peer.name) in partition.cib.failures:
+            failed_here.add(resource)
+    tops = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
+    online = [cluster.peers[name] for name in partition.members]
+    said = {p.name: p.attribute[1] for p in online if p.attribute[0] == p.generation}
+    banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
+    missing = [name for name in cluster.configuration.group if roles[name] != "started"]
+    is_broken = any(roles[name] == "stopped" and name in failed_here for name in missing)
+    return ClusterView(
+        state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
+        is_in_transition=any(
+            cluster.peers[name].resources[resource].role in ("Starting", "Stopping")
+            for name in partition.members
+            for resource in peer.resources
+        ),
+        health_problems=RED if cluster.configuration.unhealthy[peer.name] > 0 else (),
+        membership=NodeMembership(
+            dc=partition.dc,
+            quorate=cluster.quorate(partition),
+            members=partition.members,
+            instance_ids=tuple(value.partition("@")[0] for value in said.values()),
+            reporting=frozenset(
+                name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+            ),
+            online=frozenset(
+                n for n in partition.members if cluster.configuration.state_of(n) == "online"
+            ),
+            lost=lost,
+            shut_down=frozenset(partition.cib.left - set(partition.members)),
+            node_ids={name: cluster.peers[name].number for name in names},
+        ),
+        resources=ResourceStatus(
+            roles=roles,
+            running_on=running_on,
+            top_level=tops,
+            incomplete_groups=frozenset([GROUP] if missing else []),
+            failed_groups=frozenset([GROUP] if is_broken else []),
+            banned_here={
+                tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned
+            },
+            failed_here=frozenset(failed_here),
+            partially_started=incomplete,
+        ),
+    )

@@ -1,0 +1,311 @@
+"""What stands between the shipped arbiter and the modelled services: notes, counts and tags.
+
+The calls themselves are carried out by `ports`; here is what judges want to know of them, and what
+only the watch function asks for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, cast
+
+from greenlet import getcurrent
+
+from tests.simulation.model.lambda_runtime import Invocation
+from tests.simulation.model.memory_store import MemoryStore
+from tests.simulation.model.ports import ElasticIpPort, Ports
+from tests.simulation.product import (
+    ELASTIC_IP,
+    Address,
+    Association,
+    CheckResult,
+    ClusterRecord,
+    ClusterState,
+    Committed,
+    Conflict,
+    Ec2,
+    Ec2Error,
+    FailureKind,
+    HistoryEntry,
+    Node,
+    Notification,
+    ProbeResult,
+    Providers,
+    ReportVersion,
+    TaggedAddresses,
+    TagScan,
+    classify_write,
+    describe_notification,
+)
+
+if TYPE_CHECKING:
+    from tests.simulation.model.region import Region
+
+DESCRIBE_SECONDS, DRY_RUN_SECONDS = 0.3, 0.15
+
+
+def current_invocation() -> Invocation | None:
+    """The invocation that runs now, None outside of all."""
+    return getattr(getcurrent(), "invocation", None)
+
+
+class ObservedStore(MemoryStore):
+    """Notes what an invocation changed, even where the reply never reaches it."""
+
+    on_registration: Callable[[str], None] | None = None
+    on_pause: Callable[[ClusterState, int], None] | None = None
+
+    def write(
+        self,
+        before: ClusterState,
+        after: ClusterState,
+        read_set: Collection[ReportVersion] = (),
+        entry: HistoryEntry | None = None,
+    ) -> Committed | Conflict:
+        """Write as the memory store does, and note committed decisions and pauses."""
+        purpose, stored = classify_write(before, after, entry), self.read(before.cluster_id)
+        outcome = super().write(before, after, read_set, entry)
+        if purpose == "decision":
+            return self._noted("address", outcome)
+        if purpose == "pause":
+            self._noted("pause", outcome)
+            if isinstance(outcome, Committed) and stored and self.on_pause:
+                self.on_pause(stored, after.paused_until_ms)
+        if (
+            purpose == "tag-sync"
+            and self.is_retried
+            and stored
+            and stored.version != before.version
+        ):
+            # This is stricter than DynamoDB, where a retried tag sync can recognize its first
+            # attempt. The recorded digests depend on it.
+            return Conflict()
+        return outcome
+
+    def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
+        """As the memory store does."""
+        former = super().register(cluster_id, node, addresses)
+        if self.on_registration:
+            self.on_registration(cluster_id)
+        return former
+
+    def append_history(self, entry: HistoryEntry) -> None:
+        """As the memory store does."""
+        super().append_history(entry)
+        if invocation := current_invocation():
+            invocation.writes += (f"history {entry.prefixed_message}",)
+
+    @staticmethod
+    def _noted(what: str, outcome: Committed | Conflict) -> Committed | Conflict:
+        invocation = current_invocation()
+        if invocation and isinstance(outcome, Committed):
+            invocation.writes += (what,)
+        return outcome
+
+
+class CountedEc2(ElasticIpPort):
+    """Counts the calls, which the weather makes slow."""
+
+    def _come(self, seconds: float) -> Invocation:
+        region = self._region
+        if region.error_rates.should_inject("ec2_slow"):
+            seconds += region.rng.uniform(1.0, 5.0)
+        return super()._come(seconds)
+
+    def associate(
+        self,
+        allocation_id: str,
+        interface_id: str,
+        private_ip: str,
+        _instance_id: str = "",
+        *,
+        allow_reassociation: bool = True,
+        trust_describe: bool = False,
+    ) -> str:
+        """As the port does."""
+        self._region.observer.on_ec2_call("associate", allocation_id)
+        if self._region.ec2.calls_to_throttle:
+            self._region.ec2.calls_to_throttle -= 1
+            self._come(0.3)
+            raise Ec2Error("RequestLimitExceeded", "throttled once", FailureKind.THROTTLED)
+        return super().associate(
+            allocation_id,
+            interface_id,
+            private_ip,
+            allow_reassociation=allow_reassociation,
+            trust_describe=trust_describe,
+        )
+
+    def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
+        """Why EC2 would refuse."""
+        self._region.observer.record("ec2-call", call="dry-run", subject=interface_id)
+        self._come(DRY_RUN_SECONDS)
+        if self._region.error_rates.should_inject("ec2_error"):
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+        refused = self._region.ec2.refused[interface_id] > 0
+        return "InvalidNetworkInterfaceID.NotFound" if refused else None
+
+    def disassociate(self, association_id: str) -> None:
+        """As the port does."""
+        self._region.observer.on_ec2_call("disassociate", "")
+        super().disassociate(association_id)
+
+    def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
+        """As the port does."""
+        self._region.observer.on_ec2_call("locate", allocation_id)
+        return super().locate(allocation_id, after_ms)
+
+
+class RegionPorts(Ports):
+    """The inventory with its counts, and the tags that EC2 has now."""
+
+    def __init__(self, region: Region) -> None:
+        super().__init__(region)
+        self.floating_ips: CountedEc2 = CountedEc2(region)
+
+    def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
+        """EC2's facts of an instance, with no cluster where it has no tag."""
+        region = self._region
+        region.observer.on_ec2_call("describe", instance_id)
+        self._describe()
+        found = region.ec2.instances.get(instance_id)
+        if found is None or instance_id in region.ec2.terminated:
+            return None
+        if instance_id in region.ec2.untagged:
+            return region.ec2.wrong_cluster_tags.get(instance_id, ""), found.node
+        return found.cluster_id, found.node
+
+    def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
+        """EC2's addresses that are tagged for a cluster."""
+        region = self._region
+        region.observer.on_ec2_call("describe", cluster_id)
+        self._describe()
+        found = region.ec2.list_tagged_addresses(cluster_id)
+        for provider in region.mover_providers.values():
+            found += (
+                provider.describe_tagged(cluster_id).get(cluster_id, TaggedAddresses()).addresses
+            )
+        return found
+
+    def _describe(self) -> None:
+        self._come(0.1)
+        if self._region.error_rates.should_inject("ec2_error"):
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+
+
+class FakeNotifier:
+    """The announcer: what is sent is counted."""
+
+    def __init__(self, region: Region) -> None:
+        self._region = region
+        self._waiting: list[Notification] = []
+
+    def enqueue(self, announcement: Notification) -> None:
+        """Takes one in."""
+        self._waiting.append(announcement)
+
+    def flush(self) -> bool:
+        """Sends what was taken in."""
+        waiting, self._waiting = self._waiting, []
+        for one in waiting:
+            about = one.detail.get("resource") or one.detail.get("key", "")
+            observer, cluster_id = self._region.observer, one.detail.get("cluster_id", "")
+            observer.record("alert", cluster=cluster_id, **describe_notification(one))
+            observer.on_alert(one.detail_type, cluster_id, about)
+        return True
+
+
+class Preflight(CountedEc2):
+    """What the watch asks of EC2, which changes nothing; it is also the provider of Elastic IPs."""
+
+    @property
+    def providers(self) -> Providers:
+        """The provider of each kind of floating IP."""
+        return Providers({ELASTIC_IP: self, **self._region.reconciler_providers})
+
+    def scan_tags(self) -> TagScan:
+        """Return the tagged IPs of all providers, merged by the product's own code."""
+        return Ec2.scan_tags(cast("Ec2", self))
+
+    def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
+        """As the shipped kind: the whole Internet reaches them."""
+        return []
+
+    def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
+        """The tagged addresses, and where they are."""
+        ec2 = self._region.ec2
+        self._asked()
+        found: dict[str, TaggedAddresses] = {}
+        for owner in sorted({owner for owner, _ in ec2.addresses.values()}):
+            addresses = ec2.list_tagged_addresses(owner)
+            if addresses and cluster_id in (None, owner):
+                now = self._loop.now
+                places = {a.allocation_id: ec2.describe(now, a.allocation_id) for a in addresses}
+                found[owner] = TaggedAddresses(addresses, places)
+        return found
+
+    def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
+        """The tagged instances."""
+        ec2 = self._region.ec2
+        self._asked()
+        return {
+            instance_id: (found.cluster_id, found.node)
+            for instance_id, found in ec2.instances.items()
+            if instance_id not in ec2.untagged | ec2.terminated
+        }
+
+    def _asked(self) -> None:
+        self._region.observer.record("ec2-call", call="describe", subject=None)
+        self._come(DESCRIBE_SECONDS)
+        if self._region.error_rates.should_inject("ec2_error"):
+            raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
+
+
+class ReconcilerStore:
+    """What the watch remembers from one minute to the next, in the table."""
+
+    def __init__(self, region: Region, kept: dict[str, Any]) -> None:
+        self._dynamodb = Ports(region)._dynamodb  # noqa: SLF001 - the same table
+        self._region, self._kept = region, kept
+
+    def list_cluster_ids(self) -> frozenset[str]:
+        """The clusters that were looked at before."""
+        return self._dynamodb(lambda: self._kept.get("", frozenset()))
+
+    def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
+        """None of them, so that each is read alone, in a call that the weather may strike."""
+        return [ClusterRecord(each, error="left out") for each in cluster_ids]
+
+    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+        """Return the newest history entries of a cluster, newest first."""
+
+        def query() -> tuple[HistoryEntry, ...]:
+            entries = [e for e in self._region.store.history.values() if e.cluster_id == cluster_id]
+            return tuple(sorted(entries, key=lambda e: (e.at_ms, e.version), reverse=True)[:limit])
+
+        return self._dynamodb(query)
+
+    def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
+        """Nobody silences anything here."""
+
+    def record_run(self, at_ms: int) -> int:
+        """Remembers this run, and gives the one before."""
+        before, self._kept["*"] = self._kept.get("*", 0), at_ms
+        return int(before)
+
+    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
+        """Remembers which clusters there are."""
+        self._dynamodb(lambda: self._kept.__setitem__("", cluster_ids))
+
+    def read_last_check(self, cluster_id: str) -> CheckResult:
+        """What the last look at the cluster found."""
+        found: CheckResult = self._dynamodb(lambda: self._kept.get(cluster_id, CheckResult()))
+        return found
+
+    def save_check(self, cluster_id: str, seen: CheckResult) -> None:
+        """Remembers what a look found."""
+        self._dynamodb(lambda: self._kept.__setitem__(cluster_id, seen))
+
+    def read_probe_results(self) -> Mapping[str, ProbeResult]:
+        """Nobody looks from there."""
+        return {}
