@@ -1,8 +1,8 @@
-# ruff: noqa: INP001, D103 - Sphinx reads this file by itself
-"""The docs as a site: `make site` builds it with Sphinx, and README.md is its front page.
+# ruff: noqa: INP001 - Sphinx loads this file directly, so it is not part of a package.
+"""Sphinx configuration for the documentation site, which `make docs` builds.
 
-The source folder is the whole repository, so every link works here as it does on a git host. Sphinx
-copies a source file that a page links to into the site, which therefore works offline.
+The source directory is the repository root, so relative links work both on the site and on a Git
+host. Sphinx copies linked source files into the site, which therefore also works offline.
 """
 
 from __future__ import annotations
@@ -11,65 +11,50 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-PAGES = {
-    "Tutorials": ["docs/getting-started", "docs/classic"],
-    "How-to guides": [
-        "docs/deploying",
-        "docs/ways-in",
+NAVIGATION = {
+    "Overview": ["docs/index"],
+    "Set up": [
+        "docs/getting-started",
+        "docs/deploy",
         "docs/nodes",
-        "docs/overlay",
-        "docs/third-vote",
-        "docs/migration",
-        "docs/leave",
-        "docs/drills",
-        "docs/command",
-        "docs/dashboard",
-        "docs/runbook",
-        "docs/metrics",
-        "docs/probe",
-        "docs/acceptance",
-        "docs/releasing",
+        "docs/migrate",
+        "docs/overlay-ip",
+        "docs/quorum-device",
+    ],
+    "Operate": ["docs/operations", "docs/monitoring", "docs/runbook"],
+    "Understand": ["docs/how-it-works", "docs/security", "docs/alternatives-and-cost"],
+    "Reference": [
+        "docs/reference/cli",
+        "docs/reference/configuration",
+        "docs/reference/api-and-metrics",
+        "CHANGELOG",
         "SECURITY",
     ],
-    "Reference": [
-        "docs/operate",
-        "docs/reference",
-        "docs/rules",
-        "docs/events",
-        "docs/troubles",
-        "docs/cost",
-        "docs/measured",
-    ],
-    "Explanation": [
-        "docs/concepts",
-        "docs/alternatives",
-        "docs/design",
-        "docs/timing",
-        "docs/security",
-        "docs/fidelity",
-        "docs/simulation",
-        "docs/lab",
-        "docs/found",
-        "docs/code-map",
+    "Contribute": [
+        "CONTRIBUTING",
+        "docs/internals/architecture",
+        "docs/internals/rules",
+        "docs/internals/aws-assumptions",
+        "docs/internals/testing",
+        "docs/internals/benchmarks",
+        "node_agent/README",
+        "tools/README",
         "tools/spec/README",
     ],
-    "Development": ["CONTRIBUTING", "node_agent/README"],
 }
-"""The navigation. A page that is not here fails the build."""
+"""The pages in each section of the sidebar. The build fails if a page in docs/ is not listed."""
 
 project = "EIP Arbiter"
 extensions = ["myst_parser"]
 root_doc = "README"
 include_patterns = [
     "README.md",
-    "CONTRIBUTING.md",
-    "SECURITY.md",
-    "docs/*.md",
-    "node_agent/README.md",
-    "tools/spec/README.md",
+    "docs/**.md",
+    *(f"{page}.md" for pages in NAVIGATION.values() for page in pages),
 ]
-exclude_patterns = [".*", "dist", "**/node_modules"]  # saves a walk through them
+exclude_patterns = [".*", "dist", "**/node_modules"]  # Scanning these directories is slow.
 myst_heading_anchors = 4
+highlight_language = "none"  # By default, Sphinx highlights shell commands as Python.
 html_theme = "furo"
 html_title = "EIP Arbiter"
 html_copy_source = False
@@ -77,21 +62,22 @@ html_show_copyright = False
 
 
 def setup(app: Any) -> None:
+    """Register the event handlers with Sphinx."""
     app.connect("source-read", add_navigation)
-    app.connect("build-finished", name_front_page)
+    app.connect("build-finished", write_index_page)
 
 
 def add_navigation(_app: Any, name: str, source: list[str]) -> None:
-    """Adds the navigation to the front page; on a git host README.md has none of it."""
+    """Append the navigation to README.md at build time, because a Git host cannot render it."""
     if name == root_doc:
         trees = (
-            "\n".join([f"```{{toctree}}\n:hidden:\n:caption: {kind}\n", *pages, "```"])
-            for kind, pages in PAGES.items()
+            "\n".join([f"```{{toctree}}\n:hidden:\n:caption: {section}\n", *pages, "```"])
+            for section, pages in NAVIGATION.items()
         )
         source[0] += "\n" + "\n\n".join(trees)
 
 
-def name_front_page(app: Any, error: Exception | None) -> None:
-    """Web servers and browsers look for index.html."""
+def write_index_page(app: Any, error: Exception | None) -> None:
+    """Copy the front page to index.html, which web servers serve by default."""
     if error is None:
         shutil.copy(Path(app.outdir, "README.html"), Path(app.outdir, "index.html"))

@@ -1,54 +1,54 @@
-"""`make site`: every page is in the navigation, no link is broken, and the site works offline."""
+"""Tests that the documentation site builds without broken links and works offline."""
 
 from __future__ import annotations
 
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests import ROOT
-from tests.support.prerequisites import require
+from tests.e2e.docs.pages import DOCS
 
-SPHINX = ROOT / ".venv/bin/sphinx-build"
-_FROM_ELSEWHERE = re.compile(r'<(?:script|img|link)[^>]*(?:src|href)="(?:https?:)?//')
+pytestmark = pytest.mark.timeout(360)
+
+EXTERNAL_RESOURCE = re.compile(r'<(?:script|img|link)[^>]*(?:src|href)="(?:https?:)?//')
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    require("Sphinx (make .venv/.dev)", available=SPHINX.exists())
-    made = tmp_path_factory.mktemp("site")
-    done = subprocess.run(
-        [SPHINX, "-q", "-W", "--keep-going", "-c", ROOT / "docs", ROOT, made],
-        capture_output=True, text=True, check=False, timeout=100,
+    """Build the site. A link to a missing file or heading fails the build."""
+    directory = tmp_path_factory.mktemp("site")
+    result = subprocess.run(
+        [sys.executable, "-m", "sphinx", "-q", "-W", "--keep-going", "-c", DOCS, ROOT, directory],
+        capture_output=True, text=True, check=False, timeout=300,
     )  # fmt: skip
-    assert (done.returncode, done.stderr) == (0, "")
-    return made
+    assert (result.returncode, result.stderr) == (0, ""), result.stderr
+    return directory
 
 
-def test_the_front_page_leads_to_every_page(site: Path) -> None:
-    front = (site / "index.html").read_text()
-    pages = [*(ROOT / "docs").glob("*.md"), ROOT / "SECURITY.md", ROOT / "tools/spec/README.md"]
-    for page in pages:
-        assert f'href="{page.relative_to(ROOT).with_suffix(".html")}"' in front
+def test_front_page_links_to_every_page(site: Path) -> None:
+    front_page = (site / "index.html").read_text()
+    for page in [*DOCS.rglob("*.md"), ROOT / "SECURITY.md", ROOT / "tools/spec/README.md"]:
+        assert f'href="{page.relative_to(ROOT).with_suffix(".html")}"' in front_page
 
 
-def test_a_source_file_that_a_page_links_to_is_in_the_site(site: Path) -> None:
-    page = (site / "docs/classic.html").read_text()
-    (found, *_) = re.findall(r'href="\.\./(_downloads/\w+/template\.yaml)"', page)
-    assert (site / found).read_bytes() == (ROOT / "examples/cluster/template.yaml").read_bytes()
+def test_linked_source_file_is_copied_into_the_site(site: Path) -> None:
+    page = (site / "docs/getting-started.html").read_text()
+    (path,) = re.findall(r'href="\.\./(_downloads/\w+/template\.yaml)"', page)
+    assert (site / path).read_bytes() == (ROOT / "examples/cluster/template.yaml").read_bytes()
 
 
-def test_no_page_loads_anything_from_elsewhere(site: Path) -> None:
+def test_pages_load_no_external_resources(site: Path) -> None:
     pages = list(site.rglob("*.html"))
     assert len(pages) > 20
     for page in pages:
-        assert not _FROM_ELSEWHERE.search(page.read_text()), page.name
+        assert not EXTERNAL_RESOURCE.search(page.read_text()), page.name
 
 
-def test_the_search_finds_a_page_without_a_server(site: Path) -> None:
-    """The index is a script, which a browser loads from a file as well."""
+def test_search_index_is_a_script_that_loads_without_a_server(site: Path) -> None:
     assert '"search.html"' in (site / "index.html").read_text()
     index = (site / "searchindex.js").read_text()
     assert index.startswith("Search.setIndex(")
