@@ -1,6 +1,6 @@
-"""A simulated Pacemaker and Corosync, for `make demo` on a machine without root.
+"""A fake Pacemaker and Corosync, so that `make demo` runs without root.
 
-It models what the demonstration needs, with the times that a real cluster showed at this token, and
-speaks as the real one does: through `crm_mon`'s XML, `corosync-cfgtool` and the resource agent. It
-proves nothing about Pacemaker; the real cluster in `tools/lab/cluster` does.
+The model covers only what the demo needs, with timings that were measured on a real cluster. It has
+the same interfaces as the real software: the XML of `crm_mon`, Corosync's tools, and calls to the
+resource agent. It proves nothing about Pacemaker's behavior. Use `tools.lab.cluster` for that.
 """

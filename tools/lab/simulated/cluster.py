@@ -1,12 +1,12 @@
-"""The simulated cluster: who sees whom, and when; and the resource agent's actions that follow.
+"""The simulated cluster, which tracks membership and calls the resource agent as Pacemaker would.
 
-One thread advances the model every few milliseconds; the public methods put faults on it. Times
-follow measurements on a real cluster: a link is seen down after 0.4 s, the membership changes after
-token + consensus (2.2 times the token) and an election, a lost peer is back 1.3 s after the heal.
+A background thread advances the model in short ticks, and the public methods inject faults. The
+delays were measured on a real cluster.
 """
 
 from __future__ import annotations
 
+import itertools
 import math
 import os
 import random
@@ -14,43 +14,41 @@ import re
 import signal
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Literal
 from xml.etree import ElementTree as ET
 
 from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.cluster.status import ClusterView, parse_crm_mon
-from tools.lab.simulated.foreseen import as_planned, write_foreseen
 from tools.lab.simulated.node import SimulatedNode
-from tools.lab.simulated.plan import (
-    NOT_CONNECTED_XML,
-    Step,
-    crm_mon_xml,
-    next_step,
-    quorumtool_text,
-)
+from tools.lab.simulated.output import format_crm_mon, format_quorumtool
+from tools.lab.simulated.plan import Member, Role, next_step, predict_roles
 
 LINK_DOWN_SECONDS = 0.4
 LINK_UP_SECONDS = 0.5
 REJOIN_SECONDS = 1.3
-ELECTION_SECONDS = 0.8
-MONITOR_SECONDS = 10.0
+MAX_ELECTION_SECONDS = 0.8
+MONITOR_INTERVAL_SECONDS = 10.0
 DC_DEADTIME_SECONDS = 2.0
+OPERATION_TIMEOUT_SECONDS = 20.0
 TICK_SECONDS = 0.02
-OPERATION_SECONDS = 20.0
+
+Partition = list[SimulatedNode]
 
 
 class SimulatedCluster:
-    """Implements `lab.cluster.protocol.Cluster` for one resource, or for several in one group.
+    """Implements `tools.lab.cluster.protocol.Cluster` for one resource or one group.
 
     Args:
-        folder: where the nodes' folders are made.
-        resource_agent: the command that starts the resource agent, without the action.
-        at_boot: spawns on a node what systemd would start there.
-        cut: carries out a cut from AWS; None as the second argument restores.
+        folder: The parent folder of the nodes' folders.
+        resource_agent: The command that runs the resource agent, without the action.
+        at_boot: Starts the daemons on a node that systemd would start.
+        cut: Blocks a node's access to AWS in the given mode, or restores it if the mode is None.
+        size: The number of nodes.
+        resources: The resource IDs. Several resources form a group.
         token_ms: Corosync's token timeout.
-        seed: of the elections' lengths.
+        seed: The seed for the random duration of elections.
     """
 
     kind: Literal["simulated"] = "simulated"
@@ -71,285 +69,257 @@ class SimulatedCluster:
         self._nodes = {name: SimulatedNode(name, folder / name) for name in names}
         self._resources = tuple(resources)
         self._resource_agent = list(resource_agent)
-        self._at_boot, self._cut = at_boot, cut
-        self._loss_seconds = 2.2 * token_ms / 1000
-        self._random = random.Random(seed)  # noqa: S311 - a model's election, not a secret
-        self._ring: dict[str, int] = dict.fromkeys(names, 0)
+        self._at_boot, self._set_aws_block = at_boot, cut
+        # Corosync drops a member after the token timeout plus the consensus timeout (1.2 tokens).
+        self._member_timeout_seconds = 2.2 * token_ms / 1000
+        self._random = random.Random(seed)  # noqa: S311 - Not used for security.
+        self._isolated: set[str] = set()
         self._lock = threading.RLock()
-        self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._live, name="simulated-pacemaker", daemon=True)
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="simulated-pacemaker", daemon=True)
 
     @property
     def nodes(self) -> Sequence[str]:
-        """Names of the nodes, `n1` first."""
+        """The names of the nodes, starting with `n1`."""
         return tuple(self._nodes)
 
     def node(self, name: str) -> SimulatedNode:
-        """One node, for what is beyond the common protocol."""
+        """Return a node, for operations that the `Cluster` protocol does not offer."""
         return self._nodes[name]
 
-    def up(self) -> float:
-        """Gives all nodes power and waits until all are members; returns the seconds it took."""
-        began = time.monotonic()
+    def up(self) -> None:
+        """Start the model, boot all nodes, and wait until they have formed a cluster."""
         self._thread.start()
         for name in self._nodes:
             self.power_on(name)
-        self.wait_until(self._whole, "all nodes are members")
-        return time.monotonic() - began
+        self.wait_until(self._has_full_membership, "all nodes are members")
 
     def down(self) -> None:
-        """Ends the model and all processes."""
-        self._ended.set()
+        """Stop the model and kill the processes of all nodes."""
+        self._stopping.set()
         if self._thread.is_alive():
             self._thread.join()
-        with self._lock:
-            for node in self._nodes.values():
-                node.cut_power()
+        for name in self._nodes:
+            self.power_off(name)
 
     def start(self, node: str) -> None:
-        """Starts Corosync and Pacemaker on a node that is up."""
+        """Start Corosync and Pacemaker on a node that is powered on."""
         with self._lock:
-            it = self._nodes[node]
-            it.stack, it.leaving, it.members = True, False, {node}
-            it.seen_since, it.lost_since, it.left = {}, {}, set()
-            it.stack_since = time.monotonic()
-            it.last_on = it.wanted_on = None
-            it.failures.clear()  # what still counts, it learns from its peers
+            state = self._nodes[node]
+            state.stack_running, state.leaving, state.members = True, False, {node}
+            state.reachable_since, state.unreachable_since, state.shut_down = {}, {}, set()
+            state.stack_started_at = time.monotonic()
+            state.last_active_node = state.move_target = None
+            state.failures.clear()  # The node receives the current failures when it joins a peer.
 
     def stop(self, node: str) -> None:
-        """Stops the resource there, then Pacemaker and Corosync: a clean leave."""
+        """Stop the resource on a node, and then stop Pacemaker and Corosync cleanly."""
         with self._lock:
             self._nodes[node].leaving = True
-        self.wait_until(lambda: not self._nodes[node].stack, f"{node} has stopped")
+        self.wait_until(lambda: not self._nodes[node].stack_running, f"{node} has stopped")
 
     def power_off(self, node: str) -> None:
-        """Takes the power from a node: all its processes at once."""
+        """Kill all processes of a node without warning."""
         with self._lock:
-            self._nodes[node].cut_power()
+            self._nodes[node].power_off()
 
     def power_on(self, node: str) -> None:
-        """Boots a node that was without power."""
+        """Boot a node that is powered off."""
         with self._lock:
             self._nodes[node].powered = True
         self._at_boot(self, node)
         self.start(node)
 
     def partition(self, *nodes: str) -> None:
-        """Cuts the ring between these nodes and the rest."""
+        """Disconnect these nodes from the other nodes. They can still reach each other."""
         with self._lock:
-            for name in nodes:
-                self._ring[name] = 1
+            self._isolated.update(nodes)
 
     def heal(self) -> None:
-        """Makes the ring whole again."""
+        """End the partition."""
         with self._lock:
-            self._ring = dict.fromkeys(self._ring, 0)
+            self._isolated.clear()
 
     def block_aws(self, node: str, how: AwsBlockMode = "unreachable") -> None:
-        """Cuts a node from AWS at the embedded AWS's own door."""
-        self._cut(node, how)
+        """Make the AWS emulator block a node's requests."""
+        self._set_aws_block(node, how)
 
     def restore_aws(self, node: str) -> None:
-        """Gives a node its way to AWS back."""
-        self._cut(node, None)
+        """Restore a node's access to AWS."""
+        self._set_aws_block(node, None)
 
     def kill_corosync(self, node: str) -> None:
-        """Not modelled.
-
-        Raises:
-            ClusterError: always; only the real cluster shows what Pacemaker makes of it.
-        """
-        raise ClusterError(f"the simulated cluster cannot kill Corosync on {node}: see `make lab`")
+        """Raise `ClusterError`, because only a real cluster shows the effects of such a crash."""
+        raise ClusterError(f"Cannot kill Corosync or Pacemaker on {node}: the cluster is simulated")
 
     kill_pacemaker = kill_corosync
 
     def restart_cluster_stack(self, node: str) -> None:
-        """Stops Pacemaker and Corosync and starts both again."""
+        """Stop Pacemaker and Corosync, and start both again."""
         self.stop(node)
         self.start(node)
 
     def freeze(self, node: str) -> None:
-        """Stops all processes of a node where they stand."""
-        self._nodes[node].signal(signal.SIGSTOP, self._nodes[node].processes)
+        """Suspend all processes of a node."""
+        self._nodes[node].send_signal(signal.SIGSTOP)
 
     def thaw(self, node: str) -> None:
-        """Lets the processes of a frozen node go on."""
-        self._nodes[node].signal(signal.SIGCONT, self._nodes[node].processes)
-
-    def repair(self) -> None:
-        """Ends all faults and starts what is down."""
-        self.heal()
-        for name, node in self._nodes.items():
-            self.restore_aws(name)
-            if not node.powered:
-                self.power_on(name)
-            self.thaw(name)
-            if not node.stack:
-                self.start(name)
-        self.wait_until(self._whole, "all nodes are members")
+        """Resume the processes of a frozen node."""
+        self._nodes[node].send_signal(signal.SIGCONT)
 
     def view(self, node: str) -> ClusterView | None:
-        """What the stand-in of `crm_mon` shows on this node."""
+        """Return the parsed output of the fake `crm_mon` on a node."""
         try:
             return parse_crm_mon((self._nodes[node].folder / "crm_mon.xml").read_text())
         except ET.ParseError:
             return None
 
     def move_resource(self, resource: str, node: str) -> None:
-        """Asks the model to move the resource."""
-        self._request(self._nodes[node], ["--move", "--resource", resource, "--node", node])
+        """Request a move of the resource, like `crm_resource --move`."""
+        self._apply_request(self._nodes[node], ["--move", "--resource", resource, "--node", node])
 
     def clean_up(self, resource: str, node: str | None = None) -> None:
-        """Forgets failures."""
-        where = [] if node is None else ["--node", node]
-        for it in self._nodes.values():
-            self._request(it, ["--cleanup", "--resource", resource, *where])
+        """Clear the resource's failures on one node, or on all nodes."""
+        node_option = [] if node is None else ["--node", node]
+        for state in self._nodes.values():
+            self._apply_request(state, ["--cleanup", "--resource", resource, *node_option])
 
     def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = 30.0) -> float:
-        """Waits for a condition and returns the seconds that it took.
+        """Wait for the condition that `what` describes, and return the elapsed seconds.
 
         Raises:
-            ClusterError: it did not come true in time.
+            ClusterError: The condition was still false after `seconds`.
         """
-        began = time.monotonic()
+        started_at = time.monotonic()
         while not condition():
-            if time.monotonic() - began > seconds:
+            if time.monotonic() - started_at > seconds:
                 views = "; ".join(f"{name}: {self.view(name)}" for name in self._nodes)
-                raise ClusterError(f"after {seconds:.0f} s still not: {what} ({views})")
-            time.sleep(0.02)
-        return time.monotonic() - began
-
-    def _whole(self) -> bool:
-        return all(node.members == set(self._nodes) for node in self._nodes.values())
-
-    def _live(self) -> None:
-        while not self._ended.wait(TICK_SECONDS):
-            with self._lock:
-                now = time.monotonic()
-                for node in self._nodes.values():
-                    for request in node.requests():
-                        self._request(node, request)
-                    if now >= node.wanted_until:
-                        node.wanted_on = None
-                    if node.stack:
-                        self._look_around(node, now)
-                for side in self._sides():
-                    self._schedule(side, now)
-                for node in self._nodes.values():
-                    self._show(node)
-
-    def _look_around(self, node: SimulatedNode, now: float) -> None:
-        """Updates links and members of one node by how long each peer has been seen or lost."""
-        for peer in self._nodes.values():
-            if peer is node:
-                continue
-            if peer.stack and self._ring[peer.name] == self._ring[node.name]:
-                node.lost_since.pop(peer.name, None)
-                since = node.seen_since.setdefault(peer.name, now)
-                if now - since > REJOIN_SECONDS and peer.name not in node.members:
-                    self._join(node, peer)
-            else:
-                node.seen_since.pop(peer.name, None)
-                since = node.lost_since.setdefault(
-                    peer.name, now + self._random.uniform(0, ELECTION_SECONDS)
-                )
-                gone = peer.name in node.left or now - since > self._loss_seconds
-                if gone and peer.name in node.members:
-                    node.members.discard(peer.name)
-
-    def _join(self, node: SimulatedNode, peer: SimulatedNode) -> None:
-        node.members.add(peer.name)
-        node.left.discard(peer.name)
-        # Two CIBs become one: what either knew of failures stays known.
-        node.failures.update(peer.failures)
-        node.last_on = node.last_on or peer.last_on
-
-    def _sides(self) -> list[list[SimulatedNode]]:
-        """The groups of nodes that agree on their membership."""
-        sides: dict[frozenset[str], list[SimulatedNode]] = {}
-        for node in self._nodes.values():
-            if node.stack:
-                sides.setdefault(frozenset(node.members), []).append(node)
-        return [side for members, side in sides.items() if {n.name for n in side} == members]
-
-    def _schedule(self, side: list[SimulatedNode], now: float) -> None:
-        if len(side) == 1 and now - side[0].stack_since < DC_DEADTIME_SECONDS:
-            return  # Pacemaker waits that long for a peer before it acts alone.
-        step = next_step(*as_planned(side))
-        if step is not None:
-            self._begin(side, step)
-        for node in side:
-            if node.role == "Started" and now >= node.next_monitor and node.operation is None:
-                node.next_monitor = now + MONITOR_SECONDS
-                self._operate(side, node, "monitor")
-            if node.leaving and node.role == "Stopped" and node.operation is None:
-                self._leave(node)
-
-    def _begin(self, side: list[SimulatedNode], step: Step) -> None:
-        node = self._nodes[step.node]
-        if node.operation is not None:
-            return
-        node.role = "Starting" if step.operation == "start" else "Stopping"
-        node.role_since = time.monotonic()
-        self._operate(side, node, step.operation)
+                raise ClusterError(f"Timed out after {seconds:.0f} s waiting for: {what} ({views})")
+            time.sleep(TICK_SECONDS)
+        return time.monotonic() - started_at
 
     def run_resource_agent(self, node: str, action: str, resource: str = "") -> int:
-        """Runs one action of the resource agent on a node to its end; returns its exit code.
-
-        `resource`: by default the first one.
-        """
-        it = self._nodes[node]
-        environment = {
+        """Run an action for a resource (by default the first), and return the exit code."""
+        state = self._nodes[node]
+        env = {
             "PATH": os.environ["PATH"],
             "OCF_ROOT": "/usr/lib/ocf",
             "OCF_RESOURCE_INSTANCE": resource or self._resources[0],
-            "OCF_RESKEY_CRM_meta_timeout": str(int(OPERATION_SECONDS * 1000)),
-            "OCF_RESKEY_socket": str(it.folder / "run" / "agent.sock"),
-            "HA_RSCTMP": str(it.folder / "run"),
+            "OCF_RESKEY_CRM_meta_timeout": str(int(OPERATION_TIMEOUT_SECONDS * 1000)),
+            "OCF_RESKEY_socket": str(state.folder / "run" / "agent.sock"),
+            "HA_RSCTMP": str(state.folder / "run"),
         }
-        return it.run_agent([*self._resource_agent, action], environment, OPERATION_SECONDS)
+        return state.run_action([*self._resource_agent, action], env, OPERATION_TIMEOUT_SECONDS)
 
-    def _operate(self, side: list[SimulatedNode], node: SimulatedNode, action: str) -> None:
-        # A group starts in its order, stops from its end, and goes no further once one has failed.
-        turns = self._resources[::-1] if action == "stop" else self._resources
+    def _has_full_membership(self) -> bool:
+        return all(node.members == set(self._nodes) for node in self._nodes.values())
 
-        def run() -> None:
-            codes = ((name, self.run_resource_agent(node.name, action, name)) for name in turns)
-            failed = next((name for name, code in codes if code), "")
+    def _run(self) -> None:
+        while not self._stopping.wait(TICK_SECONDS):
             with self._lock:
-                node.operation = None
-                if node.powered:
-                    self._ended_operation(side, node, action, failed)
+                now = time.monotonic()
+                for node in self._nodes.values():
+                    for request in node.pop_requests():
+                        self._apply_request(node, request)
+                    if now >= node.move_expires_at:
+                        node.move_target = None
+                    if node.stack_running:
+                        self._update_membership(node, now)
+                for partition in self._find_partitions():
+                    self._schedule(partition, now)
+                for node in self._nodes.values():
+                    self._write_outputs(node)
 
-        node.operation = threading.Thread(target=run, name=f"{node.name}-{action}", daemon=True)
-        node.operation.start()
+    def _update_membership(self, node: SimulatedNode, now: float) -> None:
+        """Add or remove each peer that has been reachable or unreachable for long enough."""
+        for name, peer in self._nodes.items():
+            if peer is node:
+                continue
+            if peer.stack_running and (name in self._isolated) == (node.name in self._isolated):
+                node.unreachable_since.pop(name, None)
+                since = node.reachable_since.setdefault(name, now)
+                if now - since > REJOIN_SECONDS and name not in node.members:
+                    self._join(node, peer)
+            else:
+                node.reachable_since.pop(name, None)
+                election_seconds = self._random.uniform(0, MAX_ELECTION_SECONDS)
+                since = node.unreachable_since.setdefault(name, now + election_seconds)
+                if name in node.shut_down or now - since > self._member_timeout_seconds:
+                    node.members.discard(name)
 
-    def _ended_operation(
-        self, side: list[SimulatedNode], node: SimulatedNode, action: str, failed: str
-    ) -> None:
-        if action == "start":
-            node.role, node.starts = "Started", node.starts + (not failed)
-            node.next_monitor = time.monotonic() + MONITOR_SECONDS
-        elif action == "stop":
-            node.role = "Stopped"
-        node.role_since = time.monotonic() if action != "monitor" else node.role_since
-        for member in side:
-            if failed and action != "stop":
-                member.failures[node.name] = f"{failed}_{action}_0"
-            elif action == "start":
-                member.last_on = node.name
+    def _join(self, node: SimulatedNode, peer: SimulatedNode) -> None:
+        node.members.add(peer.name)
+        node.shut_down.discard(peer.name)
+        # Pacemaker merges the two CIBs and keeps the failures of both.
+        node.failures.update(peer.failures)
+        node.last_active_node = node.last_active_node or peer.last_active_node
 
     def _leave(self, node: SimulatedNode) -> None:
-        node.stack, node.leaving = False, False
+        node.stack_running = node.leaving = False
         for peer in self._nodes.values():
             if node.name in peer.members and peer is not node:
-                peer.left.add(node.name)
+                peer.shut_down.add(node.name)
 
-    def _request(self, node: SimulatedNode, arguments: list[str]) -> None:
-        """What `crm_resource` was asked for: it holds for the whole side of the node."""
+    def _find_partitions(self) -> list[Partition]:
+        """Return the groups of nodes that agree on their membership."""
+        groups: dict[frozenset[str], Partition] = {}
+        for node in self._nodes.values():
+            if node.stack_running:
+                groups.setdefault(frozenset(node.members), []).append(node)
+        return [nodes for members, nodes in groups.items() if {n.name for n in nodes} == members]
+
+    def _schedule(self, partition: Partition, now: float) -> None:
+        if len(partition) == 1 and now - partition[0].stack_started_at < DC_DEADTIME_SECONDS:
+            return  # After startup, Pacemaker waits for a peer before it acts alone.
+        step = next_step(*_build_scheduler_input(partition))
+        if step is not None and not self._nodes[step.node].busy:
+            node = self._nodes[step.node]
+            node.role = "Starting" if step.operation == "start" else "Stopping"
+            node.role_since = time.monotonic()
+            self._begin_operation(partition, node, step.operation)
+        for node in partition:
+            if node.role == "Started" and now >= node.next_monitor and not node.busy:
+                node.next_monitor = now + MONITOR_INTERVAL_SECONDS
+                self._begin_operation(partition, node, "monitor")
+            if node.leaving and node.role == "Stopped" and not node.busy:
+                self._leave(node)
+
+    def _begin_operation(self, partition: Partition, node: SimulatedNode, action: str) -> None:
+        # A group starts in order and stops in reverse order. The first failure ends the sequence.
+        resources = self._resources[::-1] if action == "stop" else self._resources
+
+        def run() -> None:
+            failures = (r for r in resources if self.run_resource_agent(node.name, action, r) != 0)
+            failed_resource = next(failures, "")
+            with self._lock:
+                node.busy = False
+                if node.powered:
+                    self._finish_operation(partition, node, action, failed_resource)
+
+        node.busy = True
+        threading.Thread(target=run, name=f"{node.name}-{action}", daemon=True).start()
+
+    def _finish_operation(
+        self, partition: Partition, node: SimulatedNode, action: str, failed_resource: str
+    ) -> None:
+        now = time.monotonic()
+        if action == "start":
+            # The role is also "Started" after a failure, so that the scheduler runs a stop next.
+            node.role, node.role_since = "Started", now
+            node.next_monitor = now + MONITOR_INTERVAL_SECONDS
+        elif action == "stop":
+            node.role, node.role_since = "Stopped", now
+        for member in partition:
+            if failed_resource and action != "stop":
+                member.failures[node.name] = f"{failed_resource}_{action}_0"
+            elif action == "start":
+                member.last_active_node = node.name
+
+    def _apply_request(self, node: SimulatedNode, arguments: list[str]) -> None:
+        """Apply a `crm_resource` call to every node in the caller's partition."""
         target = arguments[arguments.index("--node") + 1] if "--node" in arguments else None
-        lease = re.search(r"--lifetime PT(\d+)S", " ".join(arguments))
-        until = time.monotonic() + int(lease[1]) if lease else math.inf
+        lifetime = re.search(r"--lifetime PT(\d+)S", " ".join(arguments))
+        expires_at = time.monotonic() + int(lifetime[1]) if lifetime else math.inf
         with self._lock:
             for name in node.members:
                 member = self._nodes[name]
@@ -358,36 +328,62 @@ class SimulatedCluster:
                 elif "--cleanup" in arguments:
                     member.failures.clear()
                 elif "--move" in arguments:
-                    member.wanted_on, member.wanted_until = target, until
-                elif "--clear" in arguments and target in (None, member.wanted_on):
-                    member.wanted_on = None
+                    member.move_target, member.move_expires_at = target, expires_at
+                elif "--clear" in arguments and target in (None, member.move_target):
+                    member.move_target = None
 
-    def _show(self, node: SimulatedNode) -> None:
-        if not node.stack:
-            node.write("crm_mon.xml", NOT_CONNECTED_XML)
-            node.write("cfgtool", "")
+    def _write_outputs(self, node: SimulatedNode) -> None:
+        """Update the files that the node's fake commands print."""
+        if not node.stack_running:
+            node.write_offline_output()
             return
-        now = time.monotonic()
         roles = {name: self._nodes[name].role for name in node.members}
-        node.write(
-            "crm_mon.xml",
-            crm_mon_xml(
-                names=self.nodes,
-                online=node.members,
-                left=node.left,
-                roles=roles,
-                failed=node.failures,
-                resources=self._resources,
-            ),
+        self._write_crm_mon(node, "crm_mon.xml", roles)
+        self._write_predictions(node)
+        node.write_output("quorumtool", format_quorumtool(self.nodes, node.members))
+        links = "".join(
+            f"nodeid: {node_id} reachable\n"
+            for node_id, name in enumerate(self._nodes, 1)
+            if name != node.name and _is_link_up(node, name)
         )
-        side = [self._nodes[name] for name in sorted(node.members)]
-        write_foreseen(node, side, names=self.nodes, resources=self._resources)
-        node.write("quorumtool", quorumtool_text(self.nodes, node.members))
-        lines = ["Local node ID 1, transport knet"]
-        for number, name in enumerate(self._nodes, 1):
-            seen, lost = node.seen_since.get(name), node.lost_since.get(name)
-            up = seen is not None and now - seen > LINK_UP_SECONDS
-            holds = lost is not None and now - lost < LINK_DOWN_SECONDS and name in node.members
-            if name != node.name and (up or holds or (name in node.members and lost is None)):
-                lines.append(f"nodeid: {number} reachable")
-        node.write("cfgtool", "\n".join(lines) + "\n")
+        node.write_output("cfgtool", f"Local node ID 1, transport knet\n{links}")
+
+    def _write_predictions(self, node: SimulatedNode) -> None:
+        """Write the result of `crm_simulate` for each combination of members that could fail."""
+        names = sorted(node.members)
+        scheduler_input = _build_scheduler_input([self._nodes[name] for name in names])
+        inputs = scheduler_input, dict(node.failures), set(node.shut_down)
+        if inputs == node.prediction_inputs:
+            return
+        node.prediction_inputs = inputs
+        for count in range(len(names)):
+            for failed_nodes in itertools.combinations(names, count):
+                suffix = "".join(f"{name}-" for name in failed_nodes)
+                roles = predict_roles(*scheduler_input, failed_nodes)
+                self._write_crm_mon(node, f"after-{suffix}.xml", roles)
+
+    def _write_crm_mon(self, node: SimulatedNode, file: str, roles: Mapping[str, Role]) -> None:
+        xml = format_crm_mon(
+            names=self.nodes,
+            shut_down=node.shut_down,
+            roles=roles,
+            failed=node.failures,
+            resources=self._resources,
+        )
+        node.write_output(file, xml)
+
+
+def _build_scheduler_input(nodes: Partition) -> tuple[list[Member], str | None, str | None]:
+    """Return the arguments of `next_step` for a partition."""
+    members = [Member(n.name, n.role, n.role_since, n.name in n.failures, n.leaving) for n in nodes]
+    last_active_node = next((n.last_active_node for n in nodes if n.last_active_node), None)
+    move_target = next((n.move_target for n in nodes if n.move_target), None)
+    return members, last_active_node, move_target
+
+
+def _is_link_up(node: SimulatedNode, peer: str) -> bool:
+    """Return the link state that Corosync reports, which lags behind the state of the network."""
+    now = time.monotonic()
+    if now - node.reachable_since.get(peer, now) > LINK_UP_SECONDS:
+        return True
+    return peer in node.members and now - node.unreachable_since.get(peer, now) < LINK_DOWN_SECONDS

@@ -1,9 +1,11 @@
-"""One simulated node: a folder with its commands, and the real processes that it runs.
+"""A simulated node: a folder with fake Pacemaker commands, and the processes that use them.
 
-The agent, the metadata service and the resource agent are the real ones; only `crm_mon`,
-`cibadmin`, `crm_simulate`, `corosync-cfgtool`, `corosync-quorumtool` and `crm_resource` are
-stand-ins that read and write files. The fake CIB holds nothing but the nodes that the fake
-`crm_simulate` took away; the model has written what `crm_mon` is to show then.
+The agent and the resource agent are the shipped programs. The Pacemaker and Corosync commands are
+shell scripts that exchange files with the model.
+
+To predict a failover, the agent runs `crm_simulate` and passes the resulting CIB to `crm_mon`. The
+fake `crm_simulate` writes only the names of the failed nodes into that CIB. The fake `crm_mon` then
+prints the file `after-NAMES.xml`, which the model has prepared for each combination of failures.
 """
 
 from __future__ import annotations
@@ -13,27 +15,27 @@ import os
 import shutil
 import signal
 import subprocess
-import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tools.lab.simulated.plan import NOT_CONNECTED_XML, Role
+from tools.lab.simulated.output import NOT_CONNECTED_XML
+from tools.lab.simulated.plan import Role
 
-_COMMANDS = {
+_FAKE_COMMANDS = {
     "attrd_updater": "exit 0\n",  # The simulated cluster has no node attributes.
     "crm_mon": """if [ -n "$CIB_file" ]; then
-    while read -r word rest; do [ "$word" != failed: ] || failed=$rest; done < "$CIB_file"
-    exec cat "$here/after-$failed.xml"
+    while read -r key rest; do [ "$key" != failed: ] || failed=$rest; done < "$CIB_file"
+    exec cat "$node_dir/after-$failed.xml"
 fi
-cat "$here/crm_mon.xml"
-! grep -q 'code="102"' "$here/crm_mon.xml" || exit 102
+cat "$node_dir/crm_mon.xml"
+! grep -q 'code="102"' "$node_dir/crm_mon.xml" || exit 102
 """,
-    "corosync-cfgtool": """[ -s "$here/cfgtool" ] && exec cat "$here/cfgtool"
+    "corosync-cfgtool": """[ -s "$node_dir/cfgtool" ] && exec cat "$node_dir/cfgtool"
 echo "Could not initialize corosync configuration API error 2" >&2
 exit 1
 """,
-    "corosync-quorumtool": 'cat "$here/quorumtool"\n',
+    "corosync-quorumtool": 'cat "$node_dir/quorumtool"\n',
     "cibadmin": """echo '<cib validate-with="x"><configuration>'
 echo '<crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>'
 """,
@@ -44,89 +46,133 @@ echo '<crm_config/><nodes/><resources/><constraints/></configuration><status/></
     --node-fail=*) failing="$failing${argument#*=}-" ;;
     esac
 done
-while read -r word rest; do [ "$word" != failed: ] || failed=$rest; done < "$before"
+while read -r key rest; do [ "$key" != failed: ] || failed=$rest; done < "$before"
 echo "failed: $failed$failing" > "$after"
 """,
     "crm_resource": """case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac
-request=$(mktemp "$here/requests/.XXXXXX")
+request=$(mktemp "$node_dir/requests/.XXXXXX")
 echo "$@" > "$request"
-mv "$request" "$here/requests/$(basename "$request" | tr -d .)"
+mv "$request" "$node_dir/requests/$(basename "$request" | tr -d .)"
 """,
 }
 
 
 @dataclass
 class SimulatedNode:
-    """A node's state. The cluster's one thread changes it; the rest of the world reads files."""
+    """The state of a node. The cluster changes it under its lock, and processes see only files.
+
+    Attributes:
+        name: The node's name in Pacemaker.
+        folder: Contains the node's commands, logs and runtime files.
+        powered: The node is powered on.
+        stack_running: Corosync and Pacemaker are running.
+        stack_started_at: When they were started. All times are `time.monotonic()` values.
+        leaving: A clean shutdown of Corosync and Pacemaker is in progress.
+        role: The role of the resource on this node.
+        role_since: When the role last changed.
+        busy: A resource operation is in progress.
+        next_monitor: When the next monitor operation is due.
+        failures: The key of each failed operation that this node knows about, by node name.
+        reachable_since: When each reachable peer became reachable.
+        unreachable_since: When each other peer became unreachable, plus a random election delay.
+        members: The nodes in this node's partition, including itself.
+        shut_down: The peers that left the cluster cleanly.
+        last_active_node: The node on which the resource last started.
+        move_target: The target of an operator's `crm_resource --move`.
+        move_expires_at: When the constraint of that move expires.
+        processes: The processes that were started since the node booted.
+        prediction_inputs: The state from which the `after-NAMES.xml` files were last written.
+    """
 
     name: str
     folder: Path
     powered: bool = False
-    stack: bool = False
-    stack_since: float = 0.0
+    stack_running: bool = False
+    stack_started_at: float = 0.0
     leaving: bool = False
     role: Role = "Stopped"
     role_since: float = 0.0
-    operation: threading.Thread | None = None
+    busy: bool = False
     next_monitor: float = 0.0
     failures: dict[str, str] = field(default_factory=dict)
-    seen_since: dict[str, float] = field(default_factory=dict)
-    lost_since: dict[str, float] = field(default_factory=dict)
+    reachable_since: dict[str, float] = field(default_factory=dict)
+    unreachable_since: dict[str, float] = field(default_factory=dict)
     members: set[str] = field(default_factory=set)
-    left: set[str] = field(default_factory=set)
-    last_on: str | None = None
-    wanted_on: str | None = None
-    wanted_until: float = 0.0
+    shut_down: set[str] = field(default_factory=set)
+    last_active_node: str | None = None
+    move_target: str | None = None
+    move_expires_at: float = 0.0
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
-    starts: int = 0
-    foreseen: object = None
+    prediction_inputs: object = None
 
     def __post_init__(self) -> None:
-        for part in ("bin", "requests", "run"):
-            (self.folder / part).mkdir(parents=True, exist_ok=True)
-        for name, body in _COMMANDS.items():
+        for subfolder in ("bin", "requests", "run"):
+            (self.folder / subfolder).mkdir(parents=True, exist_ok=True)
+        for name, body in _FAKE_COMMANDS.items():
             script = self.folder / "bin" / name
-            script.write_text(f"#!/bin/sh\nhere='{self.folder}'\n{body}")
+            script.write_text(f"#!/bin/sh\nnode_dir='{self.folder}'\n{body}")
             script.chmod(0o755)
-        self.write("crm_mon.xml", NOT_CONNECTED_XML)
-        self.write("cfgtool", "")
-        self.write("quorumtool", "")
+        self.write_offline_output()
+        self.write_output("quorumtool", "")
 
-    def write(self, name: str, text: str) -> None:
-        """Replaces a file that a command shows, in one step, if its text changed."""
+    def write_output(self, name: str, text: str) -> None:
+        """Atomically replace a file that a fake command prints, if its content has changed."""
         path = self.folder / name
         if not path.exists() or path.read_text() != text:
-            fresh = path.with_suffix(".new")
-            fresh.write_text(text)
-            fresh.replace(path)
+            temporary = path.with_suffix(".new")
+            temporary.write_text(text)
+            temporary.replace(path)
 
-    def requests(self) -> list[list[str]]:
-        """The arguments of each `crm_resource` that was called since the last look."""
-        found = []
+    def write_offline_output(self) -> None:
+        """Make the fake commands report that Pacemaker and Corosync are not running."""
+        self.write_output("crm_mon.xml", NOT_CONNECTED_XML)
+        self.write_output("cfgtool", "")
+
+    def pop_requests(self) -> list[list[str]]:
+        """Remove the queued `crm_resource` calls and return the arguments of each."""
+        requests = []
         for path in sorted((self.folder / "requests").iterdir()):
-            if not path.name.startswith("."):
-                found.append(path.read_text().split())
+            if not path.name.startswith("."):  # A hidden file is still being written.
+                requests.append(path.read_text().split())
                 path.unlink()
-        return found
+        return requests
 
     def spawn(self, argv: Sequence[str], *, log: str, env: Mapping[str, str]) -> None:
-        """Starts a process that ends with the node's power, and with this process at the latest."""
-        tied = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
-        with (self.folder / log).open("ab") as output:
-            self.processes.append(
-                subprocess.Popen(
-                    [*tied, *argv],
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=subprocess.STDOUT,
-                    env=dict(env),
-                    start_new_session=True,
-                )
-            )
+        """Start a daemon that is killed when the node powers off or the lab exits."""
+        wrapper = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
+        self._start_process([*wrapper, *argv], log, env)
 
-    def run_agent(self, argv: Sequence[str], env: Mapping[str, str], seconds: float) -> int:
-        """Runs one action of the resource agent; 1 when it did not end in time or lost power."""
-        with (self.folder / "resource-agent.log").open("ab") as output:
+    def run_action(self, argv: Sequence[str], env: Mapping[str, str], seconds: float) -> int:
+        """Run the resource agent and return its exit code, or 1 if it exceeds `seconds`."""
+        process = self._start_process(argv, "resource-agent.log", env)
+        try:
+            return process.wait(seconds)
+        except subprocess.TimeoutExpired:
+            _signal_process_group(process, signal.SIGKILL)
+            return 1
+
+    def send_signal(self, number: int) -> None:
+        """Send a signal to all processes of the node, including their children."""
+        for process in self.processes:
+            _signal_process_group(process, number)
+
+    def power_off(self) -> None:
+        """Kill all processes and clear the node's /run folder. Other files are preserved."""
+        self.send_signal(signal.SIGKILL)
+        self.processes.clear()
+        self.powered = self.stack_running = self.leaving = False
+        self.role, self.members = "Stopped", set()
+        for path in (self.folder / "run").iterdir():
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+        self.write_offline_output()
+
+    def _start_process(
+        self, argv: Sequence[str], log: str, env: Mapping[str, str]
+    ) -> subprocess.Popen[bytes]:
+        with (self.folder / log).open("ab") as output:
             process = subprocess.Popen(
                 argv,
                 stdin=subprocess.DEVNULL,
@@ -136,28 +182,12 @@ class SimulatedNode:
                 start_new_session=True,
             )
         self.processes.append(process)
-        try:
-            return process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            self.signal(signal.SIGKILL, [process])
-            return 1
+        return process
 
-    def signal(self, number: int, processes: Sequence[subprocess.Popen[bytes]]) -> None:
-        """Sends a signal to processes and all that they started."""
-        for process in processes:
-            if process.poll() is None:
-                with contextlib.suppress(ProcessLookupError):
-                    os.killpg(process.pid, number)
-            if number == signal.SIGKILL:
-                process.wait()
 
-    def cut_power(self) -> None:
-        """Ends everything at once; what is on the disk stays, /run does not."""
-        self.signal(signal.SIGKILL, self.processes)
-        self.processes.clear()
-        self.powered = self.stack = self.leaving = False
-        self.role, self.members = "Stopped", set()
-        for path in (self.folder / "run").iterdir():
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
-        self.write("crm_mon.xml", NOT_CONNECTED_XML)
-        self.write("cfgtool", "")
+def _signal_process_group(process: subprocess.Popen[bytes], number: int) -> None:
+    if process.poll() is None:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, number)
+    if number == signal.SIGKILL:
+        process.wait()
