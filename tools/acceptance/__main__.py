@@ -1,4 +1,4 @@
-"""`make acceptance`: docs/deploy.md says what it does, what it costs and how to read it."""
+"""The command line of `make acceptance`."""
 
 from __future__ import annotations
 
@@ -17,148 +17,161 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tools.acceptance import plan
-from tools.acceptance.clean_up import CleanUp
-from tools.acceptance.outside import Outside
-from tools.acceptance.packaging import Tools
+from tools.acceptance.cleanup import Cleanup
+from tools.acceptance.errors import AcceptanceError
+from tools.acceptance.packaging import SamBuilder
+from tools.acceptance.plan import format_plan
 from tools.acceptance.run import Account, Names
-from tools.acceptance.waiting import LIMIT_MINUTES, AcceptanceError, Pace
-from tools.acceptance.whole import carry_out
+from tools.acceptance.runner import EXIT_LEFTOVERS, run_acceptance_test
+from tools.acceptance.timing import TIME_LIMIT_MINUTES, Timing
+from tools.acceptance.web_client import WebClient
 
 _CONFIG = Config(retries={"mode": "standard", "total_max_attempts": 5}, read_timeout=60)
-"""The calls of EC2 are measured: a slow one must not be cut short and made again."""
-_REGIONAL = Config(
+"""The test measures how long EC2 calls take, so a slow call must not time out and be retried."""
+_S3_CONFIG = Config(
     signature_version="s3v4",
     s3={"addressing_style": "virtual", "us_east_1_regional_endpoint": "regional"},
 )
-"""A new bucket's global name redirects for some hours, and a node does not follow redirects."""
-_ACCOUNT = re.compile(r"\d{12}")
-_NAME = re.compile(r"[a-z][a-z0-9-]{0,23}")
-_REFUSED = 2
+"""The global endpoint of a new bucket redirects for hours, and nodes do not follow redirects."""
+_EXIT_NOT_STARTED = 2
 
 
-def say(text: str) -> None:
-    """A line of progress, with the time."""
-    # A terminal that was closed must not end the clean-up.
+def log(message: str) -> None:
+    """Print a progress message with the current time."""
+    # A closed terminal must not abort the cleanup.
     with contextlib.suppress(OSError):
-        sys.stdout.write(f"{time.strftime('%H:%M:%S')} {text}\n")
-        sys.stdout.flush()
+        print(time.strftime("%H:%M:%S"), message, flush=True)
 
 
-def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
-    """The command line."""
+def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
+    """Parse and validate the command line."""
     parser = argparse.ArgumentParser(
-        prog="make acceptance ARGS=...",
-        description="Measures the product in a real account. Without --yes: says what it would do.",
+        prog="python -m tools.acceptance",
+        description="Deploy EIP Arbiter and a two-node cluster in your AWS account, measure them, "
+        "write a report and delete everything. Without --yes, only print the plan and its cost.",
+        epilog="Exit status: 0 if all checks passed, 1 if a check did not pass, 2 if the test "
+        "could not start, 3 if resources could not be deleted.",
     )
     add = parser.add_argument
-    add("--account", help="the account to work in, 12 digits: compared with the one of the keys")
-    add("--region", help="the region; by default the one of your AWS settings")
-    add("--profile", help="a profile of your AWS settings")
-    add("--name", default="eip-acceptance", help="of the stacks (default: %(default)s)")
-    add("--yes", action="store_true", help="do it: this costs money, see the dry run")
-    add("--dry-run", action="store_true", help="only say what would be done, and its cost")
-    add("--clean-up", action="store_true", help="only remove what an earlier run left")
-    add("--keep", action="store_true", help="leave everything there at the end, to look at it")
-    add("--resume", action="store_true", help="go on with the run whose report is in --report")
-    add("--minutes", type=int, default=LIMIT_MINUTES, help="the time limit (default: %(default)s)")
-    add("--client-address", type=ipaddress.IPv4Address, help="this machine's public IPv4 address")
-    add("--report", type=Path, default=Path("acceptance-report"), help="the report's folder")
-    parsed = parser.parse_args(given)
-    if parsed.account and not _ACCOUNT.fullmatch(parsed.account):
-        parser.error(f"--account {parsed.account}: an account has 12 digits")
-    if not _NAME.fullmatch(parsed.name):
-        parser.error(f"--name {parsed.name}: a letter, then up to 23 letters, digits and hyphens")
-    if parsed.minutes < 1:
-        parser.error(f"--minutes {parsed.minutes}: at least 1")
-    if parsed.resume and parsed.clean_up:
-        parser.error("--resume and --clean-up contradict each other")
-    if parsed.resume and not parsed.yes:
-        parser.error("--resume costs money as a run does: add --yes --account")
-    if parsed.yes and parsed.dry_run:
-        parser.error("--yes and --dry-run contradict each other")
-    if parsed.yes and not parsed.account:
-        parser.error("--yes needs --account: name the account in which this may cost money")
-    return parsed
+    add("--account", metavar="ID", help="AWS account ID, which must match your credentials")
+    add("--region", help="AWS region (default: from your AWS configuration)")
+    add("--profile", help="AWS profile")
+    add("--name", default="eip-acceptance", help="prefix of resource names (default: %(default)s)")
+    add("--yes", action="store_true", help="create and delete resources, which costs money")
+    add("--dry-run", action="store_true", help="only print the plan and its cost (the default)")
+    add("--clean-up", action="store_true", help="list leftover resources; delete them with --yes")
+    add("--keep", action="store_true", help="keep all resources after the run, for inspection")
+    add("--resume", action="store_true", help="continue the run whose report is in --report")
+    add("--minutes", type=int, default=TIME_LIMIT_MINUTES, help="time limit (default: %(default)s)")
+    add(
+        "--client-address",
+        type=ipaddress.IPv4Address,
+        metavar="IP",
+        help="this machine's public IPv4 address (default: from checkip.amazonaws.com)",
+    )
+    add(
+        "--report",
+        type=Path,
+        default=Path("acceptance-report"),
+        metavar="DIR",
+        help="directory for the report (default: %(default)s)",
+    )
+    args = parser.parse_args(argv)
+    if args.account and not re.fullmatch(r"\d{12}", args.account):
+        parser.error("--account must have 12 digits")
+    if not re.fullmatch(r"[a-z][a-z0-9-]{0,23}", args.name):
+        parser.error("--name must start with a letter and have at most 24 characters: a-z, 0-9, -")
+    if args.minutes < 1:
+        parser.error("--minutes must be at least 1")
+    if args.resume and args.clean_up:
+        parser.error("specify either --resume or --clean-up, not both")
+    if args.resume and not args.yes:
+        parser.error("--resume costs money, so it requires --yes and --account")
+    if args.yes and args.dry_run:
+        parser.error("specify either --yes or --dry-run, not both")
+    if args.yes and not args.account:
+        parser.error("--yes requires --account, to confirm which account will be changed")
+    return args
 
 
-def account_of(session: Any, given: argparse.Namespace) -> Account:
-    """The account that the keys belong to.
+def connect(session: Any, args: argparse.Namespace) -> Account:
+    """Return the account that the session's credentials belong to.
 
     Raises:
-        AcceptanceError: It is not the one that was named, or there is no region.
+        AcceptanceError: No region is configured, or the account does not match `--account`.
     """
-    region = given.region or session.region_name
+    region = args.region or session.region_name
     if not region:
-        raise AcceptanceError("no region: --region, or AWS_DEFAULT_REGION")
+        raise AcceptanceError("No region is configured. Pass --region or set AWS_DEFAULT_REGION.")
 
     @functools.cache
-    def client(service: str) -> Any:
-        config = _REGIONAL if service == "s3" else _CONFIG
+    def get_client(service: str) -> Any:
+        config = _S3_CONFIG if service == "s3" else _CONFIG
         return session.client(service, region_name=region, config=config)
 
-    def ec2_as(keys: Mapping[str, Any]) -> Any:
+    def create_ec2_client(credentials: Mapping[str, Any]) -> Any:
         return session.client(
             "ec2",
             region_name=region,
             config=_CONFIG,
-            aws_access_key_id=keys["AccessKeyId"],
-            aws_secret_access_key=keys["SecretAccessKey"],
-            aws_session_token=keys["SessionToken"],
+            aws_access_key_id=credentials["AccessKeyId"],
+            aws_secret_access_key=credentials["SecretAccessKey"],
+            aws_session_token=credentials["SessionToken"],
         )
 
-    caller = client("sts").get_caller_identity()
-    if given.account and caller["Account"] != given.account:
+    caller = get_client("sts").get_caller_identity()
+    if args.account and caller["Account"] != args.account:
         raise AcceptanceError(
-            f"the keys are of account {caller['Account']} ({caller['Arn']}), not of {given.account}"
+            f"Your credentials belong to account {caller['Account']} ({caller['Arn']}), "
+            f"but --account is {args.account}."
         )
-    outside = Outside(str(given.client_address or ""))
-    return Account(client, Names(given.name, caller["Account"], region), {}, outside, ec2_as)
+    names = Names(args.name, caller["Account"], region)
+    web_client = WebClient(str(args.client_address or ""))
+    return Account(get_client, names, {}, web_client, create_ec2_client)
 
 
-def main(given: Sequence[str] | None = None, session: Any = None) -> int:
-    """Runs the command line and returns its exit status."""
-    parsed = arguments(given)
+def main(argv: Sequence[str] | None = None, session: Any = None) -> int:
+    """Run the command and return its exit status."""
+    args = parse_arguments(argv)
+    if not args.yes and not args.clean_up:
+        names = Names(args.name, args.account or "ACCOUNT", args.region or "REGION")
+        print(format_plan(names, args.minutes))
+        print("\nThis was a dry run. To start the test, add --yes and --account. For example:")
+        print('  make acceptance ARGS="--yes --account 123456789012 --region eu-central-1"')
+        return 0
     try:
-        if not parsed.yes and not parsed.clean_up:
-            names = Names(parsed.name, parsed.account or "000000000000", parsed.region or "REGION")
-            sys.stdout.write(
-                f"{plan.text(names)}\n\nNothing was done: that needs --yes --account.\n"
-            )
-            return 0
-        session = session or boto3.session.Session(profile_name=parsed.profile)
-        account = account_of(session, parsed)
-        if parsed.clean_up:
-            return clean_up(account, do_it=parsed.yes)
-        packer = Tools(account.names.region, parsed.profile)
-        packer.check()
-        return carry_out(
+        account = connect(session or boto3.session.Session(profile_name=args.profile), args)
+        if args.clean_up:
+            return clean_up(account, dry_run=not args.yes)
+        builder = SamBuilder(account.names.region, args.profile)
+        builder.require_tools()
+        return run_acceptance_test(
             account,
-            packer,
-            parsed.report,
-            pace=Pace(whole=60.0 * parsed.minutes),
-            say=say,
-            keep=parsed.keep,
-            resume=parsed.resume,
+            builder,
+            args.report,
+            timing=Timing(time_limit=60.0 * args.minutes),
+            log=log,
+            keep=args.keep,
+            resume=args.resume,
         )
     except (AcceptanceError, BotoCoreError, ClientError) as error:
-        sys.stderr.write(f"acceptance: {error}\n")
-        return _REFUSED
+        print(f"Error: {error}", file=sys.stderr)
+        return _EXIT_NOT_STARTED
 
 
-def clean_up(account: Account, *, do_it: bool) -> int:
-    """Removes what an earlier run left; without `do_it` only says what that is."""
-    cleaning = CleanUp(account, Pace(), say)
-    if not do_it:
-        for left in cleaning.find():
-            say(f"would remove {left.what}")
-        say("nothing was done: that needs --yes --account")
+def clean_up(account: Account, *, dry_run: bool) -> int:
+    """Delete or list the resources of an earlier run, and return the exit status."""
+    cleanup = Cleanup(account, Timing(), log)
+    if dry_run:
+        for resource in cleanup.find():
+            log(f"Would delete {resource.name}")
+        log("This was a dry run. To delete resources, add --yes and --account.")
         return 0
-    problems = cleaning.remove()
-    for problem in problems:
-        say(f"LEFT IN THE ACCOUNT: {problem}")
-    say("there is more to do by hand" if problems else "nothing is left")
-    return 3 if problems else 0
+    leftovers = cleanup.delete()
+    for leftover in leftovers:
+        log(f"LEFT IN THE ACCOUNT: {leftover}")
+    log("Check the resources above manually." if leftovers else "No resources are left.")
+    return EXIT_LEFTOVERS if leftovers else 0
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 AWSTemplateFormatVersion: "2010-09-09"
-Description: EIP Arbiter's acceptance run, a network to measure EC2 in where the nodes' stack failed
+Description: EIP Arbiter acceptance test, fallback network for when the example cluster fails to deploy
 
-# The names are those of examples/cluster/template.yaml.
+# The logical IDs match those in examples/cluster/template.yaml.
 Resources:
   Network:
     Type: AWS::EC2::VPC

@@ -1,80 +1,86 @@
-"""Commands on the nodes, by Systems Manager."""
+"""Shell commands on the cluster's nodes, via Systems Manager."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from botocore.exceptions import ClientError
 
-from tools.acceptance.waiting import AcceptanceError, Pace, SilentError
+from tools.acceptance.errors import AcceptanceError, NodeUnreachableError
+from tools.acceptance.timing import Timing
 
-_UNDER_WAY = {"Pending", "InProgress", "Delayed"}
+_UNFINISHED = {"Pending", "InProgress", "Delayed"}
+_MAX_LABEL_LENGTH = 100
 
 
 class Nodes:
-    """Runs commands on instances that the Systems Manager knows.
+    """Runs commands on instances that are registered with Systems Manager.
 
-    A node that has no way to AWS just now takes its command later: that is waited for. Once it
-    was waited for in vain, the next commands get a short wait, until it answers again.
+    A node that temporarily has no access to AWS receives its command later, so the default timeout
+    is long. After a node has exceeded that timeout, it gets a short one until it responds again.
     """
 
-    def __init__(self, ssm: Any, pace: Pace) -> None:
-        self._ssm, self._pace = ssm, pace
-        self._silent: set[str] = set()
+    def __init__(self, ssm: Any, timing: Timing) -> None:
+        self._ssm, self._timing = ssm, timing
+        self._unreachable: set[str] = set()
 
-    def await_online(self, instances: Sequence[str], say: Callable[[str], None]) -> None:
-        """Waits until each instance's agent has registered."""
+    def wait_until_online(self, instances: Sequence[str]) -> None:
+        """Wait until the SSM Agent of each instance has registered."""
 
-        def online() -> bool:
-            found = self._ssm.describe_instance_information(
+        def are_online() -> bool:
+            entries = self._ssm.describe_instance_information(
                 Filters=[{"Key": "InstanceIds", "Values": list(instances)}]
             )["InstanceInformationList"]
-            return {i["InstanceId"] for i in found if i["PingStatus"] == "Online"} == set(instances)
+            online = {entry["InstanceId"] for entry in entries if entry["PingStatus"] == "Online"}
+            return online == set(instances)
 
-        say("waiting for the nodes to boot")
-        what = f"the Systems Manager knows {' and '.join(instances)}"
-        self._pace.until(online, what, self._pace.boot)
+        description = f"{' and '.join(instances)} to register with Systems Manager"
+        self._timing.wait_for(are_online, description, self._timing.boot_timeout)
 
-    def run(self, instance: str, *commands: str, seconds: float | None = None) -> str:
-        """Runs commands on one node to their end and returns what they printed.
+    def run(self, instance: str, *commands: str, timeout: float | None = None) -> str:
+        """Run commands on one node and return their standard output.
 
         Raises:
-            AcceptanceError: They failed, or did not end in time; the message says what they said.
+            NodeUnreachableError: The commands did not finish in time.
+            AcceptanceError: The commands failed. The message includes their error output.
         """
-        limit = self._pace.command if seconds is None else seconds
-        if_silent = [instance] if seconds is None else []  # a short wait proves nothing
-        if instance in self._silent:
-            limit = min(limit, self._pace.came)
-        sent = self._ssm.send_command(
+        limit = self._timing.command_timeout if timeout is None else timeout
+        if instance in self._unreachable:
+            limit = min(limit, self._timing.associate_window)
+        command_id = self._ssm.send_command(
             InstanceIds=[instance],
             DocumentName="AWS-RunShellScript",
             Parameters={"commands": list(commands), "executionTimeout": [str(int(limit))]},
             TimeoutSeconds=max(30, int(limit)),
         )["Command"]["CommandId"]
-        shown = commands[-1] if len(commands[-1]) < 100 else f"{commands[-1][:100]}..."  # noqa: PLR2004
-        deadline = time.monotonic() + limit + self._pace.look
-        while (ended := self._ended(sent, instance)) is None:
-            if time.monotonic() > deadline:
-                self._silent.update(if_silent)
-                raise SilentError(f"{instance} did not answer in {limit:.0f} s: {shown}")
-            time.sleep(self._pace.look)
-        is_silent = ended["Status"] == "TimedOut"
-        self._silent.discard(instance)
-        self._silent.update(if_silent if is_silent else ())
-        if ended["Status"] != "Success":
-            said = ended["StandardErrorContent"].strip()[-600:]
-            kind = SilentError if is_silent else AcceptanceError
-            raise kind(f"{instance}: {ended['StatusDetails']}: {shown}: {said}")
-        return str(ended["StandardOutputContent"])
+        interval = self._timing.fast_poll_interval
+        result = self._timing.poll(
+            lambda: self._get_result(command_id, instance), limit + interval, interval
+        )
+        timed_out = result is None or result["Status"] == "TimedOut"
+        # Exceeding a caller's short timeout does not prove that the node is unreachable.
+        if timed_out and timeout is None:
+            self._unreachable.add(instance)
+        elif result is not None:
+            self._unreachable.discard(instance)
+        label = commands[-1]
+        if len(label) > _MAX_LABEL_LENGTH:
+            label = f"{label[:_MAX_LABEL_LENGTH]}..."
+        if result is None:
+            raise NodeUnreachableError(f"{instance} did not respond within {limit:.0f} s: {label}")
+        if result["Status"] != "Success":
+            stderr = result["StandardErrorContent"].strip()[-600:]
+            error_type = NodeUnreachableError if timed_out else AcceptanceError
+            raise error_type(f"{instance}: {result['StatusDetails']}: {label}: {stderr}")
+        return str(result["StandardOutputContent"])
 
-    def _ended(self, command: str, instance: str) -> Any:
+    def _get_result(self, command_id: str, instance: str) -> Any:
         try:
-            found = self._ssm.get_command_invocation(CommandId=command, InstanceId=instance)
+            result = self._ssm.get_command_invocation(CommandId=command_id, InstanceId=instance)
         except ClientError as error:
-            # Right after it was sent, a command may not be known everywhere.
+            # Systems Manager is eventually consistent, so a new command may not be visible yet.
             if error.response["Error"]["Code"] == "InvocationDoesNotExist":
                 return None
             raise
-        return None if found["Status"] in _UNDER_WAY else found
+        return None if result["Status"] in _UNFINISHED else result

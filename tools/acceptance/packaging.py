@@ -1,4 +1,4 @@
-"""What the stacks are made of: the product's template as `sam` packs it, the agent's package."""
+"""Building the arbiter and the agent package, and uploading them to the run's bucket."""
 
 from __future__ import annotations
 
@@ -14,64 +14,61 @@ from typing import Any, Protocol
 
 from botocore.exceptions import ClientError
 
-from tools.acceptance.run import CLUSTER, INSTANCE_TYPE, OVERLAY_ADDRESS, Names
-from tools.acceptance.stacks import MAX_BODY, STACK_TAG
-from tools.acceptance.waiting import AcceptanceError
+from tools.acceptance.errors import AcceptanceError
+from tools.acceptance.run import CLUSTER, INSTANCE_TYPE, OVERLAY_IP, Names
+from tools.acceptance.stacks import STACK_TAG
 
 ROOT = Path(__file__).parents[2]
-CLASSIC = ROOT / "examples/cluster/template.yaml"
+CLUSTER_TEMPLATE = ROOT / "examples/cluster/template.yaml"
 SAM = ROOT / ".venv-sam/bin/sam"
-_TOOL_SECONDS = 600
-_PACKAGE_SECONDS = 3 * 3600
-"""How long a node may fetch its package: its first boot is a few minutes away."""
+_MAX_INLINE_TEMPLATE_BYTES = 51_200
+_BUILD_TIMEOUT_SECONDS = 600
+_PACKAGE_URL_SECONDS = 3 * 3600
+"""The lifetime of the presigned URL, which the nodes use a few minutes later at first boot."""
 
 
-class Packer(Protocol):
-    """How the product's template and the agent's package are made."""
+class Builder(Protocol):
+    """Builds the artifacts that a run deploys."""
 
-    def control(self, bucket: str, folder: Path) -> Path:
-        """The product's template, whose code is in the bucket."""
+    def build_template(self, bucket: str, folder: Path) -> Path:
+        """Upload the arbiter's code to the bucket, and return a template that refers to it."""
         ...
 
-    def agent(self, folder: Path) -> Path:
-        """The agent's Debian package."""
+    def build_agent_package(self, folder: Path) -> Path:
+        """Build the agent's Debian package and return its path."""
         ...
 
 
 @dataclass(frozen=True)
-class Tools:
-    """The commands that `make build` and `make agent-packages` run as well."""
+class SamBuilder:
+    """Builds the artifacts with the SAM CLI and the agent's packaging script."""
 
     region: str
     profile: str | None = None
 
-    def check(self) -> None:
-        """Looks for the tools before anything is made.
-
-        Raises:
-            AcceptanceError: One is missing; the message says how to get it.
-        """
+    def require_tools(self) -> None:
+        """Raise `AcceptanceError` if a build tool is missing."""
         if not SAM.exists():
-            raise AcceptanceError(f"{SAM} is missing: make .venv-sam/.ok")
+            raise AcceptanceError(f"{SAM} is missing. Run: make .venv-sam/.ok")
         if shutil.which("dpkg-deb") is None:
-            raise AcceptanceError("dpkg-deb is missing (on Debian: apt-get install dpkg)")
+            raise AcceptanceError("dpkg-deb is missing. On Debian, run: apt-get install dpkg")
 
-    def control(self, bucket: str, folder: Path) -> Path:
-        """`sam build` and `sam package`."""
-        built, packed = folder / "build", folder / "packed.yaml"
-        # Not the project's samconfig.toml, which names sam's own bucket.
+    def build_template(self, bucket: str, folder: Path) -> Path:
+        """Run `sam build` and `sam package`."""
+        built, packaged = folder / "build", folder / "packaged.yaml"
+        # Ignore the project's samconfig.toml, which selects the bucket that SAM manages.
         config = folder / "samconfig.toml"
         config.write_text("version = 0.1\n")
         self._run(SAM, "build", "--build-dir", built, "--config-file", config)
         self._run(
             SAM, "package", "--template-file", built / "template.yaml", "--config-file", config,
-            "--s3-bucket", bucket, "--output-template-file", packed, "--no-progressbar",
+            "--s3-bucket", bucket, "--output-template-file", packaged, "--no-progressbar",
             "--region", self.region,
         )  # fmt: skip
-        return packed
+        return packaged
 
-    def agent(self, folder: Path) -> Path:
-        """The project's own packaging."""
+    def build_agent_package(self, folder: Path) -> Path:
+        """Run the agent's packaging script."""
         script = ROOT / "node_agent/packaging/build.py"
         self._run(sys.executable, script, folder / "dist", "--only", "deb")
         (package,) = (folder / "dist").glob("*.deb")
@@ -82,15 +79,15 @@ class Tools:
         if self.profile:
             environment["AWS_PROFILE"] = self.profile
         try:
-            done = subprocess.run(
+            process = subprocess.run(
                 command, cwd=ROOT, env=environment, capture_output=True, text=True,
-                check=False, timeout=_TOOL_SECONDS,
+                check=False, timeout=_BUILD_TIMEOUT_SECONDS,
             )  # fmt: skip
         except subprocess.TimeoutExpired as error:
-            raise AcceptanceError(f"{command[0]} did not end in {_TOOL_SECONDS} s") from error
-        if done.returncode:
-            shown = " ".join(Path(str(part)).name for part in command[:2])
-            raise AcceptanceError(f"{shown} failed: {(done.stderr or done.stdout)[-800:]}")
+            raise AcceptanceError(f"{command[0]} timed out after {error.timeout:.0f} s") from error
+        if process.returncode:
+            label = " ".join(Path(str(part)).name for part in command[:2])
+            raise AcceptanceError(f"{label} failed: {(process.stderr or process.stdout)[-800:]}")
 
 
 def verify_bucket_ownership(s3: Any, names: Names) -> bool:
@@ -100,15 +97,15 @@ def verify_bucket_ownership(s3: Any, names: Names) -> bool:
         AcceptanceError: The bucket belongs to another account or lacks the run's tag.
     """
     try:
-        found = s3.get_bucket_tagging(Bucket=names.bucket, ExpectedBucketOwner=names.account)
+        tagging = s3.get_bucket_tagging(Bucket=names.bucket, ExpectedBucketOwner=names.account)
     except ClientError as error:
         code = error.response["Error"]["Code"]
         if code == "NoSuchBucket":
             return False
         if code not in {"NoSuchTagSet", "AccessDenied"}:
             raise
-        found = {"TagSet": []}
-    if {"Key": STACK_TAG, "Value": names.run} not in found["TagSet"]:
+        tagging = {"TagSet": []}
+    if {"Key": STACK_TAG, "Value": names.run} not in tagging["TagSet"]:
         raise AcceptanceError(
             f"The bucket {names.bucket} was left unchanged, because it does not have the tag of "
             "this run or access to it is denied. Use another --name."
@@ -116,7 +113,7 @@ def verify_bucket_ownership(s3: Any, names: Names) -> bool:
     return True
 
 
-def make_bucket(s3: Any, names: Names) -> None:
+def create_bucket(s3: Any, names: Names) -> None:
     """Create the run's private bucket, unless an earlier attempt of the run created it."""
     if verify_bucket_ownership(s3, names):
         return
@@ -133,40 +130,40 @@ def make_bucket(s3: Any, names: Names) -> None:
         verify_bucket_ownership(s3, names)
 
 
-def template_of(s3: Any, bucket: str, file: Path) -> Mapping[str, str]:
-    """A template as CloudFormation takes it: as a text, or where it is long from the bucket."""
+def prepare_template(s3: Any, bucket: str, file: Path) -> Mapping[str, str]:
+    """Return CreateStack's template argument. Upload a template that is too large to inline."""
     text = file.read_text()
-    if len(text.encode()) <= MAX_BODY:
+    if len(text.encode()) <= _MAX_INLINE_TEMPLATE_BYTES:
         return {"TemplateBody": text}
     s3.put_object(Bucket=bucket, Key=file.name, Body=text.encode())
-    # CloudFormation reads it by the rights of the caller, so that a signature is not needed.
+    # CloudFormation reads the object with the caller's permissions, so the URL needs no signature.
     url = s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": file.name})
     return {"TemplateURL": str(url).partition("?")[0]}
 
 
-def admin_cidr(client: str) -> str:
-    """From where the web page may be reached: from the client, or from nowhere."""
-    return f"{client or '127.0.0.1'}/32"
+def build_admin_cidr(client_ip: str) -> str:
+    """Return the CIDR block that may access the web page. Without a client IP, allow no access."""
+    return f"{client_ip or '127.0.0.1'}/32"
 
 
-def classic_parameters(
-    s3: Any, names: Names, package: Path, client: str, zones: tuple[str, str]
+def prepare_cluster_parameters(
+    s3: Any, names: Names, package: Path, client_ip: str, zones: tuple[str, str]
 ) -> dict[str, str]:
-    """The parameters of the nodes' stack; the package is in the bucket afterwards."""
+    """Upload the agent package, and return the parameters of the example cluster's stack."""
     content = package.read_bytes()
     s3.put_object(Bucket=names.bucket, Key=package.name, Body=content)
     url = s3.generate_presigned_url(
-        "get_object", {"Bucket": names.bucket, "Key": package.name}, ExpiresIn=_PACKAGE_SECONDS
+        "get_object", {"Bucket": names.bucket, "Key": package.name}, ExpiresIn=_PACKAGE_URL_SECONDS
     )
     return {
-        "ArbiterStack": names.control,
+        "ArbiterStack": names.arbiter_stack,
         "ClusterId": CLUSTER,
         "AgentPackageUrl": str(url),
         "AgentPackageSha256": hashlib.sha256(content).hexdigest(),
-        "AdminCidr": admin_cidr(client),
+        "AdminCidr": build_admin_cidr(client_ip),
         "InstanceType": INSTANCE_TYPE,
         "FirstZone": zones[0],
         "SecondZone": zones[1],
         "SystemsManager": "yes",
-        "OverlayIp": OVERLAY_ADDRESS,
+        "OverlayIp": OVERLAY_IP,
     }

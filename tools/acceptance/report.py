@@ -1,154 +1,168 @@
-"""The report: a table for people, the same as JSON for machines. Pure, but for the two files."""
+"""The report of a run, as Markdown and as JSON. A resumed run reads the JSON file."""
 
 from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from tools.acceptance import advice
-from tools.acceptance.rows import QUESTIONS, Row
+from tools.acceptance.checks import CHECKS, STATUS_MEANINGS, Result
+from tools.acceptance.errors import AcceptanceError
+from tools.acceptance.recommendations import recommend_settings
 from tools.acceptance.run import Names
-from tools.acceptance.waiting import AcceptanceError
 
-SEND = (
-    "Please send us `acceptance.json`, whatever it says: attach it to an issue in the project's "
-    "issue tracker, once the project has one. It has no account id, no credentials and not your "
-    "IP address."
+_SHARING_NOTE = (
+    "Please send us `acceptance.json`, whatever the results: attach it to an issue in the "
+    "project's issue tracker, once the project has one. The file does not contain your account "
+    "ID, credentials or IP address."
 )
-_PRIVATE = (
+_SETTINGS_NOTE = (
+    "All values are in seconds. Set `EC2_READ_SECONDS` in `layers/core/src/eip_arbiter/config.py`, "
+    "`metadata_lag_seconds` in `/etc/eip-agent/eip-agent.conf`, and `start timeout` with "
+    "`pcs resource update eip op start timeout=VALUE`."
+)
+_REDACTIONS = (
     (r"(Encoded authorization failure message:) \S+", r"\1 REMOVED"),
     (r"(https?://[^\s?]+)\?\S+", r"\1?REMOVED"),
-    # A text that was cut short may begin in the middle of a URL or of a message.
+    # Truncated output may start in the middle of a URL or of an encoded message.
     (r"\S*X-Amz-\S+|[\w%+=-]{100,}", "REMOVED"),
-    (r"\b(?:AKIA|ASIA|AROA|AIDA)[A-Z0-9]{12,}", "KEY"),  # the account can be computed from it
+    (r"\b(?:AKIA|ASIA|AROA|AIDA)[A-Z0-9]{12,}", "KEY"),  # These IDs encode the account ID.
     (r"(?<![0-9])(?<![0-9]\.)[0-9]{12}(?![0-9])", "ACCOUNT"),
     (r"\bo-[a-z0-9]{10,32}\b", "ORGANIZATION"),
     (r":(user|assumed-role|federated-user)/[\w+=,.@/-]+", r":\1/NAME"),
 )
 
 
-def scrubbed(value: Any, private: Mapping[str, str]) -> Any:
-    """The same without what names the account or the person; `private`: text -> its stand-in."""
+def redact(value: Any, placeholders: Mapping[str, str]) -> Any:
+    """Return a copy of a JSON value without anything that identifies the account or the user.
+
+    `placeholders` maps additional private strings to their replacements.
+    """
     if isinstance(value, dict):
-        return {key: scrubbed(each, private) for key, each in value.items()}
+        return {key: redact(item, placeholders) for key, item in value.items()}
     if isinstance(value, list):
-        return [scrubbed(each, private) for each in value]
+        return [redact(item, placeholders) for item in value]
     if isinstance(value, str):
-        for pattern, instead in _PRIVATE:
-            value = re.sub(pattern, instead, value)
-        for text, instead in private.items():
-            value = value.replace(text, instead) if len(text) > 1 else value
+        for pattern, replacement in _REDACTIONS:
+            value = re.sub(pattern, replacement, value)
+        for text, placeholder in placeholders.items():
+            value = value.replace(text, placeholder) if len(text) > 1 else value
     return value
 
 
-def as_json(names: Names, began: str, rows: Mapping[str, Row], left: Sequence[str]) -> Any:
-    """The report as one JSON object; times in seconds."""
+def build(
+    names: Names, started_at: str, results: Mapping[str, Result], leftovers: Sequence[str]
+) -> dict[str, Any]:
+    """Return the report as a JSON object. Durations are in seconds."""
+    checks = []
+    for check_id, check in CHECKS.items():
+        if result := results.get(check_id):
+            remediation = check.remediation if result.status in {"unexpected", "error"} else ""
+            checks.append({**asdict(result), **asdict(check), "remediation": remediation})
     return {
-        "send": SEND,
+        "note": _SHARING_NOTE,
         "name": names.run,
         "region": names.region,
-        "began": began,
-        "rows": [
-            {
-                "asks": asked.asks,
-                "expected": asked.expects,
-                **asdict(rows[row_id]),
-                "cure": asked.cure if rows[row_id].verdict in {"otherwise", "failed"} else "",
-            }
-            for row_id, asked in QUESTIONS.items()
-            if row_id in rows
-        ],
-        "settings": [asdict(setting) for setting in advice.settings(rows)],
-        "left": list(left),
+        "started_at": started_at,
+        "checks": checks,
+        "settings": [asdict(recommendation) for recommendation in recommend_settings(results)],
+        "leftovers": list(leftovers),
     }
 
 
-def as_markdown(report: Mapping[str, Any]) -> str:
-    """The same as a page, with what to do first."""
-    lines = ["# Acceptance run", "", f"{report['region']}, begun at {report['began']}. {SEND}", ""]
-    lines += ["## What to do", ""]
+def format_markdown(report: Mapping[str, Any]) -> str:
+    """Return the report as Markdown, with the problems before the full results."""
+    counts = Counter(check["status"] for check in report["checks"])
+    lines = ["# EIP Arbiter acceptance test", ""]
+    lines += [f"The test started at {report['started_at']} in {report['region']}.", ""]
+    lines += ["| Status | Checks | Meaning |", "|---|---|---|"]
+    lines += [_format_row(s, counts[s], text) for s, text in STATUS_MEANINGS.items() if counts[s]]
+    lines += ["", _SHARING_NOTE, "", "## Problems and what to do", ""]
     lines += [
-        f"- `{row['id']}`: {_cell(row['measured'])}\n\n  {row['cure']}"
-        for row in report["rows"]
-        if row["cure"]
-    ] or ["No row asks for anything."]
-    if any(row["verdict"] in {"failed", "not measured"} for row in report["rows"]):
-        lines += ["", "To measure the missing rows, run the same command with `--resume`."]
-    lines += ["", "## Rows", "", "| row | question | expected | measured | verdict |"]
-    lines.append("|---|---|---|---|---|")
-    for row in report["rows"]:
-        cells = f"`{row['id']}`", row["asks"], row["expected"], row["measured"]
-        lines.append(f"| {' | '.join(map(_cell, cells))} | **{row['verdict']}** |")
-    lines += ["", "## Settings", "", "| setting | default | to set | why |", "|---|---|---|---|"]
-    for one in report["settings"]:
-        value = "none" if one["value"] is None else one["value"]
-        lines.append(f"| `{one['name']}` | {one['default']} | {value} | {_cell(one['why'])} |")
-    lines += ["", "## Left in the account", ""]
-    lines += [f"- {problem}" for problem in report["left"]] or ["Nothing."]
+        f"- `{check['id']}`: {check['question']} Result: {_escape(check['message'])}\n\n"
+        f"  {check['remediation']}"
+        for check in report["checks"]
+        if check["remediation"]
+    ] or ["No check found a problem."]
+    if counts["error"] or counts["skipped"]:
+        lines += ["", "To retry the unfinished checks, run the same command with `--resume`."]
+
+    lines += ["", "## All checks", ""]
+    lines += ["| Check | Question | Expected | Result | Status |", "|---|---|---|---|---|"]
+    for check in report["checks"]:
+        texts = check["question"], check["expected"], check["message"]
+        lines.append(_format_row(f"`{check['id']}`", *texts, f"**{check['status']}**"))
+
+    lines += ["", "## Recommended settings", "", _SETTINGS_NOTE, ""]
+    lines += ["| Setting | Default | Recommended | Reason |", "|---|---|---|---|"]
+    for setting in report["settings"]:
+        name, value = f"`{setting['name']}`", setting["value"] or "none"
+        lines.append(_format_row(name, setting["default"], value, setting["reason"]))
+
+    lines += ["", "## Resources left in the account", ""]
+    lines += [f"- {leftover}" for leftover in report["leftovers"]] or ["None."]
     return "\n".join(lines) + "\n"
 
 
-def read(folder: Path, names: Names) -> tuple[str, dict[str, Row]]:
-    """When an earlier run began, and the rows that it answered.
+def read(folder: Path, names: Names) -> tuple[str, dict[str, Result]]:
+    """Return the start time and the finished measurements of an earlier run.
 
     Raises:
-        AcceptanceError: There is no report, or it is of another run.
+        AcceptanceError: The report is unreadable or belongs to another run.
     """
-    path = _paths(folder)[1]
+    _, path = _get_paths(folder)
     try:
-        found = json.loads(path.read_text())
-        of, began = (found["name"], found["region"]), found["began"]
-        rows = [
-            Row(r["id"], r["measured"], r["verdict"], r["figures"], r["waited"])
-            for r in found["rows"]
+        report = json.loads(path.read_text())
+        name, region, started_at = report["name"], report["region"], report["started_at"]
+        results = [
+            Result(check["id"], check["message"], check["status"], check["values"], check["waited"])
+            for check in report["checks"]
         ]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise AcceptanceError(
-            f"{path} is no report to resume ({error}). Name its folder with --report, or run "
-            "--clean-up and begin again."
+            f"Cannot resume from {path} ({error}). Pass the report's directory with --report, or "
+            "run with --clean-up and start over."
         ) from error
-    if of != (names.run, names.region):
-        raise AcceptanceError(f"{path} is of another run. Add: --name {of[0]} --region {of[1]}")
-    return began, {row.id: row for row in rows if row.is_answered and row.id in QUESTIONS}
+    if (name, region) != (names.run, names.region):
+        raise AcceptanceError(f"{path} is from another run. Add: --name {name} --region {region}")
+    return started_at, {r.id: r for r in results if r.is_measured and r.id in CHECKS}
 
 
-def try_folder(folder: Path) -> None:
-    """Finds out whether a report can be written there, and leaves what is there as it is.
-
-    Raises:
-        AcceptanceError: It cannot; better known before the run costs anything.
-    """
+def require_writable(folder: Path) -> None:
+    """Raise `AcceptanceError` if the report cannot be written. Leave an existing report intact."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        for path in _paths(folder):
-            was_there = path.exists()
+        for path in _get_paths(folder):
+            existed = path.exists()
             path.open("a").close()
-            if not was_there:
+            if not existed:
                 path.unlink()
     except OSError as error:
-        raise AcceptanceError(
-            f"--report {folder}: nothing can be written there: {error}"
-        ) from error
-
-
-def _paths(folder: Path) -> tuple[Path, Path]:
-    return folder / "acceptance.md", folder / "acceptance.json"
+        raise AcceptanceError(f"Cannot write to --report {folder}: {error}") from error
 
 
 def write(folder: Path, report: Mapping[str, Any]) -> tuple[Path, Path]:
-    """Writes both files, each as a whole: a run may be killed at any moment."""
+    """Write both files atomically, because the run may be killed, and return their paths."""
     folder.mkdir(parents=True, exist_ok=True)
-    texts = as_markdown(report), json.dumps(report, indent=1) + "\n"
-    for path, text in zip(_paths(folder), texts, strict=True):
-        draft = path.with_suffix(".new")
-        draft.write_text(text)
-        draft.replace(path)
-    return _paths(folder)
+    texts = format_markdown(report), json.dumps(report, indent=1) + "\n"
+    for path, text in zip(_get_paths(folder), texts, strict=True):
+        temporary = path.with_suffix(".new")
+        temporary.write_text(text)
+        temporary.replace(path)
+    return _get_paths(folder)
 
 
-def _cell(text: str) -> str:
+def _get_paths(folder: Path) -> tuple[Path, Path]:
+    return folder / "acceptance.md", folder / "acceptance.json"
+
+
+def _format_row(*cells: object) -> str:
+    return f"| {' | '.join(_escape(str(cell)) for cell in cells)} |"
+
+
+def _escape(text: str) -> str:
     return " ".join(text.replace("|", "\\|").split())

@@ -1,295 +1,284 @@
-"""One run: the account it works in, the names of what it makes, and the product's verbs."""
+"""The state of one run, and the operations that its measurements share."""
 
 from __future__ import annotations
 
 import contextlib
 import json
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NoReturn
 
+from tools.acceptance.checks import Result
+from tools.acceptance.errors import AcceptanceError, PrerequisiteError
 from tools.acceptance.nodes import Nodes
 from tools.acceptance.on_node import commands
-from tools.acceptance.outside import Outside
-from tools.acceptance.rows import Row
 from tools.acceptance.stacks import Stacks
-from tools.acceptance.waiting import AcceptanceError, NeedsError, Pace
+from tools.acceptance.timing import Timing
+from tools.acceptance.web_client import WebClient
 
 CLUSTER = "acceptance"
 INSTANCE_TYPE = "t4g.micro"
 RESOURCE = "eip"
 RESOURCES = (RESOURCE, "vip")
-"""Of the Elastic IP and of the overlay address: the nodes' stack has them in one group."""
-OVERLAY_ADDRESS = "10.99.0.10"
-TABLES = ("Routes", "FirstClientRoutes", "SecondClientRoutes")
-"""The route tables of the nodes' stack: the nodes' own, and one for clients in each zone."""
+"""The Pacemaker resources of the Elastic IP and the overlay IP, which are in one group."""
+OVERLAY_IP = "10.99.0.10"
 CLUSTER_TAG = "eip-arbiter:cluster"
-LOOSE_TAG = "eip-arbiter-acceptance-part"
-"""On what the run makes outside the stacks."""
-ROLE_POLICY = "addresses"
-"""The policy by which the functions move addresses; the run's own role has a copy."""
-NETWORK = Path(__file__).with_name("network.yaml")
-_REFUSED = "UnauthorizedOperation"
+STANDALONE_TAG = "eip-arbiter-acceptance-part"
+"""Marks the resources that a run creates outside its stacks. The value is the run's name."""
+ADDRESS_POLICY = "addresses"
+"""The inline policy that lets the arbiter move addresses. The test role gets a copy."""
+UNAUTHORIZED = "UnauthorizedOperation"
+_NETWORK_TEMPLATE = Path(__file__).with_name("network.yaml")
 
 
-def _not_given(*_: Any) -> NoReturn:
-    raise AcceptanceError("this run was not given what the step works with")
+def _raise_not_configured(*_: Any) -> NoReturn:
+    raise AcceptanceError("This run was not configured with a function that the step requires")
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What everything is called; a clean-up finds it by this alone."""
+    """The names of a run's resources. The cleanup needs nothing else to find them."""
 
     run: str
     account: str
     region: str
 
     @property
-    def control(self) -> str:
-        """The product's stack."""
+    def arbiter_stack(self) -> str:
+        """The stack of the arbiter."""
         return self.run
 
     @property
-    def classic(self) -> str:
-        """The stack of the two nodes."""
-        return f"{self.run}-classic"
+    def cluster_stack(self) -> str:
+        """The stack of the example cluster."""
+        return f"{self.run}-cluster"
 
     @property
     def bucket(self) -> str:
-        """The bucket of the code and of the agent's package."""
+        """The bucket for the Lambda code and the agent package."""
         return f"{self.run}-{self.account}-{self.region}"
 
     @property
     def queue(self) -> str:
-        """The queue that the notices come to."""
-        return f"{self.run}-notices"
+        """The queue that subscribes to the alert topic."""
+        return f"{self.run}-alerts"
 
     @property
     def role(self) -> str:
-        """The role with a copy of the functions' policy. IAM has no regions."""
+        """The role for the policy checks. The name includes the region because IAM is global."""
         return f"{self.run}-{self.region}-policy"
 
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """An account and a region, and what this one cannot show.
+    """Access to one region of an AWS account.
 
-    `blind`: the ids of the rows that cannot be seen here, and why not. `ec2_as` makes a client
-    from the credentials of a role.
+    Attributes:
+        client: Returns the boto3 client of a service.
+        names: The names of the run's resources.
+        unsupported: The checks that cannot run here, with the reasons. Empty on real AWS.
+        web_client: Requests the cluster's web page from outside AWS.
+        create_ec2_client: Returns an EC2 client for the credentials of an assumed role.
     """
 
     client: Callable[[str], Any]
     names: Names
-    blind: Mapping[str, str] = field(default_factory=dict)
-    outside: Outside = field(default_factory=Outside)
-    ec2_as: Callable[[Mapping[str, Any]], Any] = _not_given
+    unsupported: Mapping[str, str] = field(default_factory=dict)
+    web_client: WebClient = field(default_factory=WebClient)
+    create_ec2_client: Callable[[Mapping[str, Any]], Any] = _raise_not_configured
 
 
 @dataclass
 class Run:
-    """What the measurements work with."""
+    """The context that is passed to every measurement.
+
+    Attributes:
+        results: The results so far, by check ID.
+        test_address: The allocation ID of the run's extra Elastic IP, once it is allocated.
+        unhealthy_since: The ID of the check after which the cluster did not recover, if any.
+        save: Writes the results so far to disk, so that the run can be resumed.
+    """
 
     account: Account
-    pace: Pace
-    say: Callable[[str], None]
-    rows: dict[str, Row] = field(default_factory=dict)
-    own_address: str = ""
-    """The allocation id of the address to measure with, once there is one."""
-    ill_since: str = ""
-    """The row after which the cluster was waited for in vain."""
-    control_template: Callable[[], Path] = _not_given
-    agent_package: Callable[[], Path] = _not_given
+    timing: Timing
+    log: Callable[[str], None]
+    results: dict[str, Result] = field(default_factory=dict)
+    test_address: str = ""
+    unhealthy_since: str = ""
+    build_template: Callable[[], Path] = _raise_not_configured
+    build_agent_package: Callable[[], Path] = _raise_not_configured
     save: Callable[[], object] = lambda: None
-    """Writes the rows down, for a run that is resumed."""
 
     def __post_init__(self) -> None:
-        client = self.account.client
-        names = self.account.names
-        self.stacks = Stacks(client("cloudformation"), names.run, self.pace, self.say)
-        self.nodes = Nodes(client("ssm"), self.pace)
+        self.names = self.account.names
+        self.client = self.account.client
+        self.stacks = Stacks(self.client("cloudformation"), self.names.run, self.timing, self.log)
+        self.nodes = Nodes(self.client("ssm"), self.timing)
 
-    @property
-    def names(self) -> Names:
-        """What everything is called."""
-        return self.account.names
+    def has_measured(self, check_id: str) -> bool:
+        """Return True if the check's measurement finished, whether or not it passed."""
+        return check_id in self.results and self.results[check_id].is_measured
 
-    def has(self, row_id: str) -> bool:
-        """Whether that row is answered."""
-        return row_id in self.rows and self.rows[row_id].is_answered
+    def require(self, *check_ids: str) -> None:
+        """Raise `PrerequisiteError` unless all these checks were measured.
 
-    def need(self, *row_ids: str) -> None:
-        """Goes on only if these rows are answered.
-
-        Raises:
-            NeedsError: One is not; it names the row that is the first cause.
+        If a required check was itself skipped, the error names the check that is the root cause.
         """
-        for row_id in row_ids:
-            if not self.has(row_id):
-                said = self.rows[row_id].measured if row_id in self.rows else ""
-                raise NeedsError(said.split("`")[1] if said.startswith("needs `") else row_id)
+        for check_id in check_ids:
+            if not self.has_measured(check_id):
+                message = self.results[check_id].message if check_id in self.results else ""
+                was_skipped = message.startswith("requires `")
+                raise PrerequisiteError(message.split("`")[1] if was_skipped else check_id)
 
-    def network(self) -> dict[str, str]:
-        """The resources of the nodes' stack, or of a bare network in its place where it failed."""
-        name = self.names.classic
-        if not self.stacks.is_whole(name):
+    def ensure_network(self) -> dict[str, str]:
+        """Return the cluster stack's resources. If the stack failed, replace it with a bare VPC."""
+        name = self.names.cluster_stack
+        if not self.stacks.is_usable(name):
             self.stacks.delete(name)
-            self.stacks.make(name, {"TemplateBody": NETWORK.read_text()}, {})
-        return self.stacks.resources(name)
+            self.stacks.create(name, {"TemplateBody": _NETWORK_TEMPLATE.read_text()}, {})
+        return self.stacks.get_resources(name)
 
-    def untagged(self, ids: Sequence[str]) -> list[str]:
-        """Those of these instances or interfaces that do not have the cluster's tag."""
-        asked = {"resource-id": list(ids), "key": [CLUSTER_TAG]}
-        found = self.account.client("ec2").describe_tags(
-            Filters=[{"Name": name, "Values": values} for name, values in asked.items()]
-        )["Tags"]
-        return [one for one in ids if one not in {tag["ResourceId"] for tag in found}]
+    def find_untagged(self, ids: Sequence[str]) -> list[str]:
+        """Return the instances or network interfaces among `ids` that lack the cluster tag."""
+        filters = build_filters({"resource-id": ids, "key": [CLUSTER_TAG]})
+        tags = self.client("ec2").describe_tags(Filters=filters)["Tags"]
+        tagged = {tag["ResourceId"] for tag in tags}
+        return [resource_id for resource_id in ids if resource_id not in tagged]
 
     def tag(self, ids: Sequence[str]) -> None:
-        """Gives them the cluster's tag."""
+        """Add the cluster tag to EC2 resources."""
         if ids:
             tags = [{"Key": CLUSTER_TAG, "Value": CLUSTER}]
-            self.account.client("ec2").create_tags(Resources=list(ids), Tags=tags)
+            self.client("ec2").create_tags(Resources=list(ids), Tags=tags)
 
     def untag(self, ids: Sequence[str]) -> None:
-        """Takes it off."""
-        self.account.client("ec2").delete_tags(Resources=list(ids), Tags=[{"Key": CLUSTER_TAG}])
+        """Remove the cluster tag from EC2 resources."""
+        self.client("ec2").delete_tags(Resources=list(ids), Tags=[{"Key": CLUSTER_TAG}])
 
-    def instances(self) -> dict[str, str]:
-        """The two nodes: Pacemaker's name -> instance id."""
-        made = self.stacks.outputs(self.names.classic)
-        return {"n1": made["FirstInstance"], "n2": made["SecondInstance"]}
+    def get_instances(self) -> dict[str, str]:
+        """Return the instance IDs of both nodes by node name."""
+        outputs = self.stacks.get_outputs(self.names.cluster_stack)
+        return {"n1": outputs["FirstInstance"], "n2": outputs["SecondInstance"]}
 
-    def interface(self, instance: str) -> str:
-        """The id of an instance's one network interface."""
-        found = self.account.client("ec2").describe_instances(InstanceIds=[instance])
-        (made,) = found["Reservations"][0]["Instances"]
-        return str(made["NetworkInterfaces"][0]["NetworkInterfaceId"])
+    def describe_instance(self, instance: str) -> Any:
+        """Return EC2's description of an instance."""
+        response = self.client("ec2").describe_instances(InstanceIds=[instance])
+        return response["Reservations"][0]["Instances"][0]
+
+    def get_interface(self, instance: str) -> str:
+        """Return the ID of an instance's only network interface."""
+        return str(self.describe_instance(instance)["NetworkInterfaces"][0]["NetworkInterfaceId"])
 
     def invoke(self, logical_id: str, payload: Mapping[str, Any]) -> Any:
-        """Invokes one of the product's functions.
-
-        Raises:
-            AcceptanceError: It failed; the message is what it said.
-        """
-        name = self.stacks.resources(self.names.control)[logical_id]
-        answer = self.account.client("lambda").invoke(
+        """Invoke one of the arbiter's functions. Raise `AcceptanceError` if the function fails."""
+        name = self.stacks.get_resources(self.names.arbiter_stack)[logical_id]
+        response = self.client("lambda").invoke(
             FunctionName=name, Payload=json.dumps(payload).encode()
         )
-        said = json.loads(answer["Payload"].read())
-        if "FunctionError" in answer:
-            raise AcceptanceError(f"{logical_id} failed: {json.dumps(said)[:400]}")
-        return said
+        body = json.loads(response["Payload"].read())
+        if "FunctionError" in response:
+            raise AcceptanceError(f"Function {logical_id} failed: {json.dumps(body)[:400]}")
+        return body
 
-    def operate(self, verb: str, **fields: Any) -> dict[str, Any]:
-        """One of the operator's verbs.
+    def call_api(self, action: str, **fields: Any) -> dict[str, Any]:
+        """Call the arbiter's API for the test cluster.
 
         Raises:
-            AcceptanceError: It was refused, it came to nothing, or its outcome is not known.
+            AcceptanceError: The action was refused, had no effect or has an unknown outcome.
         """
-        answer: dict[str, Any] = self.invoke("Api", {"action": verb, "cluster": CLUSTER, **fields})
-        if answer["outcome"] in {"refused", "ended", "unknown"}:
-            raise AcceptanceError(f"{verb}: {answer['message']}")
-        return answer
+        response = self.invoke("Api", {"action": action, "cluster": CLUSTER, **fields})
+        if response["outcome"] in {"refused", "ended", "unknown"}:
+            raise AcceptanceError(f"{action}: {response['message']}")
+        return dict(response)
 
-    def tables(self) -> list[str]:
-        """The ids of the route tables that carry the overlay address."""
-        made = self.stacks.resources(self.names.classic)
-        return [made[table] for table in TABLES]
-
-    def holder(self) -> tuple[str, str]:
-        """The node that has the Elastic IP, and the other one; n1 first where neither has it."""
+    def get_active_and_standby(self) -> tuple[str, str]:
+        """Return the names of the active and the standby node. If neither is active, assume n1."""
         try:
-            holder = addresses_in(self.operate("status"))[RESOURCE]["active_node"]
+            active = index_addresses(self.call_api("status"))[RESOURCE]["active_node"]
         except (AcceptanceError, KeyError):
-            holder = None
-        return ("n2", "n1") if holder == "n2" else ("n1", "n2")
+            active = None
+        return ("n2", "n1") if active == "n2" else ("n1", "n2")
 
-    def trouble(self) -> str:
-        """Why a failover would not work now, in the product's words; empty where it would."""
+    def find_problem(self) -> str:
+        """Return the reason why a failover would not work now, or "" if the cluster is healthy."""
         try:
-            answer = self.operate("doctor")
-            if answer["outcome"] != "ok":
-                return str(answer["message"])
-            return "" if self._runs_on_one_of_both() else "The service has not started yet."
+            response = self.call_api("doctor")
+            if response["outcome"] != "ok":
+                return str(response["message"])
+            return "" if self._is_started_on_one_node() else "The service has not started yet."
         except AcceptanceError as error:
             return str(error)
 
-    def await_well(self, seconds: float | None = None) -> None:
-        """Waits until the product says that a failover would work now.
+    def wait_until_healthy(self, timeout: float) -> bool:
+        """Wait until a failover would work, and return False if the wait times out."""
+        return bool(self.timing.poll(lambda: not self.find_problem(), timeout))
 
-        Raises:
-            AcceptanceError: It does not; the message has what it says.
-        """
-        if not self.pace.within(lambda: not self.trouble(), seconds or self.pace.ready):
-            raise AcceptanceError(f"the cluster is not healthy: {self.trouble()}")
-
-    def get_well(self, seconds: float) -> tuple[str, str]:
-        """Waits for a healthy cluster; where none comes, does what a person would, and waits again.
+    def restore_health(self, timeout: float) -> tuple[str, str]:
+        """Wait for a healthy cluster. If that fails, repair it like an operator and wait again.
 
         Returns:
-            The trouble and what was done about it; both empty where it needed no help.
+            The problem and the attempted repair. Both are empty if no repair was needed.
         """
-        said = [""]
+        problem = ""
 
-        def is_decided() -> bool:
-            said[0] = self.trouble()
-            return not said[0] or _REFUSED in said[0]  # a refusal does not pass by itself
+        def can_stop_waiting() -> bool:
+            nonlocal problem
+            problem = self.find_problem()
+            return not problem or UNAUTHORIZED in problem  # Waiting does not fix a permission.
 
-        self.pace.within(is_decided, seconds)
-        if not said[0]:
+        self.timing.poll(can_stop_waiting, timeout)
+        if not problem:
             return "", ""
-        self.say(f"the cluster is not healthy: {said[0]}")
-        instances, done = list(self.instances().values()), []
-        if _REFUSED in said[0] and (bare := self.untagged([*map(self.interface, instances)])):
-            self.tag(bare)
-            done.append("tagged the interfaces")
-        if self.has("boot") and self._forget(instances):
-            done.append("cleaned up Pacemaker's failures")
-        if done and not self.pace.within(lambda: not self.trouble(), self.pace.ready / 4):
-            # A start that was still waiting has failed only after the clean-up.
-            if self.has("boot"):
-                self._forget(instances)
-            self.pace.within(lambda: not self.trouble(), self.pace.ready * 3 / 4)
-        return said[0], " and ".join(done) or "waited"
+        self.log(f"The cluster is not healthy: {problem}")
+        instances, repairs = list(self.get_instances().values()), []
+        if UNAUTHORIZED in problem:
+            untagged = self.find_untagged([self.get_interface(instance) for instance in instances])
+            if untagged:
+                self.tag(untagged)
+                repairs.append("tagged the network interfaces")
+        if self._clear_failures(instances):
+            repairs.append("cleaned up Pacemaker's failures")
+        if repairs and not self.wait_until_healthy(self.timing.health_timeout / 4):
+            # A start operation that was pending during the first cleanup may have failed since.
+            self._clear_failures(instances)
+            self.wait_until_healthy(self.timing.health_timeout * 3 / 4)
+        return problem, " and ".join(repairs) or "waited"
 
-    def _forget(self, instances: Sequence[str]) -> bool:
-        """Lifts Pacemaker's bans, on the first node that takes the command."""
-        for instance in instances:
-            with contextlib.suppress(AcceptanceError):
-                self.nodes.run(instance, commands.clear(RESOURCE), commands.FORGET_FAILURES)
-                return True
+    def _clear_failures(self, instances: Sequence[str]) -> bool:
+        """Clear Pacemaker's bans and failures via any booted node, and return True on success."""
+        if self.has_measured("boot"):
+            for instance in instances:
+                with contextlib.suppress(AcceptanceError):
+                    self.nodes.run(instance, commands.clear_bans(RESOURCE), commands.CLEAR_FAILURES)
+                    return True
         return False
 
-    def _runs_on_one_of_both(self) -> bool:
-        """Whether the holder's start has ended: the doctor calls a node well that still waits."""
-        status = self.operate("status")
-        idle = [
-            node
-            for node in status.get("nodes", [])
-            if node.get("resources") == dict.fromkeys(RESOURCES, "stopped")
-        ]
-        return len(idle) == 1 and any(serves(status, node) for node in self.instances())
-
-    def sleep(self, seconds: float) -> None:
-        """Lets time pass that is part of a measurement."""
-        time.sleep(seconds)
+    def _is_started_on_one_node(self) -> bool:
+        """Return True if the start has finished. `doctor` already passes while it is pending."""
+        status, stopped = self.call_api("status"), dict.fromkeys(RESOURCES, "stopped")
+        idle = [node for node in status.get("nodes", []) if node.get("resources") == stopped]
+        return len(idle) == 1 and any(is_serving(status, node) for node in self.get_instances())
 
 
-def addresses_in(status: Mapping[str, Any]) -> dict[str, Any]:
-    """The addresses in an answer of `status`, by their resources."""
+def build_filters(values_by_name: Mapping[str, Sequence[str]]) -> list[dict[str, Any]]:
+    """Return the `Filters` argument of an EC2 call."""
+    return [{"Name": name, "Values": list(values)} for name, values in values_by_name.items()]
+
+
+def index_addresses(status: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the addresses in a `status` response by resource name."""
     return {address["resource"]: address for address in status["addresses"]}
 
 
-def serves(status: Mapping[str, Any], node: str) -> bool:
-    """Whether `status` has both addresses on a node, and their resources started there."""
-    found = addresses_in(status)
-    # A node that has just registered has said nothing yet.
-    told = {one["node"]: one.get("resources", {}) for one in status.get("nodes", [])}
+def is_serving(status: Mapping[str, Any], node: str) -> bool:
+    """Return True if a `status` response shows both addresses and their resources on a node."""
+    addresses = index_addresses(status)
+    # A node that has just registered has not reported any resources yet.
+    states = {entry["node"]: entry.get("resources", {}) for entry in status.get("nodes", [])}
     return all(
-        name in found
-        and (found[name]["active_node"], found[name]["phase"]) == (node, "settled")
-        and told.get(node, {}).get(name) == "started"
+        name in addresses
+        and (addresses[name]["active_node"], addresses[name]["phase"]) == (node, "settled")
+        and states.get(node, {}).get(name) == "started"
         for name in RESOURCES
     )

@@ -1,4 +1,4 @@
-"""The two stacks: made, changed and deleted, each with an end and an explained error."""
+"""CloudFormation stack operations that wait for completion and explain failures."""
 
 from __future__ import annotations
 
@@ -8,158 +8,141 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from tools.acceptance.waiting import AcceptanceError, Pace
+from tools.acceptance.errors import AcceptanceError
+from tools.acceptance.timing import Timing
 
 STACK_TAG = "eip-arbiter-acceptance"
-MAX_BODY = 51_200
-"""CloudFormation takes a longer template from a bucket only."""
-DELETIONS = 2
-"""So often it is tried: what still ran may have used what was to go, as a node its address."""
-_MADE = {"CREATE_COMPLETE", "UPDATE_COMPLETE"}
+"""Marks the stacks and the bucket of a run. The value is the run's name."""
+_DELETE_ATTEMPTS = 2
+"""The first attempt can fail if a node that is still running uses a resource, such as its IP."""
+_SUCCEEDED = {"CREATE_COMPLETE", "UPDATE_COMPLETE"}
 _CAPABILITIES = ["CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"]
 
 
 class Stacks:
-    """The stacks of one run, by their names.
-
-    Args:
-        cloudformation: boto3's client.
-        name: The run's name, the value of the tag on each stack.
-        pace: The waits.
-        say: Tells the person.
-    """
+    """Manages the stacks of one run. It deletes only stacks that are tagged with `run_name`."""
 
     def __init__(
-        self, cloudformation: Any, name: str, pace: Pace, say: Callable[[str], None]
+        self, cloudformation: Any, run_name: str, timing: Timing, log: Callable[[str], None]
     ) -> None:
-        self._cloudformation, self._name, self._pace, self._say = cloudformation, name, pace, say
+        self._cloudformation, self._timing, self._log = cloudformation, timing, log
+        self._tag = {"Key": STACK_TAG, "Value": run_name}
 
-    def find(self, stack: str) -> Mapping[str, Any] | None:
-        """What CloudFormation says of a stack, None if there is none."""
+    def find(self, name: str) -> Mapping[str, Any] | None:
+        """Return the description of a stack, or None if the stack does not exist."""
         try:
-            found = self._cloudformation.describe_stacks(StackName=stack)["Stacks"]
+            stacks = self._cloudformation.describe_stacks(StackName=name)["Stacks"]
         except ClientError as error:
             if "does not exist" in error.response["Error"]["Message"]:
                 return None
             raise
-        return found[0] if found else None
+        return stacks[0] if stacks else None
 
-    def is_ours(self, stack: Mapping[str, Any]) -> bool:
-        """Whether a run of this name has made it."""
-        return {"Key": STACK_TAG, "Value": self._name} in stack.get("Tags", [])
-
-    def make(self, stack: str, template: Mapping[str, str], parameters: Mapping[str, str]) -> None:
-        """Makes a stack and waits for it.
-
-        Args:
-            stack: Its name.
-            template: `TemplateBody` or `TemplateURL`.
-            parameters: By their names.
+    def create(self, name: str, template: Mapping[str, str], parameters: Mapping[str, str]) -> None:
+        """Create a stack and wait for it. `template` contains `TemplateBody` or `TemplateURL`.
 
         Raises:
-            AcceptanceError: It was not made; the message has CloudFormation's reasons.
+            AcceptanceError: The creation failed. The message includes CloudFormation's reasons.
         """
-        self._say(f"making the stack {stack}")
+        self._log(f"Creating stack {name}")
         self._cloudformation.create_stack(
-            StackName=stack,
+            StackName=name,
             **template,
             Parameters=[{"ParameterKey": k, "ParameterValue": v} for k, v in parameters.items()],
             Capabilities=_CAPABILITIES,
-            Tags=[{"Key": STACK_TAG, "Value": self._name}],
+            Tags=[self._tag],
             OnFailure="DO_NOTHING",
         )
-        self._await_made(stack)
+        self._wait_until_deployed(name)
 
-    def change(self, stack: str, parameter: str, value: str) -> None:
-        """Changes one parameter of a stack and waits, unless it has that value."""
-        there = self.find(stack) or {"Parameters": []}
-        if any(
-            (p["ParameterKey"], p["ParameterValue"]) == (parameter, value)
-            for p in there["Parameters"]
-        ):
+    def set_parameter(self, name: str, key: str, value: str) -> None:
+        """Update one parameter of a stack and wait, unless the parameter already has the value."""
+        stack = self.find(name) or {"Parameters": []}
+        current = {p["ParameterKey"]: p["ParameterValue"] for p in stack["Parameters"]}
+        if current.pop(key, None) == value:
             return
-        self._say(f"changing the stack {stack}: {parameter}={value}")
-        same = [p["ParameterKey"] for p in there["Parameters"] if p["ParameterKey"] != parameter]
-        kept = [{"ParameterKey": key, "UsePreviousValue": True} for key in same]
+        self._log(f"Updating stack {name} with {key}={value}")
+        unchanged = [{"ParameterKey": other, "UsePreviousValue": True} for other in current]
         self._cloudformation.update_stack(
-            StackName=stack,
+            StackName=name,
             UsePreviousTemplate=True,
-            Parameters=[*kept, {"ParameterKey": parameter, "ParameterValue": value}],
+            Parameters=[*unchanged, {"ParameterKey": key, "ParameterValue": value}],
             Capabilities=_CAPABILITIES,
         )
-        self._await_made(stack)
+        self._wait_until_deployed(name)
 
-    def is_whole(self, stack: str) -> bool:
-        """Whether a stack is there and can be used, once CloudFormation is done with it."""
-        self._pace.within(
-            lambda: not str(self._status(stack)).endswith("_IN_PROGRESS"), self._pace.stack
+    def is_usable(self, name: str) -> bool:
+        """Wait for any operation to finish, and return True if this run's stack is deployed."""
+        self._timing.poll(
+            lambda: not self._get_status(name).endswith("_IN_PROGRESS"), self._timing.stack_timeout
         )
-        is_usable = self._status(stack) in {*_MADE, "UPDATE_ROLLBACK_COMPLETE"}
-        return is_usable and self.is_ours(self.find(stack) or {})
+        is_deployed = self._get_status(name) in {*_SUCCEEDED, "UPDATE_ROLLBACK_COMPLETE"}
+        return is_deployed and self._tag in (self.find(name) or {}).get("Tags", [])
 
-    def outputs(self, stack: str) -> dict[str, str]:
-        """The outputs of a stack that is there."""
-        found = self.find(stack) or {}
-        return {o["OutputKey"]: o["OutputValue"] for o in found.get("Outputs", [])}
+    def get_outputs(self, name: str) -> dict[str, str]:
+        """Return the outputs of a stack. A stack that does not exist has none."""
+        outputs = (self.find(name) or {}).get("Outputs", [])
+        return {output["OutputKey"]: output["OutputValue"] for output in outputs}
 
-    def resources(self, stack: str) -> dict[str, str]:
-        """Logical id -> physical id."""
-        found = self._cloudformation.describe_stack_resources(StackName=stack)["StackResources"]
-        return {r["LogicalResourceId"]: r.get("PhysicalResourceId", "") for r in found}
+    def get_resources(self, name: str) -> dict[str, str]:
+        """Return the physical IDs of a stack's resources by logical ID."""
+        resources = self._cloudformation.describe_stack_resources(StackName=name)["StackResources"]
+        return {r["LogicalResourceId"]: r.get("PhysicalResourceId", "") for r in resources}
 
-    def delete(self, stack: str) -> None:
-        """Deletes a stack and waits; one that is not there is no error.
+    def delete(self, name: str) -> None:
+        """Delete a stack, if it exists, and wait.
 
         Raises:
-            AcceptanceError: It is somebody else's, or CloudFormation could not delete it.
+            AcceptanceError: The stack does not belong to this run, or the deletion failed.
         """
-        found = self.find(stack)
-        if found is None:
+        stack = self.find(name)
+        if stack is None:
             return
-        if not self.is_ours(found):
-            raise AcceptanceError(f"the stack {stack} was not made by this program: left alone")
-        # A stack that is being updated takes no deletion; one that is being made does.
-        self._pace.until(
-            lambda: (
-                not str(self._status(stack)).startswith("UPDATE_")
-                or str(self._status(stack)).endswith(("COMPLETE", "FAILED"))
-            ),
-            f"the update of {stack} has ended",
-            self._pace.stack,
-        )
-        self._say(f"deleting the stack {stack}")
-        for _ in range(DELETIONS):
-            self._cloudformation.delete_stack(StackName=stack)
-            time.sleep(self._pace.look)  # until it says no more how the try before ended
-            status = self._pace.until(
-                lambda: {None: "gone", "DELETE_FAILED": "failed"}.get(self._status(stack)),
-                f"the stack {stack} is deleted",
-                self._pace.stack,
+        if self._tag not in stack.get("Tags", []):
+            raise AcceptanceError(f"Stack {name} was not deleted because it lacks this run's tag")
+        timeout = self._timing.stack_timeout
+        # CloudFormation can delete a stack during its creation, but not during an update.
+        self._timing.wait_for(lambda: not self._is_updating(name), f"{name} to update", timeout)
+        self._log(f"Waiting for CloudFormation to delete stack {name}")
+        for _ in range(_DELETE_ATTEMPTS):
+            self._cloudformation.delete_stack(StackName=name)
+            # For a moment, the status may still be that of the previous attempt.
+            time.sleep(self._timing.fast_poll_interval)
+            outcome = self._timing.wait_for(
+                lambda: {"": "deleted", "DELETE_FAILED": "failed"}.get(self._get_status(name)),
+                f"stack {name} to be deleted",
+                timeout,
             )
-            if status == "gone":
+            if outcome == "deleted":
                 return
-        raise AcceptanceError(f"the stack {stack} was not deleted: {self._reasons(stack)}")
+        raise AcceptanceError(f"Failed to delete stack {name}: {self._describe_failures(name)}")
 
-    def _await_made(self, stack: str) -> None:
-        status = self._pace.until(
-            lambda: None if str(s := self._status(stack)).endswith("_IN_PROGRESS") else s,
-            f"the stack {stack} is made",
-            self._pace.stack,
-        )
-        if status not in _MADE:
-            raise AcceptanceError(f"the stack {stack} is {status}: {self._reasons(stack)}")
+    def _wait_until_deployed(self, name: str) -> None:
+        def get_final_status() -> str | None:
+            status = self._get_status(name)
+            return None if status.endswith("_IN_PROGRESS") else status
 
-    def _status(self, stack: str) -> str | None:
-        found = self.find(stack)
-        if found is None or found["StackStatus"] == "DELETE_COMPLETE":
-            return None
-        return str(found["StackStatus"])
+        timeout = self._timing.stack_timeout
+        status = self._timing.wait_for(get_final_status, f"stack {name} to deploy", timeout)
+        if status not in _SUCCEEDED:
+            raise AcceptanceError(f"Stack {name} is {status}: {self._describe_failures(name)}")
 
-    def _reasons(self, stack: str) -> str:
-        events = self._cloudformation.describe_stack_events(StackName=stack)["StackEvents"]
-        found = [
-            f"{e['LogicalResourceId']}: {e.get('ResourceStatusReason', 'no reason is given')}"
-            for e in reversed(events)
-            if e["ResourceStatus"].endswith("FAILED")
+    def _is_updating(self, name: str) -> bool:
+        status = self._get_status(name)
+        return status.startswith("UPDATE_") and status.endswith("_IN_PROGRESS")
+
+    def _get_status(self, name: str) -> str:
+        """Return the status of a stack, or "" if the stack does not exist."""
+        stack = self.find(name)
+        if stack is None or stack["StackStatus"] == "DELETE_COMPLETE":
+            return ""
+        return str(stack["StackStatus"])
+
+    def _describe_failures(self, name: str) -> str:
+        events = self._cloudformation.describe_stack_events(StackName=name)["StackEvents"]
+        failures = [
+            f"{event['LogicalResourceId']}: {event.get('ResourceStatusReason', 'no reason given')}"
+            for event in reversed(events)
+            if event["ResourceStatus"].endswith("FAILED")
         ]
-        return "; ".join(found[:3]) or "CloudFormation gives no reason"
+        return "; ".join(failures[:3]) or "CloudFormation gave no reason"

@@ -10,7 +10,7 @@ import pytest
 from eip_arbiter.aws.telemetry import ALARM_METRICS, PowertoolsTelemetry
 
 from tests.integration.template.translated import ROOT, SECTIONS, properties
-from tools.acceptance.plan import MADE
+from tools.acceptance.plan import COST_ITEMS
 
 GAUGES = {"Unchecked"}
 """The metrics that the reconciler emits every minute and that have an alarm."""
@@ -185,9 +185,9 @@ def test_documented_cost_counts_each_alarm_metric(
         f"| {metric_count} at 0.10 | {metric_count * 0.1:.2f} |"
         in (ROOT / "docs/alternatives-and-cost.md").read_text()
     )
-    planned = next(planned for planned in MADE if "alarms" in planned.what)
+    planned = next(item for item in COST_ITEMS if "alarms" in item.description)
     assert planned.count == len(alarms(resources))
-    assert planned.what == f"alarms, {metric_count} metrics of them"
+    assert planned.description == f"alarms on {metric_count} metrics"
 
 
 def test_alarms_evaluate_late_data_points(resources: dict[str, Any]) -> None:

@@ -1,6 +1,6 @@
 AWSTemplateFormatVersion: "2010-09-09"
-Description: An account in which nothing is deployed yet; the embedded AWS begins with one stack
+Description: A placeholder, because the AWS emulator always starts with one stack
 Transform: AWS::Serverless-2016-10-31
 Resources:
-  Nothing:
+  Placeholder:
     Type: AWS::SQS::Queue

@@ -1,1 +1,1 @@
-"""What is carried out on a node: `probe.py` as a file, and the commands around it."""
+"""Code that runs on the nodes: the probe script and shell commands."""

@@ -1,70 +1,69 @@
-"""The shell commands that a node carries out for the run, as root."""
+"""The shell commands that the test runs on a node, as root."""
 
 from __future__ import annotations
 
 import base64
 from pathlib import Path
 
-_PROBE = Path(__file__).with_name("probe.py").read_bytes()
-_FOLDER = "folder=${EIP_ACCEPTANCE_DIR:-/root}"
-_RUN = 'python3 -BIS "$folder/eip-acceptance.py"'
+_PROBE_BASE64 = base64.b64encode(Path(__file__).with_name("probe.py").read_bytes()).decode()
+_SET_FOLDER = "folder=${EIP_ACCEPTANCE_DIR:-/root}"
+_RUN_PROBE = 'python3 -BIS "$folder/eip-acceptance.py"'
 
-LIST_CLUSTER = "crm_mon -1 --output-as=xml"
-FORGET_FAILURES = "crm_resource --cleanup"
-BOOT = "cloud-init status; tail -n 15 ${EIP_ACCEPTANCE_DIR:-/var/log}/cloud-init-output.log; true"
+INSTALL_PROBE = f'{_SET_FOLDER}; echo {_PROBE_BASE64} | base64 -d > "$folder/eip-acceptance.py"'
+CLUSTER_STATUS = "crm_mon -1 --output-as=xml"
+CLEAR_FAILURES = "crm_resource --cleanup"
+# These two programs exit with an error if they find a problem, but their output is still needed.
+BOOT_STATUS = (
+    "cloud-init status; tail -n 15 ${EIP_ACCEPTANCE_DIR:-/var/log}/cloud-init-output.log; true"
+)
 DOCTOR = "eip-agent doctor --json; true"
-"""Both end with a status other than 0 where they have something to say."""
-SOON_SECONDS = 5.0
-"""Until a node does what cuts its own way to AWS. Its answer has to arrive before: one that is lost
-is sent again minutes later."""
+
+DELAY_SECONDS = 5.0
+"""The delay before a command that interrupts the node's access to AWS. The SSM Agent must deliver
+the command's output first, because it resends lost output only minutes later."""
 
 
-def _soon(command: str) -> str:
-    """Prints the node's time, and carries the command out `SOON_SECONDS` later."""
-    return f"date +%s.%N; (sleep {SOON_SECONDS:g}; {command}) > /dev/null 2>&1 < /dev/null &"
+def _delay(command: str) -> str:
+    """Return a command that prints the node's time and runs `command` after `DELAY_SECONDS`."""
+    return f"date +%s.%N; (sleep {DELAY_SECONDS:g}; {command}) > /dev/null 2>&1 < /dev/null &"
 
 
-POWER_LOSS = _soon("echo b > /proc/sysrq-trigger")
-"""The kernel starts anew at once: nothing is stopped, nobody says goodbye, EC2 sees nothing."""
-
-
-def bring_probe() -> str:
-    """Puts the probe on the node."""
-    text = base64.b64encode(_PROBE).decode()
-    return f'{_FOLDER}; echo {text} | base64 -d > "$folder/eip-acceptance.py"'
+POWER_LOSS = _delay("echo b > /proc/sysrq-trigger")
+"""Reboots without stopping any service or notifying the cluster. EC2 sees no state change."""
 
 
 def add_address(address: str) -> str:
-    """Has the node take packets to an address that is on none of its network interfaces."""
+    """Return a command that makes the node accept traffic for an additional IP address."""
     return f"ip address replace {address}/32 dev lo"
 
 
 def remove_address(address: str) -> str:
-    """Takes that back."""
+    """Return a command that undoes `add_address`."""
     return f"ip address delete {address}/32 dev lo"
 
 
-def begin(*arguments: str) -> str:
-    """Starts a probe, whose name is its second argument; it runs on when the command has ended."""
-    shown = " ".join(arguments)
-    log = f'"$folder/eip-acceptance-{arguments[1]}.log"'
-    return f"{_FOLDER}; setsid {_RUN} {shown} > {log} 2>&1 < /dev/null &"
+def start_probe(mode: str, name: str, *arguments: str) -> str:
+    """Return a command that starts a probe in the background."""
+    log = f'"$folder/eip-acceptance-{name}.log"'
+    probe = " ".join([_RUN_PROBE, mode, name, *arguments])
+    return f"{_SET_FOLDER}; setsid {probe} > {log} 2>&1 < /dev/null &"
 
 
-def ask(*arguments: str) -> str:
-    """Runs the probe to its end."""
-    return f"{_FOLDER}; {_RUN} {' '.join(arguments)}"
+def run_probe(*arguments: str) -> str:
+    """Return a command that runs the probe script in the foreground."""
+    return f"{_SET_FOLDER}; {_RUN_PROBE} {' '.join(arguments)}"
 
 
-def move(resource: str, node: str) -> str:
-    """Has Pacemaker move a resource, soon.
+def move_resource(resource: str, node: str) -> str:
+    """Return a command that makes Pacemaker move a resource after `DELAY_SECONDS`.
 
-    Without --force the infinite stickiness of the nodes' stack would keep it where it is. It bans
-    the node before, at most for the lifetime.
+    The example cluster has infinite stickiness, so the move requires --force. That option bans the
+    resource from its current node until the lifetime expires.
     """
-    return _soon(f"crm_resource --move --resource {resource} --node {node} --force --lifetime PT5M")
+    options = f"--resource {resource} --node {node} --force --lifetime PT5M"
+    return _delay(f"crm_resource --move {options}")
 
 
-def clear(resource: str) -> str:
-    """Takes back the constraints that a move leaves behind."""
+def clear_bans(resource: str) -> str:
+    """Return a command that removes the constraints that `move_resource` created."""
     return f"crm_resource --clear --resource {resource}"

@@ -1,13 +1,13 @@
-"""Carried out on a node, as a file of its own: what the node itself sees of AWS.
+"""A standalone script that observes AWS from a node.
 
-    probe.py way NAME ipv4|ipv6 SECONDS     asks EventBridge over a new connection, again and again
-    probe.py metadata NAME SECONDS          asks the metadata service for the public addresses
-    probe.py page NAME ADDRESS SECONDS      connects to the web page at an address
-    probe.py show NAME                      what one of these has seen so far, as JSON
-    probe.py speak SOURCE                   puts an event with that source, says what AWS answered
+    probe.py aws NAME ipv4|ipv6 SECONDS   Call EventBridge repeatedly, over new connections.
+    probe.py metadata NAME SECONDS        Poll instance metadata for the public IP addresses.
+    probe.py page NAME ADDRESS SECONDS    Connect to a web server repeatedly.
+    probe.py show NAME                    Print what one of these probes has recorded, as JSON.
+    probe.py send SOURCE                  Send an event with this source, and print the response.
 
-It calls by the agent's own signer and with the agent's settings, so that a way is one that the
-agent could take. What it sees is on the disk of the node until somebody asks.
+The script uses the agent's settings and request signer, so it reaches AWS exactly as the agent
+does. Each probe keeps its record in a file on the node.
 """
 
 from __future__ import annotations
@@ -24,159 +24,166 @@ from typing import Any
 
 sys.path[:0] = os.environ.get("EIP_AGENT_LIBRARY", "/usr/lib/eip-agent").split(os.pathsep)
 
-EVERY_SECONDS, METADATA_EVERY_SECONDS, PAGE_EVERY_SECONDS = 0.5, 0.25, 0.1
+AWS_INTERVAL_SECONDS = 0.5
+METADATA_INTERVAL_SECONDS = 0.25
+PAGE_INTERVAL_SECONDS = 0.1
 FOLDER = Path(os.environ.get("EIP_ACCEPTANCE_DIR", "/root"))
-SETTINGS = os.environ.get("EIP_AGENT_CONF", "/etc/eip-agent/eip-agent.conf")
-
-
-def prepared() -> tuple[Any, Any, Any]:
-    """The agent's settings, its metadata service, and keys that have been read."""
-    from eip_agent.aws.imds import CredentialCache, ImdsClient  # noqa: PLC0415
-    from eip_agent.config import load_settings  # noqa: PLC0415
-
-    settings = load_settings(SETTINGS, {})
-    service = ImdsClient(settings.metadata_endpoint)
-    keyring = CredentialCache(service, None)
-    keyring.refresh()
-    here = service.identity()
-    region, domain = settings.region or here.region, settings.domain or here.domain
-    return dataclasses.replace(settings, region=region, domain=domain), service, keyring
+AGENT_CONFIG = os.environ.get("EIP_AGENT_CONF", "/etc/eip-agent/eip-agent.conf")
 
 
 def main(arguments: list[str]) -> None:
-    """Carries one command out."""
+    """Run one subcommand."""
     match arguments:
-        case ["way", name, family, seconds]:
-            watch_way(name, family, float(seconds))
+        case ["aws", name, family, seconds]:
+            watch_aws(name, family, float(seconds))
         case ["metadata", name, seconds]:
             watch_metadata(name, float(seconds))
         case ["page", name, address, seconds]:
             watch_page(name, address, float(seconds))
         case ["show", name]:
             sys.stdout.write((FOLDER / f"eip-acceptance-{name}.json").read_text())
-        case ["speak", source]:
-            sys.stdout.write(json.dumps({"answer": speak(source)}))
+        case ["send", source]:
+            sys.stdout.write(json.dumps({"response": send_event(source)}))
         case _:
             sys.exit(__doc__)
 
 
-def watch_way(name: str, family: str, seconds: float) -> None:
-    """Notes each change of whether EventBridge answers; any answer of AWS is one."""
+def load_agent_context() -> tuple[Any, Any, Any]:
+    """Return the agent's settings, a metadata client and the instance's credentials."""
+    from eip_agent.aws.imds import CredentialCache, ImdsClient  # noqa: PLC0415
+    from eip_agent.config import load_settings  # noqa: PLC0415
+
+    settings = load_settings(AGENT_CONFIG, {})
+    imds = ImdsClient(settings.metadata_endpoint)
+    credentials = CredentialCache(imds, None)
+    credentials.refresh()
+    identity = imds.identity()
+    region, domain = settings.region or identity.region, settings.domain or identity.domain
+    return dataclasses.replace(settings, region=region, domain=domain), imds, credentials
+
+
+def watch_aws(name: str, family: str, seconds: float) -> None:
+    """Record when EventBridge is reachable. An error response also counts as reachable."""
     from eip_agent.aws import http  # noqa: PLC0415
     from eip_agent.aws.client import AwsClock, ServiceClient  # noqa: PLC0415
-    from eip_agent.aws.http import AwsError  # noqa: PLC0415
 
-    settings, _, keyring = prepared()
-    named = http.build_ipv4_url if family == "ipv4" else http.build_dualstack_url
-    url = named("events", settings)
-    only(socket.AF_INET if family == "ipv4" else socket.AF_INET6)
-    private = family == "ipv4" and not settings.endpoint_url and http.is_vpc_endpoint(url)
+    settings, _, credentials = load_agent_context()
+    build_url = http.build_ipv4_url if family == "ipv4" else http.build_dualstack_url
+    url = build_url("events", settings)
+    restrict_address_family(socket.AF_INET if family == "ipv4" else socket.AF_INET6)
+    is_private = family == "ipv4" and not settings.endpoint_url and http.is_vpc_endpoint(url)
     settings = dataclasses.replace(settings, endpoint_url=url)
 
-    def ask() -> bool:
+    def is_reachable() -> bool:
         try:
-            # EventBridge refuses an empty list, which changes nothing.
-            ServiceClient("events", "1.1", settings, keyring, AwsClock()).call(
+            # EventBridge rejects an empty list, so the call has no effect.
+            ServiceClient("events", "1.1", settings, credentials, AwsClock()).call(
                 "AWSEvents.PutEvents", {"Entries": []}
             )
-        except AwsError as error:
+        except http.AwsError as error:
             return error.kind in {"http", "refused", "throttled", "credentials"}
         return True
 
-    seen: dict[str, Any] = {"url": url, "private": private, "key": "ok"}
-    watch(name, seconds, EVERY_SECONDS, ask, seen)
+    watch(name, seconds, AWS_INTERVAL_SECONDS, is_reachable, url=url, private=is_private)
 
 
 def watch_metadata(name: str, seconds: float) -> None:
-    """Notes each change of the public addresses; None for no answer."""
+    """Record the public IP addresses in instance metadata, or None while requests fail."""
     from eip_agent.aws.http import AwsError  # noqa: PLC0415
 
-    _, service, _ = prepared()
+    _, imds, _ = load_agent_context()
 
-    def ask() -> list[str] | None:
+    def fetch_addresses() -> list[str] | None:
         try:
-            return sorted(service.public_ips())
+            return sorted(imds.public_ips())
         except AwsError:
             return None
 
-    watch(name, seconds, METADATA_EVERY_SECONDS, ask, {"key": "addresses"})
+    watch(name, seconds, METADATA_INTERVAL_SECONDS, fetch_addresses, key="addresses")
 
 
 def watch_page(name: str, address: str, seconds: float, port: int = 80) -> None:
-    """Notes each change of whether a web page can be reached there, by a new connection each."""
+    """Record when a web server accepts new connections."""
 
-    def ask() -> bool:
+    def is_reachable() -> bool:
         try:
-            socket.create_connection((address, port), 2 * PAGE_EVERY_SECONDS).close()
+            socket.create_connection((address, port), 2 * PAGE_INTERVAL_SECONDS).close()
         except OSError:
             return False
         return True
 
-    watch(name, seconds, PAGE_EVERY_SECONDS, ask, {"key": "ok"})
+    watch(name, seconds, PAGE_INTERVAL_SECONDS, is_reachable)
 
 
 def watch(
-    name: str, seconds: float, every: float, ask: Callable[[], Any], seen: dict[str, Any]
+    name: str,
+    seconds: float,
+    interval: float,
+    sample: Callable[[], Any],
+    key: str = "ok",
+    **details: Any,
 ) -> None:
-    """Asks until the time is over, and keeps what changed in the probe's file."""
+    """Call `sample` repeatedly, and record each change of its value under `key`."""
     deadline = time.monotonic() + seconds
-    seen.update(changes=[], asked=0, silent=0)
-    last: Any = seen
+    record = {**details, "changes": [], "requests": 0, "failures": 0}
+    previous = object()
     while time.monotonic() < deadline:
-        at, began = time.time(), time.monotonic()
-        answer = ask()
-        seen["asked"] += 1
-        seen["silent"] += not answer and not isinstance(answer, list)
-        if answer != last:
-            # A failure counts from when it was asked, a success from when it was answered.
-            seen["changes"].append({"at": time.time() if answer else at, seen["key"]: answer})
-            last = answer
-        seen["until"] = time.time()
-        keep(name, seen)
-        time.sleep(max(0.0, every - (time.monotonic() - began)))
+        sent_at, started = time.time(), time.monotonic()
+        value = sample()
+        record["requests"] += 1
+        record["failures"] += value in (False, None)
+        if value != previous:
+            # A failure gets the time of the request, and a success the time of the response.
+            record["changes"].append({"at": time.time() if value else sent_at, key: value})
+            previous = value
+        record["until"] = time.time()
+        save_record(name, record)
+        time.sleep(max(0.0, interval - (time.monotonic() - started)))
 
 
-def keep(name: str, seen: dict[str, Any]) -> None:
-    """Replaces the probe's file as a whole."""
-    file = FOLDER / f"eip-acceptance-{name}.json"
-    draft = file.with_suffix(".new")
-    draft.write_text(json.dumps(seen))
-    draft.replace(file)
+def save_record(name: str, record: dict[str, Any]) -> None:
+    """Replace the probe's file atomically."""
+    path = FOLDER / f"eip-acceptance-{name}.json"
+    temporary = path.with_suffix(".new")
+    temporary.write_text(json.dumps(record))
+    temporary.replace(path)
 
 
-def only(family: int) -> None:
-    """From now on names resolve to addresses of one family."""
-    library: Any = socket
-    resolve: Callable[..., Any] = library.getaddrinfo
+def restrict_address_family(family: int) -> None:
+    """Make all later DNS lookups in this process return only addresses of one family."""
+    module: Any = socket
+    original: Callable[..., Any] = module.getaddrinfo
 
-    def of_one_family(host: Any, port: Any, _family: int = 0, *more: Any, **named: Any) -> Any:
-        named.pop("family", None)
-        return resolve(host, port, family, *more, **named)
+    def getaddrinfo(host: Any, port: Any, _family: int = 0, *args: Any, **kwargs: Any) -> Any:
+        kwargs.pop("family", None)
+        return original(host, port, family, *args, **kwargs)
 
-    library.getaddrinfo = of_one_family
+    module.getaddrinfo = getaddrinfo
 
 
-def speak(source: str) -> str:
-    """Puts an event with this source on the bus, as a report of nobody."""
+def send_event(source: str) -> str:
+    """Send an event that the arbiter will discard, and return "accepted" or EventBridge's error."""
     from eip_agent.aws.client import AwsClock, ServiceClient  # noqa: PLC0415
     from eip_agent.aws.http import AwsError  # noqa: PLC0415
 
-    settings, _, keyring = prepared()
+    settings, _, credentials = load_agent_context()
     entry = {
         "EventBusName": settings.bus,
         "Source": source,
         "DetailType": "Node Report",
-        "Detail": json.dumps({"acceptance": "not a report: to be refused"}),
+        "Detail": json.dumps({"acceptance": "This report is intentionally invalid."}),
     }
     settings = dataclasses.replace(settings, read_seconds=10.0)
     try:
-        answer = ServiceClient("events", "1.1", settings, keyring, AwsClock()).call(
+        response = ServiceClient("events", "1.1", settings, credentials, AwsClock()).call(
             "AWSEvents.PutEvents", {"Entries": [entry]}
         )
     except AwsError as error:
         return str(error)
-    (said,) = answer["Entries"]
-    return "accepted" if "EventId" in said else f"{said['ErrorCode']}: {said.get('ErrorMessage')}"
+    (result,) = response["Entries"]
+    if "EventId" in result:
+        return "accepted"
+    return f"{result['ErrorCode']}: {result.get('ErrorMessage')}"
 
 
 if __name__ == "__main__":

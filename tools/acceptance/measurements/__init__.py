@@ -1,0 +1,1 @@
+"""The measurements, grouped by subject. `tools.acceptance.steps` defines their order."""

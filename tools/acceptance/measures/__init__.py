@@ -1,1 +1,0 @@
-"""What is measured, one module for each part of AWS; `tools.acceptance.order` has the order."""

@@ -1,0 +1,84 @@
+"""A client outside AWS, which requests the example cluster's web page from this machine."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import re
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+
+INTERVAL_SECONDS = 0.1
+TIMEOUT_SECONDS = 1.0
+_NODE_NAME = re.compile(r"\bn[12]\b")
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """A successful request: the Unix time of the response, and the node that sent it."""
+
+    at: float
+    node: str
+
+
+class WebClient:
+    """An HTTP client that bypasses proxies, because a proxy could hide the downtime.
+
+    Args:
+        public_ip: This machine's public IPv4 address. By default, it is looked up on first use.
+    """
+
+    def __init__(self, public_ip: str = "") -> None:
+        self._public_ip, self._needs_lookup = public_ip, not public_ip
+
+    def get_public_ip(self) -> str:
+        """Return this machine's public IPv4 address, or "" if the lookup failed."""
+        if self._needs_lookup:
+            self._needs_lookup = False
+            body = _fetch(HTTPSConnection("checkip.amazonaws.com", timeout=10))
+            with contextlib.suppress(ValueError):
+                self._public_ip = str(ipaddress.IPv4Address(body.strip()))
+        return self._public_ip
+
+    def fetch_node_name(self, address: str, port: int = 80) -> str | None:
+        """Request the page over a new connection, and return the node that served it, if any."""
+        match = _NODE_NAME.search(_fetch(HTTPConnection(address, port, timeout=TIMEOUT_SECONDS)))
+        return match[0] if match else None
+
+    @contextlib.contextmanager
+    def poll_page(self, address: str) -> Iterator[list[Response]]:
+        """Request the page ten times per second, and yield the growing list of responses.
+
+        The requests run concurrently. Otherwise, a lost packet would add a second to the downtime.
+        """
+        responses, stop = list[Response](), threading.Event()
+
+        def request_page() -> None:
+            if node := self.fetch_node_name(address):
+                responses.append(Response(time.time(), node))
+
+        with ThreadPoolExecutor(max_workers=int(3 * TIMEOUT_SECONDS / INTERVAL_SECONDS)) as pool:
+
+            def submit_requests() -> None:
+                while not stop.wait(INTERVAL_SECONDS):
+                    pool.submit(request_page)
+
+            pool.submit(submit_requests)
+            try:
+                yield responses
+            finally:
+                stop.set()
+
+
+def _fetch(connection: HTTPConnection) -> str:
+    try:
+        connection.request("GET", "/")
+        return connection.getresponse().read(4096).decode(errors="replace")
+    except (OSError, HTTPException):
+        return ""
+    finally:
+        connection.close()
