@@ -88,7 +88,7 @@ def main() -> None:
             show(browser, moved(), folder, size=size)
             keep(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
-            broken = FaultPanel(nodes, broken={"ring"})
+            broken = FaultPanel(nodes, active_faults={"partition"})
             partitioned = fleet(*ill()[:1])
             show(browser, partitioned, folder, size=size, theme="dark", playground=broken)
             keep(browser, "demo", "body", margin=0)

@@ -11,17 +11,15 @@ import dataclasses
 import json
 import sys
 import time
-from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any
 
+from tools.bench.footprint import measure_footprint, measure_report_delays
 from tools.lab.cluster import sandbox
-from tools.lab.contest.light import corosync_to_wire, lightness
-from tools.lab.contest.tables import OverlayTrials
-from tools.lab.contest.trials import Trials
+from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import OVERLAY_IP
 from tools.lab.environment import Environment, real_cluster
+from tools.lab.scenarios.peers import SUITE, SolutionContext
 from tools.lab.solutions import (
     RESOURCE,
     Awseip,
@@ -49,97 +47,95 @@ class Contest:
 
     def takeovers(self) -> None:
         """Planned stops and power losses; what one monitor costs; link flaps."""
-        with real_cluster(token_ms=TOKEN_MS) as place:
-            for contender in (Dummy(), Awseip(), EipArbiter()):
-                trials = self._join(place, contender)
-                self._keep("monitor CPU", contender, trials.monitor_cpu_seconds())
+        with real_cluster(token_ms=TOKEN_MS) as environment:
+            for solution in (Dummy(), Awseip(), EipArbiter()):
+                context = self._join(environment, solution)
+                self._measure("monitor CPU", context, "monitor")
                 for _ in range(self._arguments.rounds):
-                    self._keep("planned stop", contender, trials.takeover("planned stop"))
-                self._power_losses(trials, contender, TOKEN_MS)
-                contender.leave(place)
+                    self._measure("planned stop", context, "planned-stop")
+                self._power_losses(context, TOKEN_MS)
+                solution.remove(environment)
             self._say(f"{self._arguments.flaps} flaps of the link")
-            times = corosync_to_wire(place, trials, self._arguments.flaps)
-            self.samples["Corosync to the wire"] = {contender.name: times}
+            times = measure_report_delays(context, self._arguments.flaps)
+            self.samples["Corosync to the wire"] = {solution.name: times}
 
     def slow_token(self) -> None:
         """Power losses where Corosync waits longer before it gives a node up."""
-        with real_cluster(token_ms=SLOW_TOKEN_MS) as place:
-            for contender in (Dummy(), Awseip(), EipArbiter()):
-                self._power_losses(self._join(place, contender), contender, SLOW_TOKEN_MS)
-                contender.leave(place)
+        with real_cluster(token_ms=SLOW_TOKEN_MS) as environment:
+            for solution in (Dummy(), Awseip(), EipArbiter()):
+                self._power_losses(self._join(environment, solution), SLOW_TOKEN_MS)
+                solution.remove(environment)
 
-    def _power_losses(self, trials: Trials, contender: Solution, token_ms: int) -> None:
-        for _ in range(self._arguments.rounds):
-            came = trials.takeover("power loss")
-            self._keep(f"power loss, token {token_ms}", contender, came)
+    def _power_losses(self, context: SolutionContext, token_ms: int) -> None:
+        self._repeat(f"power loss, token {token_ms}", context, "power-loss")
 
     def partitions(self) -> None:
         """Partitions, their heals and what can take over then."""
-        with real_cluster(token_ms=TOKEN_MS) as place:
-            for contender in (Awseip(), EipArbiter()):
-                trials = self._join(place, contender)
+        with real_cluster(token_ms=TOKEN_MS) as environment:
+            for solution in (Awseip(), EipArbiter()):
+                context = self._join(environment, solution)
                 for _ in range(self._arguments.rounds):
-                    self._keep("partition", contender, trials.partition())
-                contender.leave(place)
+                    self._measure("partition", context, "partition")
+                solution.remove(environment)
 
     def calm(self) -> None:
         """What the agents take while nothing happens."""
-        with real_cluster(token_ms=TOKEN_MS) as place:
-            self._join(place, EipArbiter())
+        with real_cluster(token_ms=TOKEN_MS) as environment:
+            self._join(environment, EipArbiter())
             self._say(f"agents at calm cadence for {self._arguments.calm:.0f} s")
-            for name, found in lightness(place, self._arguments.calm).items():
+            for name, found in measure_footprint(environment, self._arguments.calm).items():
                 self.samples.setdefault("agent", {})[name] = [dataclasses.asdict(found)]
 
     def outages(self) -> None:
         """AWS away from both, and from the holder alone until it dies."""
         rounds = min(self._arguments.rounds, OUTAGES)
-        with real_cluster(token_ms=TOKEN_MS) as place:
-            for contender in (Awseip(), EipArbiter()):
-                trials = self._join(place, contender)
+        with real_cluster(token_ms=TOKEN_MS) as environment:
+            for solution in (Awseip(), EipArbiter()):
+                context = self._join(environment, solution)
                 for _ in range(rounds):
-                    self._keep("AWS refused", contender, trials.refused())
+                    self._measure("AWS refused", context, "aws-outage")
                 for _ in range(rounds):
-                    self._keep("AWS blackholed", contender, trials.blackholed())
-                contender.leave(place)
+                    self._measure("AWS blackholed", context, "offline-power-loss")
+                solution.remove(environment)
 
     def overlay(self) -> None:
         """An overlay address in few route tables and in many; what comes of a table that fails."""
         overlays = {RESOURCE: OVERLAY_IP}
         for count in TABLES:
-            with real_cluster(resources=(), overlays=overlays, tables=count) as place:
-                for contender in (Dummy(), AwsVpcMoveIp(), EipArbiter()):
-                    self._join(place, contender)
-                    trials = OverlayTrials(place, contender)
+            with real_cluster(resources=(), overlays=overlays, tables=count) as environment:
+                for solution in (Dummy(), AwsVpcMoveIp(), EipArbiter()):
+                    context = self._join(environment, solution)
                     for fault in ("planned stop", "power loss"):
-                        trial = partial(trials.takeover, fault)
-                        self._repeat(f"{count} tables, {fault}", contender, trial)
-                    if count == TABLES[0] and contender.has_address:
+                        self._repeat(f"{count} tables, {fault}", context, fault.replace(" ", "-"))
+                    if count == TABLES[0] and solution.has_address:
                         # Once: each takes minutes, and ends as it must or does not.
-                        self._keep("partition", contender, trials.partition())
-                        self._keep("one table refused", contender, trials.tables_refused(1))
-                        self._keep("all tables refused", contender, trials.tables_refused(count))
-                        self._keep("drift", contender, trials.drift())
-                    contender.leave(place)
+                        self._measure("partition", context, "partition")
+                        self._measure("one table refused", context, "one-route-denied")
+                        self._measure("all tables refused", context, "all-routes-denied")
+                        self._measure("drift", context, "drift")
+                    solution.remove(environment)
 
-    def _repeat(self, name: str, contender: Solution, trial: Callable[[], object]) -> None:
+    def _repeat(self, name: str, context: SolutionContext, scenario: str) -> None:
         for _ in range(self._arguments.rounds):
-            self._keep(name, contender, trial())
+            self._measure(name, context, scenario)
 
-    def _join(self, place: Environment, contender: Solution) -> Trials:
-        self._say(f"{contender.name} joins a cluster")
-        contender.join(place)
-        trials = Trials(place, contender)
-        trials.settle()
-        return trials
+    def _join(self, environment: Environment, solution: Solution) -> SolutionContext:
+        self._say(f"{solution.name} joins a cluster")
+        solution.install(environment)
+        context = SolutionContext(environment, solution)
+        context.prepare()
+        return context
 
     def _say(self, text: str) -> None:
         print(f"  {time.monotonic() - self._began:7.0f} s  {text}", flush=True)
 
-    def _keep(self, trial: str, contender: Solution, came: Any) -> None:
-        plain = dataclasses.asdict(came) if dataclasses.is_dataclass(came) else came  # type: ignore[arg-type]
-        self.samples.setdefault(trial, {}).setdefault(contender.name, []).append(plain)
-        text = " ".join(f"{k}={v}" for k, v in plain.items()) if isinstance(plain, dict) else plain
-        self._say(f"{trial:24}{contender.name:12} {text}")
+    def _measure(self, name: str, context: SolutionContext, scenario: str) -> None:
+        result = SUITE.run_scenario(context, scenario)
+        if result.failures:
+            raise ClusterError("; ".join(result.failures))
+        solution = context.solution.name
+        self.samples.setdefault(name, {}).setdefault(solution, []).append(result.values)
+        self._say(f"{name:24}{solution:12} {result.values}")
 
 
 PARTS = ("takeovers", "slow_token", "partitions", "outages", "calm", "overlay")

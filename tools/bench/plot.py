@@ -31,7 +31,7 @@ def draw(samples: Mapping[str, Mapping[str, Sequence[Any]]], path: Path) -> bool
             for run in runs:
                 address, started = run["address_seconds"], run["started_seconds"]
                 # A planned stop hands over: until then the old node serves.
-                nobody = run["nobody_seconds"]
+                nobody = run["unassigned_seconds"]
                 colour = COLOURS[name]
                 axes.plot([address - nobody, address], [row, row], color="#d9b44a", lw=5, zorder=1)
                 axes.plot([0, max(address, started)], [row, row], color=colour, lw=1, zorder=2)

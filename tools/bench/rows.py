@@ -57,7 +57,7 @@ def overlay_rows(samples: Samples) -> list[Row]:
         if "tables, " in trial:
             made += _tables(samples, trial)
     made += [*_partition(samples), *_tables_refused(samples)]
-    drift = _values(samples, "drift", lambda seconds: seconds)
+    drift = _values(samples, "drift", lambda t: t["recovery_seconds"])
     name = "somebody changes one route by hand: until it is back, s"
     made.append(_row(name, drift, "always", _always(drift)))
     return [row for row in made if row.values.get(OURS)]
@@ -73,7 +73,7 @@ def _tables(samples: Samples, trial: str) -> list[Row]:
         _row(f"{trial}: fault to Started, s", started, goal, _beyond(started, spare)),
     ]
     if "planned" in trial:
-        apart = _values(samples, trial, lambda t: t["nobody_seconds"], without=("Dummy",))
+        apart = _values(samples, trial, lambda t: t["unassigned_seconds"], without=("Dummy",))
         name = f"{trial}: the tables lead to different nodes, s"
         made.append(_row(name, apart, "0.5 or less", _never_over(apart, 0.5)))
     return made
@@ -81,9 +81,9 @@ def _tables(samples: Samples, trial: str) -> list[Row]:
 
 def _tables_refused(samples: Samples) -> list[Row]:
     one, every = "one table refused", "all tables refused"
-    others = _values(samples, one, lambda t: t["others_seconds"])
-    whole = _values(samples, one, lambda t: t["whole_seconds"])
-    back = _values(samples, every, lambda t: t["whole_seconds"])
+    others = _values(samples, one, lambda t: t["other_routes_seconds"])
+    whole = _values(samples, one, lambda t: t["recovery_seconds"])
+    back = _values(samples, every, lambda t: t["recovery_seconds"])
     name = "power loss, EC2 refuses for 30 s to change"
     then = "from then to service by every table, s"
     return [
@@ -107,7 +107,7 @@ def _takeovers(samples: Samples) -> list[Row]:
         goal = f"{spare} s beyond Dummy"
         made.append(_row(f"{trial}: fault to address, s", address, goal, _beyond(address, spare)))
         made.append(_row(f"{trial}: fault to Started, s", started, goal, _beyond(started, spare)))
-    nobody = _values(samples, "planned stop", lambda t: t["nobody_seconds"], without=("Dummy",))
+    nobody = _values(samples, "planned stop", lambda t: t["unassigned_seconds"], without=("Dummy",))
     made.insert(
         2, _row("planned stop: no node has the address, s", nobody, "0", _never_over(nobody, 0))
     )
@@ -118,9 +118,13 @@ def _partition(samples: Samples) -> list[Row]:
     def values(name: str) -> Values:
         return _values(samples, "partition", lambda t: t[name])
 
-    moves, away, doubled = values("moves"), values("away_seconds"), values("doubled_seconds")
+    moves, away, doubled = (
+        values("moves"),
+        values("displaced_seconds"),
+        values("multiple_active_seconds"),
+    )
     idle, restarts, successor = (
-        values("idle_seconds"),
+        values("stopped_seconds"),
         values("restarts"),
         values("successor_seconds"),
     )
@@ -146,9 +150,9 @@ def _outages(samples: Samples) -> list[Row]:
 
     refused, swallowed = "AWS refused", "AWS blackholed"
     stops = values(refused, lambda t: t["operations"])
-    serves = values(refused, lambda t: len(t["serves_on"]))
+    serves = values(refused, lambda t: t["serving_nodes"])
     disturbed = values(swallowed, lambda t: t["operations"])
-    serving = values(swallowed, lambda t: len(t["serves_on"]))
+    serving = values(swallowed, lambda t: t["serving_nodes"])
     successor = values(swallowed, lambda t: t["successor_seconds"])
     both, alone = "AWS refused for 60 s", "AWS silent for the active node for 60 s"
     return [
@@ -161,7 +165,7 @@ def _outages(samples: Samples) -> list[Row]:
 
 
 def _agent(samples: Samples) -> list[Row]:
-    monitor = _values(samples, "monitor CPU", lambda seconds: seconds * 1000)
+    monitor = _values(samples, "monitor CPU", lambda t: t["cpu_seconds"] * 1000)
     found = [one for node in samples.get("agent", {}).values() for one in node]
     memory: Values = {OURS: [one["resident_mb"] for one in found]}
     own: Values = {OURS: [one["own_cpu_percent"] for one in found]}

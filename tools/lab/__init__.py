@@ -1,7 +1,7 @@
-"""Everything that runs the project on one machine: nothing in here is deployed."""
+"""Tools that run the whole project on one machine. None of this code is deployed."""
 
 import gc
 
-# Moto and botocore keep a million objects for good. By default Python would search them for
-# garbage over and over, and stall the emulated AWS each time.
+# Moto and botocore keep about a million long-lived objects. With the default thresholds, the
+# garbage collector scans them repeatedly, and each scan stalls the AWS emulator.
 gc.set_threshold(10_000, 5, 1_000)

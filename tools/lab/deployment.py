@@ -1,7 +1,7 @@
-"""A place where a story happens: the embedded AWS, the environment in it, and a cluster of agents.
+"""A complete local deployment: the stack in the AWS emulator, and a cluster that runs the agents.
 
-`simulated_deployment` needs no root; `tools.lab.real_site` is the proof. Both run the same template, functions,
-agent, resource agent and metadata service.
+`simulated_deployment` simulates Pacemaker and needs no root. `tools.lab.environment` provides the
+same with a real Pacemaker. Both run the real template, functions, agent and resource agent.
 """
 
 from __future__ import annotations
@@ -27,11 +27,10 @@ from tools.lab.simulated.cluster import SimulatedCluster
 ROOT = Path(__file__).parents[2]
 CLUSTER_ID = "web"
 OVERLAY_IP = "10.99.0.10"
-"""The overlay address of a cluster that has one."""
 ARBITRATION_FUNCTIONS = ("Arbitration", "ArbitrationUrgent")
-"""The functions that take reports in, by EventBridge and by the URL."""
+"""The functions that receive reports via EventBridge and via the function URL."""
 START_TIMEOUT_SECONDS = 60
-_STATUS_TRIES, _STATUS_PAUSE_SECONDS = 10, 0.5
+_STATUS_ATTEMPTS, _STATUS_PAUSE_SECONDS = 10, 0.5
 AGENT_PATH = os.pathsep.join(
     [str(ROOT / "node_agent" / "src"), str(ROOT / "layers" / "contract" / "src")]
 )
@@ -41,70 +40,76 @@ RESOURCE_AGENT = ROOT / "node_agent" / "ocf" / "eip"
 
 @dataclass(frozen=True)
 class Deployment:
-    """What a story works with.
+    """A running deployment, with the same interface for real and simulated clusters.
 
-    `mark(node)` is the resource agent's mark of a running resource, `monitor(node)` runs its
-    monitor action there and gives the exit code, `page(node)` asks the node's web page who answers.
-    `rest_seconds`: how long links must have been up before a fault is timed.
+    Attributes:
+        aws: The AWS emulator.
+        world: The cluster's instances and IPs in the emulator.
+        cluster: The nodes.
+        state_file: Returns the file that exists on a node while the resource runs there.
+        agent_log: Returns the log file of a node's agent.
+        run_monitor: Runs the resource agent's monitor action on a node and returns the exit code.
+        fetch_page: Requests a node's web page and returns the name of the node that responds.
+        link_settle_seconds: How long the Corosync links must be up before a fault is timed.
     """
 
     aws: AwsEmulator
     world: World
     cluster: Cluster
-    mark: Callable[[str], Path]
+    state_file: Callable[[str], Path]
     agent_log: Callable[[str], Path]
-    monitor: Callable[[str], int]
-    page: Callable[[str], str | None]
-    rest_seconds: float
+    run_monitor: Callable[[str], int]
+    fetch_page: Callable[[str], str | None]
+    link_settle_seconds: float
 
     def running_since(self, node: str) -> float | None:
-        """When the resource was started there (`time.time()`), None where it does not run."""
+        """Return the Unix time when the resource started on a node, or None if it is stopped."""
         try:
-            return self.mark(node).stat().st_mtime
+            return self.state_file(node).stat().st_mtime
         except OSError:
             return None
 
     def probe_client(self) -> str | None:
-        """Who answers a client that calls the Elastic IP now; None while nobody does.
+        """Return the node that responds to a client of the Elastic IP, or None.
 
-        The page is there on every node, as an nginx that is installed. It stands for a service that
-        Pacemaker starts together with the resource, so where that does not run, nobody answers.
+        The web page runs on every node, but it represents a service that Pacemaker starts together
+        with the resource. A node therefore counts as responding only while it runs the resource.
         """
         holder = self.world.holder()
         if holder is None or self.running_since(holder) is None:
             return None
-        return self.page(holder)
+        return self.fetch_page(holder)
 
     def running_on(self) -> list[str]:
-        """The nodes on which the resource agent says that the resource runs."""
+        """Return the nodes on which the resource runs, according to the resource agent."""
         return [node for node in self.cluster.nodes if self.running_since(node) is not None]
 
 
 def get_status(aws: AwsEmulator) -> dict[str, Any]:
-    """The operator's `status`; asked again, as a person would, where the table did not answer.
+    """Return the API's `status` response, and retry if DynamoDB was unavailable.
 
     Raises:
-        ClusterError: it does not answer.
+        ClusterError: All attempts failed.
     """
-    answer: dict[str, Any] = {}
-    for _ in range(_STATUS_TRIES):
-        answer = aws.invoke("Api", {"action": "status", "cluster": CLUSTER_ID}).result or {}
-        if "addresses" in answer:
-            return answer
+    response: dict[str, Any] = {}
+    for _ in range(_STATUS_ATTEMPTS):
+        response = aws.invoke("Api", {"action": "status", "cluster": CLUSTER_ID}).result or {}
+        if "addresses" in response:
+            return response
         time.sleep(_STATUS_PAUSE_SECONDS)
-    raise ClusterError(f"`status` does not answer: {answer}")
+    raise ClusterError(f"the status request failed: {response}")
 
 
 def fail_over(aws: AwsEmulator, target: str) -> str:
-    """Orders a failover and waits for its end; gives what went wrong, if anything did."""
-    order = {"action": "failover", "cluster": CLUSTER_ID, "target": target}
-    while (answer := aws.invoke("Api", order).result or {}).get("outcome") == "accepted":
-        order["request_id"] = answer["request"]
-    return "" if answer.get("outcome") == "moved" else str(answer.get("message", answer))
+    """Request a failover and wait for it. Return the error message, or an empty string."""
+    request = {"action": "failover", "cluster": CLUSTER_ID, "target": target}
+    while (response := aws.invoke("Api", request).result or {}).get("outcome") == "accepted":
+        request["request_id"] = response["request"]
+    return "" if response.get("outcome") == "moved" else str(response.get("message", response))
 
 
-def build_agent_config(aws: AwsEmulator, node: str, **more: str) -> str:
-    """An agent's configuration file, as an operator would write it from the stack's outputs."""
+def build_agent_config(aws: AwsEmulator, node: str, **overrides: str) -> str:
+    """Return an agent's configuration file, based on the stack's outputs."""
     settings = {
         "cluster_id": CLUSTER_ID,
         "bus": aws.outputs["BusName"],
@@ -112,36 +117,26 @@ def build_agent_config(aws: AwsEmulator, node: str, **more: str) -> str:
         "function_url": aws.outputs["FunctionUrl"],
         "endpoint_url": aws.endpoint_url,
         "node_name": node,
-        **more,
+        **overrides,
     }
     return "[agent]\n" + "".join(f"{key} = {value}\n" for key, value in settings.items())
 
 
 def make_aws_blocker(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], None]:
-    """How a simulated node loses AWS: the embedded AWS itself does not answer it."""
+    """Return a function that blocks a simulated node's AWS calls, or unblocks them for None.
+
+    Simulated nodes have no network of their own, so the emulator refuses or ignores the calls.
+    """
     faults: dict[str, Fault] = {}
 
-    def cut(node: str, how: AwsBlockMode | None) -> None:
+    def block(node: str, block_mode: AwsBlockMode | None) -> None:
         if node in faults:
             faults.pop(node).clear()
-        if how is not None:
-            mode: Mode = "blackhole" if how == "blackhole" else "refuse"
+        if block_mode is not None:
+            mode: Mode = "blackhole" if block_mode == "blackhole" else "refuse"
             faults[node] = aws.faults.set(mode, principal=node)
 
-    return cut
-
-
-def mute_by_faults(aws: AwsEmulator) -> Callable[[str, bool], None]:
-    """How a simulated node's way goes and comes with its addresses: as in `make_aws_blocker`."""
-    faults: dict[str, Fault] = {}
-
-    def change(node: str, works: bool) -> None:
-        if works and node in faults:
-            faults.pop(node).clear()
-        elif not works and node not in faults:
-            faults[node] = aws.faults.set("blackhole", principal=node)
-
-    return change
+    return block
 
 
 @contextlib.contextmanager
@@ -153,14 +148,14 @@ def simulated_deployment(
     layout: Layout = LAYOUTS["dual-stack"],
     overlay: bool = False,
 ) -> Iterator[Deployment]:
-    """A site on loopback, without root: the cluster is simulated, the rest is real.
+    """Start a deployment with a simulated two-node cluster on the loopback interface.
 
-    `overlay`: the resource has an overlay address in place of an Elastic IP.
+    If `overlay` is true, the resource manages an overlay IP instead of an Elastic IP.
     """
-    nodes, work = ["n1", "n2"], folder / "aws"
+    nodes, work_dir = ["n1", "n2"], folder / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlay else {}
     template = ROOT / "template.yaml"
-    with AwsEmulator(template, work_dir=work, port=aws_port, parameters=parameters) as aws:
+    with AwsEmulator(template, work_dir=work_dir, port=aws_port, parameters=parameters) as aws:
         world = World(
             aws,
             folder / "metadata",
@@ -170,8 +165,11 @@ def simulated_deployment(
             overlays={"eip": OVERLAY_IP} if overlay else None,
             layout=layout,
         )
-        world.subscribe_to_connectivity(mute_by_faults(aws))
-        pages = {node: _free_port() for node in nodes}
+        block_aws = make_aws_blocker(aws)
+        world.subscribe_to_connectivity(
+            lambda node, is_online: block_aws(node, None if is_online else "blackhole")
+        )
+        pages = {node: _find_free_port() for node in nodes}
         cluster = build_simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.down)
@@ -180,11 +178,11 @@ def simulated_deployment(
                 aws=aws,
                 world=world,
                 cluster=cluster,
-                mark=lambda node: cluster.node(node).folder / "run" / "eip-arbiter-eip.state",
+                state_file=lambda node: cluster.node(node).folder / "run" / "eip-arbiter-eip.state",
                 agent_log=lambda node: cluster.node(node).folder / "eip-agent.log",
-                monitor=lambda node: cluster.run_resource_agent(node, "monitor"),
-                page=lambda node: page.fetch("127.0.0.1", pages[node]),
-                rest_seconds=0.0,
+                run_monitor=lambda node: cluster.run_resource_agent(node, "monitor"),
+                fetch_page=lambda node: page.fetch("127.0.0.1", pages[node]),
+                link_settle_seconds=0.0,
             )
 
 
@@ -197,21 +195,21 @@ def build_simulated_cluster(
     token_ms: int = 1000,
     cluster_id: str = CLUSTER_ID,
 ) -> SimulatedCluster:
-    """A cluster whose nodes run the real agent, its metadata service and a page, when they boot.
+    """Build a cluster whose nodes start the agent, a metadata service and a web page at boot.
 
     Args:
-        folder: Where the nodes' folders are made.
-        aws: The AWS that their agents speak to.
-        world: The instances that the nodes are, and the addresses, whose resources are one group.
-        pages: The port of each node's page.
+        folder: The parent of the nodes' folders.
+        aws: The emulator that the agents report to.
+        world: The nodes' instances and the floating IPs. The IP resources form one group.
+        pages: The port of each node's web page.
         token_ms: Corosync's token timeout.
         cluster_id: The value of the tag `eip-arbiter:cluster`.
     """
-    ports = {node: _free_port() for node in pages}
+    ports = {node: _find_free_port() for node in pages}
 
     def boot(cluster: SimulatedCluster, name: str) -> None:
         node, metadata_port = cluster.node(name), ports[name]
-        bins = node.folder / "bin"
+        bin_dir = node.folder / "bin"
         config = node.folder / "eip-agent.conf"
         config.write_text(
             build_agent_config(
@@ -222,12 +220,12 @@ def build_simulated_cluster(
                 socket=str(node.folder / "run" / "agent.sock"),
                 state_dir=str(node.folder / "state"),
                 metadata_endpoint=f"http://127.0.0.1:{metadata_port}",
-                corosync_cfgtool=str(bins / "corosync-cfgtool"),
+                corosync_cfgtool=str(bin_dir / "corosync-cfgtool"),
             )
         )
         (node.folder / "state").mkdir(exist_ok=True)
         environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8"}
-        command_path = f"{bins}{os.pathsep}{environment['PATH']}"
+        command_path = f"{bin_dir}{os.pathsep}{environment['PATH']}"
         metadata = world.nodes[name].metadata_file
         imds = [sys.executable, "-m", "tools.lab.emulator.imds", "--metadata", str(metadata)]
         node.spawn(
@@ -256,7 +254,7 @@ def build_simulated_cluster(
     )
 
 
-def _free_port() -> int:
+def _find_free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])

@@ -1,8 +1,8 @@
-"""The site of the proof: a real Pacemaker cluster in the sandbox, set up the classic way.
+"""A real Pacemaker cluster in the sandbox, connected to the AWS emulator.
 
-`stonith-enabled=false`, `no-quorum-policy=ignore`, `resource-stickiness=INFINITY`,
-`migration-threshold=1`; the nodes have the agent's Debian package, and the agent runs unprivileged,
-as its systemd unit lets it.
+The cluster uses the common two-node settings: `stonith-enabled=false`, `no-quorum-policy=ignore`,
+`resource-stickiness=INFINITY` and `migration-threshold=1`. The agent is installed from its Debian
+package, and runs as an unprivileged user as it does under systemd.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.emulator.world import World
 
 RESOURCE_AGENT_PATH = "/usr/lib/ocf/resource.d/eip-arbiter/eip"
-_OCF = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "eip"}
+_OCF_VARIABLES = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "eip"}
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
 LINK_SETTLE_SECONDS = 15.0
-"""A knet link that came up less than this ago notices a cut a second later than an older one."""
+"""A knet link that has been up for less than this needs a second longer to detect a partition."""
 RESOURCE_DEFAULTS = {"migration-threshold": "1"}
 STATE_FILE = "/run/resource-agents/eip-arbiter-eip.state"
-_PACKAGE = "/var/tmp/eip-agent.deb"  # noqa: S108 - on a node's own disk
-_FOLDERS = (
+_PACKAGE = "/var/tmp/eip-agent.deb"  # noqa: S108 - The path is on a node's private disk.
+_CREATE_AGENT_FOLDERS = (
     "install -d -o eip-agent -g haclient -m 755 /run/eip-agent"
     " && install -d -o eip-agent -g haclient -m 750 /var/lib/eip-agent"
 )
@@ -44,7 +44,14 @@ _FOLDERS = (
 
 @dataclass(frozen=True)
 class Environment:
-    """A cluster, the AWS beside it, and what each node starts at boot (more may be added)."""
+    """A real cluster and its AWS emulator.
+
+    Attributes:
+        cluster: The nodes.
+        aws: The AWS emulator.
+        world: The cluster's instances and IPs in the emulator.
+        at_boot: The functions that start a node's services when it boots. Callers may add more.
+    """
 
     cluster: RealCluster
     aws: AwsEmulator
@@ -62,20 +69,28 @@ def real_cluster(
     overlays: Mapping[str, str] | None = None,
     tables: int = 3,
     layout: Layout = LAYOUTS["dual-stack"],
+    minute_seconds: float = 60.0,
 ) -> Iterator[Environment]:
-    """A cluster with nothing in it but nodes with a metadata service, and AWS beside it.
+    """Start the AWS emulator and a cluster that has no agents and no resources yet.
 
-    `quorum`: as in `RealCluster`. `overlays`, `tables`: as in `World`. `layout`: how the nodes
-    reach AWS. `resources`: what there is an Elastic IP for, if it is not what the layout says.
+    Args:
+        size: The number of nodes.
+        token_ms: Corosync's token timeout.
+        quorum: The votequorum options, if they differ from the defaults.
+        resources: The resources that get an Elastic IP. By default, the layout decides.
+        overlays: The overlay IPs by resource name.
+        tables: The number of route tables for each overlay IP.
+        layout: How the nodes reach AWS.
+        minute_seconds: The length of a minute in EventBridge schedules.
     """
     worlds: list[World] = []
 
-    def metadata_service(cluster: RealCluster, name: str) -> None:
+    def start_metadata_service(cluster: RealCluster, name: str) -> None:
         metadata = worlds[0].nodes[name].metadata_file
         imds = [sys.executable, "-m", "tools.lab.emulator.imds", "--metadata", str(metadata)]
         cluster.spawn(name, imds, log="metadata.log", env={"PYTHONPATH": str(ROOT)})
 
-    at_boot: list[Callable[[RealCluster, str], None]] = [metadata_service]
+    at_boot: list[Callable[[RealCluster, str], None]] = [start_metadata_service]
 
     def boot(cluster: RealCluster, name: str) -> None:
         for start in at_boot:
@@ -84,15 +99,21 @@ def real_cluster(
     cluster = RealCluster(
         size, token_ms=token_ms, quorum=quorum, defaults=RESOURCE_DEFAULTS, at_boot=boot
     )
-    work = sandbox.STATE / "aws"
+    work_dir = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}
     template = ROOT / "template.yaml"
-    with AwsEmulator(template, work_dir=work, bind=AWS_ADDRESS, parameters=parameters) as aws:
+    with AwsEmulator(
+        template,
+        work_dir=work_dir,
+        bind=AWS_ADDRESS,
+        parameters=parameters,
+        minute_seconds=minute_seconds,
+    ) as aws:
         nodes = list(cluster.nodes)
         worlds.append(
             World(
                 aws,
-                work / "metadata",
+                work_dir / "metadata",
                 cluster_id=CLUSTER_ID,
                 node_names=nodes,
                 resources=layout.resources if resources is None else resources,
@@ -103,7 +124,7 @@ def real_cluster(
             )
         )
         worlds[0].subscribe_to_connectivity(
-            lambda node, works: cluster.set_internet_access(node, enabled=works)
+            lambda node, is_online: cluster.set_internet_access(node, enabled=is_online)
         )
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.down)
@@ -115,19 +136,19 @@ def real_cluster(
 def real_deployment(
     size: int = 2, *, token_ms: int = 1000, layout: Layout = LAYOUTS["dual-stack"]
 ) -> Iterator[Deployment]:
-    """The same with the agent on every node, the resource, and a web page that it is for."""
-    with real_cluster(size, token_ms=token_ms, layout=layout) as place:
-        yield install(place)
+    """Start a real cluster with the agents, the IP resource and a web page on each node."""
+    with real_cluster(size, token_ms=token_ms, layout=layout) as environment:
+        yield install(environment)
 
 
-def install(place: Environment, **more: str) -> Deployment:
-    """Installs the agents and creates a resource for each address; several make one group.
+def install(environment: Environment, **settings: str) -> Deployment:
+    """Install the agents with the given settings, and create a resource for each floating IP.
 
-    An overlay address has a second resource after its own: the address on the node itself.
-    `more` are settings of the agent.
+    An overlay IP gets a second resource that adds the IP to the network interface. If there are
+    several resources, they form one group.
     """
-    cluster, world = place.cluster, place.world
-    install_agents(place, resources=" ".join(world.resources), **more)
+    cluster, world = environment.cluster, environment.world
+    install_agents(environment, resources=" ".join(world.resources), **settings)
     first = cluster.nodes[0]
     cluster.pcs(first, "alert", "create", "id=eip-agent", f"path={ALERT_AGENT}")
     group = ("--group", "service") if len(world.resources) > 1 or world.overlays else ()
@@ -142,58 +163,57 @@ def install(place: Environment, **more: str) -> Deployment:
             local = (f"ip={world.overlays[name].ip}", "cidr_netmask=32", f"nic={AWS_INTERFACE}")
             create = ("resource", "create", local_ip_resource(name), "ocf:heartbeat:IPaddr2")
             cluster.pcs(first, *create, *local, "meta", "multiple-active=stop_unexpected", *group)
-    return as_deployment(place)
+    return as_deployment(environment)
 
 
 def local_ip_resource(resource: str) -> str:
-    """The resource that is an overlay address on the node itself."""
+    """Return the name of the resource that adds an overlay IP to the node's interface."""
     return f"{resource}-local"
 
 
-def install_agents(place: Environment, **more: str) -> None:
-    """Installs the agent's package on running nodes and starts it; Pacemaker is not asked.
-
-    `more` are settings of the agent.
-    """
-    cluster = place.cluster
+def install_agents(environment: Environment, **settings: str) -> None:
+    """Install and start the agents with the given settings, without configuring Pacemaker."""
+    cluster = environment.cluster
     cluster.install(_PACKAGE, build_package())
     for name in cluster.nodes:
         cluster.run(name, ["dpkg", "--no-triggers", "--install", _PACKAGE])
-        settings = build_agent_config(place.aws, name, **more)
-        cluster.node(name).install("/etc/eip-agent/eip-agent.conf", settings)
+        config = build_agent_config(environment.aws, name, **settings)
+        cluster.node(name).install("/etc/eip-agent/eip-agent.conf", config)
         boot_agent(cluster, name)
-    place.at_boot.append(boot_agent)
+    environment.at_boot.append(boot_agent)
 
 
-def as_deployment(place: Environment) -> Deployment:
-    """A place whose nodes have the agent, as a story sees it."""
-    cluster = place.cluster
+def as_deployment(environment: Environment) -> Deployment:
+    """Return the `Deployment` interface for a real cluster."""
+    cluster = environment.cluster
     return Deployment(
-        aws=place.aws,
-        world=place.world,
+        aws=environment.aws,
+        world=environment.world,
         cluster=cluster,
-        mark=lambda node: _file_of(cluster, node, STATE_FILE),
+        state_file=lambda node: _resolve_node_path(cluster, node, STATE_FILE),
         agent_log=lambda node: cluster.node(node).home / "log" / "eip-agent.log",
-        monitor=lambda node: (
-            cluster.run(node, [RESOURCE_AGENT_PATH, "monitor"], env=_OCF, check=False).returncode
+        run_monitor=lambda node: (
+            cluster.run(
+                node, [RESOURCE_AGENT_PATH, "monitor"], env=_OCF_VARIABLES, check=False
+            ).returncode
         ),
-        page=lambda node: page.fetch(cluster.address(node), seconds=0.2),
-        rest_seconds=LINK_SETTLE_SECONDS,
+        fetch_page=lambda node: page.fetch(cluster.address(node), seconds=0.2),
+        link_settle_seconds=LINK_SETTLE_SECONDS,
     )
 
 
 def boot_agent(
     cluster: RealCluster, name: str, *, env: Mapping[str, str] | None = None, with_page: bool = True
 ) -> None:
-    """Starts on a node what systemd would: the agent as its own user, and the web page."""
+    """Start the services that systemd would start on a node: the agent and the web page."""
     start_agent(cluster, name, env=env)
     if with_page:
         page.serve(cluster, name)
 
 
 def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None = None) -> None:
-    """Starts the agent as its systemd unit does, and waits until the process has its name."""
-    cluster.run(name, ["sh", "-c", _FOLDERS])
+    """Start the agent as its systemd unit does, and wait until it has set its process name."""
+    cluster.run(name, ["sh", "-c", _CREATE_AGENT_FOLDERS])
     agent = cluster.spawn(
         name,
         ["/usr/bin/eip-agent", "run", "--config", "/etc/eip-agent/eip-agent.conf"],
@@ -202,18 +222,19 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
         env=env,
     )
     node = cluster.node(name)
-    cluster.wait_until(lambda: not agent.running or bool(node.pids("eip-agent")), "its agent", 60)
+    cluster.wait_until(
+        lambda: not agent.running or bool(node.pids("eip-agent")), "the agent starts", 60
+    )
 
 
 def build_package() -> Path:
-    """The Debian package of this checkout."""
+    """Build the Debian package from this checkout and return its path."""
     build = [sys.executable, str(ROOT / "node_agent/packaging/build.py"), "--only", "deb"]
     folder = str(sandbox.STATE / "packages")
-    done = subprocess.run([*build, folder], check=True, capture_output=True, text=True)
-    return Path(done.stdout.strip())
+    process = subprocess.run([*build, folder], check=True, capture_output=True, text=True)
+    return Path(process.stdout.strip())
 
 
-def _file_of(cluster: RealCluster, node: str, path: str) -> Path:
-    """A file of a running node; one that cannot exist where the node has no power."""
-    it = cluster.node(node)
-    return it.path(path) if it.powered else Path("/nowhere")
+def _resolve_node_path(cluster: RealCluster, node: str, path: str) -> Path:
+    """Return the host's path to a node's file, or a nonexistent path if the node is powered off."""
+    return cluster.node(node).path(path) if cluster.node(node).powered else Path("/nonexistent")

@@ -1,16 +1,16 @@
 #!/bin/sh
-# The resource agent of a fake service. It writes down when a copy begins and when it has ended.
-# /proc/uptime is one clock for all nodes of the lab.
+# The resource agent of a fake service. It logs each start and each completed stop.
+# /proc/uptime is the same clock on all nodes of the lab.
 name=${OCF_RESOURCE_INSTANCE%%:*}
 running=/run/resource-agents/lab-$name
-note() {
+log_action() {
     read -r now _ < /proc/uptime
     read -r node < /etc/hostname
     echo "$now $node $name $1" >> /run/eip-arbiter-lab/nodes/services.log
 }
 case $1 in
-start) [ -e "$running" ] || { note start && : > "$running"; } ;;
-stop) [ ! -e "$running" ] || { sleep 0.5 && rm "$running" && note stop; } ;; # a database flushes
+start) [ -e "$running" ] || { log_action start && : > "$running"; } ;;
+stop) [ ! -e "$running" ] || { sleep 0.5 && rm "$running" && log_action stop; } ;; # Simulates a flush.
 monitor) [ -e "$running" ] || exit 7 ;;
 meta-data)
     echo '<?xml version="1.0"?><resource-agent name="service"><version>1.1</version><parameters/>'

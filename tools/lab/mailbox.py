@@ -1,4 +1,4 @@
-"""A subscriber of the stack's topic: the mails as they are delivered, and their commands."""
+"""An operator's tools: a mailbox that receives the stack's alerts, and the CLI."""
 
 from __future__ import annotations
 
@@ -15,42 +15,42 @@ from tools.lab.emulator.cloud import AwsEmulator
 
 @dataclass(frozen=True)
 class Email:
-    """One message of the topic."""
+    """One message from the alert topic."""
 
     subject: str
     text: str
 
     @property
     def commands(self) -> list[str]:
-        """The lines that a person would paste."""
+        """The CLI commands that the message suggests."""
         return [line for line in self.text.splitlines() if line.startswith("eip-arbiter ")]
 
 
 class Mailbox:
-    """Gets all that is published from now on."""
+    """Receives all alerts that are published after its creation."""
 
     def __init__(self, aws: AwsEmulator) -> None:
-        name, self._sqs = f"mailbox-{uuid.uuid4().hex}", aws.client("sqs", "looks")
+        name, self._sqs = f"mailbox-{uuid.uuid4().hex}", aws.client("sqs", "observer")
         self._url = self._sqs.create_queue(QueueName=name)["QueueUrl"]
-        aws.client("sns", "looks").subscribe(
+        aws.client("sns", "observer").subscribe(
             TopicArn=aws.outputs["AlertTopicArn"],
             Protocol="sqs",
             Endpoint=f"arn:aws:sqs:{aws.region}:{aws.account_id}:{name}",
         )
 
     def receive(self) -> list[Email]:
-        """What has come since the last call."""
-        found, queue = list[Email](), {"QueueUrl": self._url}
-        while some := self._sqs.receive_message(**queue, MaxNumberOfMessages=10).get("Messages"):
-            for message in some:
+        """Return the emails that have arrived since the last call."""
+        emails, queue = list[Email](), {"QueueUrl": self._url}
+        while batch := self._sqs.receive_message(**queue, MaxNumberOfMessages=10).get("Messages"):
+            for message in batch:
                 self._sqs.delete_message(**queue, ReceiptHandle=message["ReceiptHandle"])
                 body = json.loads(message["Body"])
-                found.append(Email(body.get("Subject", ""), body["Message"]))
-        return found
+                emails.append(Email(body.get("Subject", ""), body["Message"]))
+        return emails
 
 
 def run_cli_process(aws: AwsEmulator, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Runs `eip-arbiter` as an operator."""
+    """Run `eip-arbiter` in a subprocess with an operator's credentials."""
     key, secret = aws.credentials("operator")
     environment = {
         "PATH": os.environ["PATH"],

@@ -156,7 +156,7 @@ def tried(release: Release, old: Path, new: Path) -> Iterator[tuple[str, str]]:
     yield "leaves nothing", "yes" if not left else f"NO: {left}"
     yield from booted(release, old, new)
     done = release.run(["make", "-C", f"/{PROJECT}", ".venv/.lab"], seconds=900, network=True)
-    command = [f"/{PROJECT}/.venv/bin/python", "-m", "tools.lab", "real", "--no-peers", "--quiet"]
+    command = [f"/{PROJECT}/.venv/bin/python", "-m", "tools.lab", "run", "failover"]
     command = [
         "sh",
         "-c",

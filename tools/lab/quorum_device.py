@@ -1,11 +1,12 @@
-"""What gives a real cluster the third vote, and fake services that write down when they run.
+"""The quorum device's configuration, and fake services that log their starts and stops.
 
-with real_cluster(quorum=QUORUM_DEVICE_CONFIG) as place:
-    site = install(place)
-    set_quorum_policy(place.cluster, "freeze")
-    add_services(place.cluster)
-    ...
-    read_service_history(place.cluster, DB, since).multiple_active_seconds
+Example:
+    with real_cluster(quorum=QUORUM_DEVICE_CONFIG) as environment:
+        install(environment)
+        set_quorum_policy(environment.cluster, "freeze")
+        add_services(environment.cluster)
+        ...
+        read_service_history(environment.cluster, DB, since).multiple_active_seconds
 """
 
 from __future__ import annotations
@@ -19,46 +20,52 @@ from tools.lab.cluster.real import RealCluster
 
 OUTVOTED = "eip-arbiter-outvoted"
 QUORUM_DEVICE_CONFIG = "device {,   model: eip_arbiter,   votes: 1,   sync_timeout: 3000, }"
-"""For `real_cluster(quorum=...)`, which makes a line of each part."""
-DB, CLONE, STANDALONE_DB = "db", "web", "loose-db"
+"""The value for `real_cluster(quorum=...)`. Each comma becomes a line break in corosync.conf."""
+DB, CLONE, STANDALONE_DB = "db", "web", "standalone-db"
 SERVICE_LOG = sandbox.STATE / "nodes" / "services.log"
-_OUTVOTED = f"""<constraints><rsc_location id="{OUTVOTED}" rsc-pattern=".*">
+_OUTVOTED_CONSTRAINT = f"""<constraints><rsc_location id="{OUTVOTED}" rsc-pattern=".*">
 <rule id="{OUTVOTED}-rule" score="-INFINITY">
 <expression id="{OUTVOTED}-is" attribute="eip-arbiter-instance" operation="eq" value="outvoted"/>
 </rule></rsc_location></constraints>"""
 
 
 def set_quorum_policy(cluster: RealCluster, policy: str = "freeze") -> None:
-    """Sets `no-quorum-policy`, and has a node that is outvoted stop everything."""
-    _configure(cluster, _OUTVOTED)
+    """Set `no-quorum-policy`, and ban all resources from a node that is refused the vote."""
+    _configure(cluster, _OUTVOTED_CONSTRAINT)
     cluster.run(cluster.nodes[0], ["crm_attribute", "-n", "no-quorum-policy", "-v", policy])
 
 
-def add_services(cluster: RealCluster, address: str = "eip", *, loose: bool = False) -> None:
-    """Adds `DB`, which runs where the address does and starts before it, and `CLONE` on all nodes.
+def add_services(
+    cluster: RealCluster, address: str = "eip", *, with_standalone_db: bool = False
+) -> None:
+    """Add `DB`, which starts before the IP on the same node, and `CLONE`, which runs on all nodes.
+
+    The new ordering constraint restarts the IP resource. This function waits for that restart.
 
     Args:
-        cluster: one that has the address already; the new order restarts it, which this waits for.
-        address: its resource, or the group that it is in.
-        loose: also `STANDALONE_DB`, a database that needs no address and prefers a node without it.
+        cluster: A cluster that already has the IP resource.
+        address: The name of the IP resource or of its group.
+        with_standalone_db: Also add `STANDALONE_DB`, which prefers the node without the IP.
     """
     agent = Path(__file__).with_name("fake_service.sh")
     cluster.install("/usr/lib/ocf/resource.d/lab/service", agent, 0o755)
-    # As docs/nodes.md asks of whatever is colocated with the address.
-    twice = '<nvpair id="db-twice" name="multiple-active" value="stop_unexpected"/>'
-    resources = _service(DB, f'<meta_attributes id="db-meta">{twice}</meta_attributes>')
-    resources += f'<clone id="{CLONE}-clone">{_service(CLONE)}</clone>'
+    # docs/nodes.md requires this setting for every resource that is colocated with the IP.
+    multiple_active = '<nvpair id="db-multiple" name="multiple-active" value="stop_unexpected"/>'
+    resources = _build_service_xml(
+        DB, f'<meta_attributes id="db-meta">{multiple_active}</meta_attributes>'
+    )
+    resources += f'<clone id="{CLONE}-clone">{_build_service_xml(CLONE)}</clone>'
     constraints = (
         f'<rsc_colocation id="db-with" rsc="{DB}" with-rsc="{address}" score="INFINITY"/>'
         f'<rsc_order id="db-first" first="{DB}" then="{address}"/>'
     )
-    if loose:
-        unsticky = '<nvpair id="loose-moves" name="resource-stickiness" value="0"/>'
-        resources += _service(
-            STANDALONE_DB, f'<meta_attributes id="loose">{unsticky}</meta_attributes>'
+    if with_standalone_db:
+        stickiness = '<nvpair id="standalone-stickiness" name="resource-stickiness" value="0"/>'
+        resources += _build_service_xml(
+            STANDALONE_DB, f'<meta_attributes id="standalone">{stickiness}</meta_attributes>'
         )
         constraints += (
-            f'<rsc_colocation id="apart" rsc="{STANDALONE_DB}" with-rsc="{address}" score="-1"/>'
+            f'<rsc_colocation id="avoid-ip" rsc="{STANDALONE_DB}" with-rsc="{address}" score="-1"/>'
         )
     _configure(
         cluster, f"<resources>{resources}</resources><constraints>{constraints}</constraints>"
@@ -66,10 +73,11 @@ def add_services(cluster: RealCluster, address: str = "eip", *, loose: bool = Fa
     cluster.run(cluster.nodes[0], ["crm_resource", "--wait", "--timeout=120s"], seconds=130)
 
 
-def _service(name: str, more: str = "") -> str:
+def _build_service_xml(name: str, meta_attributes: str = "") -> str:
     return (
-        f'<primitive id="{name}" class="ocf" provider="lab" type="service">{more}<operations>'
-        f'<op id="{name}-monitor" name="monitor" interval="10s"/></operations></primitive>'
+        f'<primitive id="{name}" class="ocf" provider="lab" type="service">{meta_attributes}'
+        f'<operations><op id="{name}-monitor" name="monitor" interval="10s"/></operations>'
+        "</primitive>"
     )
 
 
@@ -80,9 +88,13 @@ def _configure(cluster: RealCluster, xml: str) -> None:
 
 @dataclasses.dataclass
 class ServiceHistory:
-    """What a service did in an interval. Starts and stops are (`time.monotonic()`, node).
+    """The activity of a service during an interval.
 
-    A power loss ends a copy and is not among the stops. `running` is about the interval's end.
+    Attributes:
+        starts: The `time.monotonic()` value and the node of each start.
+        stops: The same for each stop. A power loss ends the service but is not listed as a stop.
+        multiple_active_seconds: How long the service ran on more than one node.
+        running: The nodes that run the service at the end of the interval.
     """
 
     starts: list[tuple[float, str]] = dataclasses.field(default_factory=list)
@@ -94,23 +106,23 @@ class ServiceHistory:
 def read_service_history(
     cluster: RealCluster, service: str, since: float = 0.0, until: float | None = None
 ) -> ServiceHistory:
-    """Reads what the nodes wrote down, to a hundredth of a second; no node is asked."""
+    """Read a service's history from the shared log file, which has a resolution of 10 ms."""
     until = time.monotonic() if until is None else until
-    asleep = time.clock_gettime(time.CLOCK_BOOTTIME) - time.monotonic()
+    suspended_seconds = time.clock_gettime(time.CLOCK_BOOTTIME) - time.monotonic()
     events = [
         (at, node, "off") for node in cluster.nodes for at in cluster.node(node).power_off_times
     ]
     for line in (SERVICE_LOG.read_text() if SERVICE_LOG.exists() else "").split("\n")[:-1]:
-        uptime, node, name, what = line.split()
+        uptime, node, name, action = line.split()
         if name == service:
-            events.append((float(uptime) - asleep, node, what))
-    record, before = ServiceHistory(), since
+            events.append((float(uptime) - suspended_seconds, node, action))
+    history, previous_at = ServiceHistory(), since
     past = sorted((event for event in events if event[0] <= until), key=lambda event: event[0])
-    for at, node, what in [*past, (until, "", "end")]:
+    for at, node, action in [*past, (until, "", "end")]:
         if at >= since:
-            record.multiple_active_seconds += at - before if len(record.running) > 1 else 0.0
-            before = at
-            if what in {"start", "stop"}:
-                (record.starts if what == "start" else record.stops).append((at, node))
-        (record.running.add if what == "start" else record.running.discard)(node)
-    return record
+            history.multiple_active_seconds += at - previous_at if len(history.running) > 1 else 0.0
+            previous_at = at
+            if action in {"start", "stop"}:
+                (history.starts if action == "start" else history.stops).append((at, node))
+        (history.running.add if action == "start" else history.running.discard)(node)
+    return history

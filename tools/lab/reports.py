@@ -1,4 +1,4 @@
-"""Hears each report of a node once, by whichever way it reached AWS."""
+"""A subscription to node reports that covers both transports and drops duplicates."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ from typing import Any
 from tools.lab.emulator.cloud import AwsEmulator
 
 
-def listen(aws: AwsEmulator, take: Callable[[dict[str, Any]], None]) -> None:
-    """Gives `take` the detail of each report that comes by a bus or by the function's URL."""
+def listen(aws: AwsEmulator, callback: Callable[[dict[str, Any]], None]) -> None:
+    """Call `callback` for each new report that arrives via EventBridge or the function URL."""
     newest: dict[str, tuple[int, int]] = {}
     lock = threading.Lock()
 
-    def hear(detail: dict[str, Any]) -> None:
-        node, number = detail["instance_id"], (detail["incarnation"], detail["seq"])
+    def on_report(report: dict[str, Any]) -> None:
+        node, position = report["instance_id"], (report["incarnation"], report["seq"])
         with lock:
-            is_news = number > newest.get(node, (0, -1))
-            newest[node] = max(number, newest.get(node, number))
-        if is_news:
-            take(detail)
+            is_new = position > newest.get(node, (0, -1))
+            newest[node] = max(position, newest.get(node, position))
+        if is_new:
+            callback(report)
 
-    def hear_event(_bus: str, event: dict[str, Any]) -> None:
+    def on_event(_bus: str, event: dict[str, Any]) -> None:
         if event.get("detail-type") == "Node Report":
-            hear(event["detail"])
+            on_report(event["detail"])
 
-    aws.events.subscribe(hear_event)
-    aws.subscribe_to_url_requests(lambda body: hear(json.loads(body)))
+    aws.events.subscribe(on_event)
+    aws.subscribe_to_url_requests(lambda body: on_report(json.loads(body)))

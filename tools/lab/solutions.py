@@ -1,124 +1,119 @@
-"""Who is measured: each puts its resource on a cluster that is whole and has none, and removes it.
+"""The failover solutions that the lab compares, and how to install each one on a cluster.
 
-`ocf:heartbeat:Dummy` shows the cluster's own time, below which nobody can get; the real
-`ocf:heartbeat:awseip` and `ocf:heartbeat:aws-vpc-move-ip`, with Debian's AWS CLI, are what people
-run today.
+`ocf:heartbeat:Dummy` manages no IP. It shows the time that Pacemaker itself needs, which is the
+lower bound for all solutions. `ocf:heartbeat:awseip` and `ocf:heartbeat:aws-vpc-move-ip` are the
+established resource agents. They run unmodified, with Debian's AWS CLI.
 """
 
 from __future__ import annotations
 
 import resource
 import statistics
-from typing import TYPE_CHECKING
 
 from tools.lab.cluster.network import AWS_INTERFACE
 from tools.lab.deployment import get_status
-from tools.lab.environment import RESOURCE_AGENT_PATH, install, local_ip_resource
-
-if TYPE_CHECKING:
-    from tools.lab.environment import Environment
+from tools.lab.environment import RESOURCE_AGENT_PATH, Environment, install, local_ip_resource
 
 RESOURCE = "eip"
-MONITORS = 5
-HEARD_MS = 15_000
-"""A calm node reports every 10 s; one that has just got its way to AWS back may not have yet."""
+_MONITOR_SAMPLES = 5
+_MAX_REPORT_AGE_MS = 15_000
+"""A node reports every 10 s. An older report means that the node has not reconnected yet."""
 _FOLDER = "/etc/eip-arbiter-baseline"
 _OCF_RESOURCES = "/usr/lib/ocf/resource.d/"
 
 
 class Solution:
-    """A resource agent with all that belongs to it.
+    """A resource agent and the setup that it requires.
 
-    Args:
-        name: what tables call it.
-        agent: where it is on a node.
-        has_address: whether an Elastic IP comes with the resource.
-        needs_clean_up: whether failures that a fault left behind stay until a person cleans up.
-        patience_seconds: what has not taken over after so long never will.
+    Attributes:
+        name: The name in result tables.
+        agent_path: The path of the resource agent on a node.
+        has_address: True if the resource manages a floating IP.
+        is_baseline: True if the solution is only measured for comparison, and has no limits.
+        needs_cleanup: True if failed operations remain until an operator cleans them up.
+        takeover_timeout_seconds: The time after which a takeover is considered to have failed.
+        last_resource: The resource that Pacemaker starts last, which completes the service.
     """
 
-    def __init__(
-        self,
-        name: str,
-        agent: str,
-        *,
-        has_address: bool = True,
-        needs_clean_up: bool = True,
-        patience_seconds: float = 30.0,
-    ) -> None:
-        self.name, self._agent = name, agent
-        self.has_address, self.needs_clean_up = has_address, needs_clean_up
-        self.patience_seconds = patience_seconds
-        self.last = RESOURCE
-        """The resource that Pacemaker starts last: then all of the service is there."""
+    name: str
+    agent_path: str
+    has_address = True
+    is_baseline = True
+    needs_cleanup = True
+    takeover_timeout_seconds = 30.0
+    last_resource = RESOURCE
 
-    def join(self, place: Environment) -> None:
-        """Puts the resource on the cluster, with all that it needs there."""
-        self.create(place, "meta", "migration-threshold=INFINITY")  # Pacemaker's default
+    def install(self, environment: Environment) -> None:
+        """Set up the solution on a healthy cluster that has no resources."""
+        self.create(environment, "meta", "migration-threshold=INFINITY")  # Pacemaker's default
 
-    def create(self, place: Environment, *more: str) -> None:
-        """Creates the resource; more words for `pcs` may follow its options."""
-        options = [f"{name}={value}" for name, value in self._options(place).items()]
-        provider, _, kind = self._agent.removeprefix(_OCF_RESOURCES).partition("/")
-        command = ("resource", "create", RESOURCE, f"ocf:{provider}:{kind}", *options, *more)
-        place.cluster.pcs("n1", *command)
+    def create(self, environment: Environment, *arguments: str) -> None:
+        """Create the resource, with optional additional arguments for `pcs resource create`."""
+        options = [f"{name}={value}" for name, value in self._build_parameters(environment).items()]
+        provider, _, kind = self.agent_path.removeprefix(_OCF_RESOURCES).partition("/")
+        command = ("resource", "create", RESOURCE, f"ocf:{provider}:{kind}", *options, *arguments)
+        environment.cluster.pcs("n1", *command)
 
-    def leave(self, place: Environment) -> None:
-        """Takes the resource away, everywhere."""
-        place.cluster.pcs("n1", "resource", "delete", RESOURCE)
-        views = place.cluster.view
-        place.cluster.wait_until(
+    def remove(self, environment: Environment) -> None:
+        """Delete the resource and wait until no node lists it."""
+        environment.cluster.pcs("n1", "resource", "delete", RESOURCE)
+        read_view = environment.cluster.view
+        environment.cluster.wait_until(
             lambda: all(
-                (view := views(name)) is not None and view.resource(RESOURCE) is None
-                for name in place.cluster.nodes
+                (view := read_view(name)) is not None and view.resource(RESOURCE) is None
+                for name in environment.cluster.nodes
             ),
-            f"{self.name} is gone",
+            f"{self.name} is removed",
         )
 
-    def is_steady(self, _place: Environment) -> bool:
-        """Whether all that it does after a fault is done."""
+    def is_steady(self, _environment: Environment) -> bool:
+        """Return True if the solution has finished reacting to the last fault."""
         return True
 
-    def monitor_cpu_seconds(self, place: Environment, holder: str) -> float:
-        """Median CPU seconds of one monitor, with all that it starts."""
-        environment = {f"OCF_RESKEY_{name}": value for name, value in self._options(place).items()}
-        environment |= {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": RESOURCE}
+    def measure_monitor_cpu(self, environment: Environment, holder: str) -> float:
+        """Return the median CPU seconds of one monitor operation, including its subprocesses."""
+        variables = {
+            f"OCF_RESKEY_{name}": value
+            for name, value in self._build_parameters(environment).items()
+        }
+        variables |= {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": RESOURCE}
 
-        def once() -> float:
+        def measure_once() -> float:
             before = resource.getrusage(resource.RUSAGE_CHILDREN)
-            place.cluster.run(holder, [self._agent, "monitor"], env=environment)
+            environment.cluster.run(holder, [self.agent_path, "monitor"], env=variables)
             after = resource.getrusage(resource.RUSAGE_CHILDREN)
             return after.ru_utime - before.ru_utime + after.ru_stime - before.ru_stime
 
-        return round(statistics.median(once() for _ in range(MONITORS)), 4)
+        return round(statistics.median(measure_once() for _ in range(_MONITOR_SAMPLES)), 4)
 
-    def _options(self, _place: Environment) -> dict[str, str]:
-        """The resource's own parameters."""
+    def _build_parameters(self, _environment: Environment) -> dict[str, str]:
+        """Return the resource's instance parameters."""
         return {}
 
 
 class Dummy(Solution):
-    """`ocf:heartbeat:Dummy`: a file that says started."""
+    """`ocf:heartbeat:Dummy`, which only creates and deletes a state file."""
 
-    def __init__(self) -> None:
-        super().__init__("Dummy", f"{_OCF_RESOURCES}heartbeat/Dummy", has_address=False)
+    name = "Dummy"
+    agent_path = f"{_OCF_RESOURCES}heartbeat/Dummy"
+    has_address = False
 
 
-class _ByAwsCli(Solution):
-    """One whose agent calls AWS's command line on the node."""
+class _AwsCliSolution(Solution):
+    """A solution whose resource agent runs the AWS CLI on the node."""
 
-    def create(self, place: Environment, *more: str) -> None:
-        """With what it needs on the nodes."""
-        self.prepare(place)
-        super().create(place, *more)
+    def create(self, environment: Environment, *arguments: str) -> None:
+        """Configure the AWS CLI on the nodes, then create the resource."""
+        self.prepare(environment)
+        super().create(environment, *arguments)
 
-    def prepare(self, place: Environment) -> dict[str, str]:
-        """Gives the nodes an AWS CLI that finds the embedded AWS; returns the agent's parameters.
+    def prepare(self, environment: Environment) -> dict[str, str]:
+        """Point the nodes' AWS CLI at the emulator, and return the resource's parameters.
 
-        Debian's (2.9) does not read AWS_ENDPOINT_URL, so a wrapper gives it as an option; and
-        `--profile default`, which these agents always say, needs a configuration file.
+        Debian's AWS CLI 2.9 ignores AWS_ENDPOINT_URL, so a wrapper passes the URL as an option.
+        These resource agents always pass `--profile default`, which requires a configuration file.
         """
-        cluster, aws = place.cluster, place.aws
+        cluster, aws = environment.cluster, environment.aws
         cluster.install(
             f"{_FOLDER}/aws",
             "#!/bin/sh\n"
@@ -127,23 +122,23 @@ class _ByAwsCli(Solution):
             mode=0o755,
         )
         for name in cluster.nodes:
-            key, secret = aws.credentials(place.world.nodes[name].principal)
+            key, secret = aws.credentials(environment.world.nodes[name].principal)
             cluster.node(name).install(
                 f"{_FOLDER}/config",
                 f"[default]\nregion = {aws.region}\n"
                 f"aws_access_key_id = {key}\naws_secret_access_key = {secret}\n",
             )
-        return self._options(place)
+        return self._build_parameters(environment)
 
 
-class Awseip(_ByAwsCli):
-    """`ocf:heartbeat:awseip` with its own defaults and Pacemaker's."""
+class Awseip(_AwsCliSolution):
+    """`ocf:heartbeat:awseip` with default settings."""
 
-    def __init__(self) -> None:
-        super().__init__("awseip", f"{_OCF_RESOURCES}heartbeat/awseip")
+    name = "awseip"
+    agent_path = f"{_OCF_RESOURCES}heartbeat/awseip"
 
-    def _options(self, place: Environment) -> dict[str, str]:
-        address = place.world.addresses[RESOURCE]
+    def _build_parameters(self, environment: Environment) -> dict[str, str]:
+        address = environment.world.addresses[RESOURCE]
         return {
             "awscli": f"{_FOLDER}/aws",
             "elastic_ip": address.public_ip,
@@ -151,21 +146,21 @@ class Awseip(_ByAwsCli):
         }
 
 
-class AwsVpcMoveIp(_ByAwsCli):
-    """`ocf:heartbeat:aws-vpc-move-ip` with its own defaults: routes, and the local address."""
+class AwsVpcMoveIp(_AwsCliSolution):
+    """`ocf:heartbeat:aws-vpc-move-ip`, which manages both the routes and the local IP."""
 
-    def __init__(self) -> None:
-        # It asks and changes one table after the other, and rests for a second after each.
-        agent = f"{_OCF_RESOURCES}heartbeat/aws-vpc-move-ip"
-        super().__init__("aws-vpc-move-ip", agent, patience_seconds=120.0)
+    name = "aws-vpc-move-ip"
+    agent_path = f"{_OCF_RESOURCES}heartbeat/aws-vpc-move-ip"
+    # This resource agent updates one route table at a time, and sleeps for a second after each.
+    takeover_timeout_seconds = 120.0
 
-    def create(self, place: Environment, *more: str) -> None:
-        """Gives its operations the times that its guides have: ten tables need them."""
-        times = "op start timeout=180s stop timeout=180s monitor interval=60s timeout=60s"
-        super().create(place, *times.split(), *more)
+    def create(self, environment: Environment, *arguments: str) -> None:
+        """Create the resource with its documented timeouts, which ten route tables require."""
+        timeouts = "op start timeout=180s stop timeout=180s monitor interval=60s timeout=60s"
+        super().create(environment, *timeouts.split(), *arguments)
 
-    def _options(self, place: Environment) -> dict[str, str]:
-        overlay = place.world.overlays[RESOURCE]
+    def _build_parameters(self, environment: Environment) -> dict[str, str]:
+        overlay = environment.world.overlays[RESOURCE]
         return {
             "awscli": f"{_FOLDER}/aws",
             "ip": overlay.ip,
@@ -175,30 +170,32 @@ class AwsVpcMoveIp(_ByAwsCli):
 
 
 class EipArbiter(Solution):
-    """The project: its package on each node, its resource agent, its control plane."""
+    """This project: the agent package, the resource agent and the control plane."""
 
-    def __init__(self) -> None:
-        super().__init__("EIP Arbiter", RESOURCE_AGENT_PATH, needs_clean_up=False)
+    name = "EIP Arbiter"
+    agent_path = RESOURCE_AGENT_PATH
+    is_baseline = False
+    needs_cleanup = False
 
-    def join(self, place: Environment) -> None:
-        """Installs the agents, which stay; so this contender comes last on a cluster."""
-        install(place)
-        if RESOURCE in place.world.overlays:
-            self.last = local_ip_resource(RESOURCE)
+    def install(self, environment: Environment) -> None:
+        """Install the agents. They are never removed, so install this solution last."""
+        install(environment)
+        if RESOURCE in environment.world.overlays:
+            self.last_resource = local_ip_resource(RESOURCE)
 
-    def leave(self, _place: Environment) -> None:
-        """Stays: the cluster's end is its end, and what comes after the trials needs it."""
+    def remove(self, _environment: Environment) -> None:
+        """Do nothing, because later measurements on the same cluster need the agents."""
 
-    def is_steady(self, place: Environment) -> bool:
-        """Whether the control plane hears all and sees no alarm; Pacemaker remembers no failure."""
-        status = get_status(place.aws)
-        views = [place.cluster.view(name) for name in place.cluster.nodes]
+    def is_steady(self, environment: Environment) -> bool:
+        """Return True if all nodes report a healthy cluster and Pacemaker lists no failure."""
+        status = get_status(environment.aws)
+        read_view = [environment.cluster.view(name) for name in environment.cluster.nodes]
         return (
-            not any(a["split_brain"] for a in status["addresses"])
+            not any(address["split_brain"] for address in status["addresses"])
             and not any(node["suspects"] for node in status["nodes"])
             and all(
-                node["report_age_ms"] is not None and node["report_age_ms"] < HEARD_MS
+                node["report_age_ms"] is not None and node["report_age_ms"] < _MAX_REPORT_AGE_MS
                 for node in status["nodes"]
             )
-            and all(view is not None and not view.failures for view in views)
+            and all(view is not None and not view.failures for view in read_view)
         )

@@ -1,20 +1,21 @@
-"""What happened during a story, as people read it and as a scene judges it.
+"""A chronological record of node reports, arbiter decisions, IP moves and client responses.
 
-The recorder listens to the embedded AWS: events that a bus took, lines that functions logged, moves
-that EC2 carried out. Times are `time.monotonic()` seconds.
+Scenarios take their measurements from the timeline, and the demo prints it. All times are
+`time.monotonic()` seconds.
 """
 
 from __future__ import annotations
 
-import heapq
-import itertools
+import contextlib
+import enum
+import math
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
 
 from tools.lab import reports
 from tools.lab.emulator.cloud import AwsEmulator
@@ -22,24 +23,41 @@ from tools.lab.emulator.journal import Entry, Move
 from tools.lab.emulator.runtime import Invocation
 from tools.lab.emulator.world import World
 
-CLIENT_SECONDS = 0.05
-HOLD_SECONDS = 1.0
-"""How long a line waits to be printed. What a function logged is known only once it ends, and the
-lines are to be in the order in which things happened."""
-LABEL_WIDTH = len("suspicion")
-COLOURS = {"fault": "31", "node": "36", "rule": "33", "move": "32", "scene": "1"}
+PRINT_DELAY_SECONDS = 1.0
+"""A function's log arrives only when the invocation ends. The delay keeps the output in order."""
+_PROBE_INTERVAL_SECONDS = 0.05
+
+EventKind = Literal[
+    "fault", "note", "move", "client", "suspicion", "claim", "release", "grant", "decision"
+]
+_PROTOCOL_KINDS = ("suspicion", "claim", "release", "grant", "decision")
+_BOLD = "1"
+_COLORS = {"fault": "31", "move": "32", "grant": "33", "decision": "33", "client": "36"}
+
+
+class Verbosity(enum.Enum):
+    """The amount of output. Only `VERBOSE` shows the protocol between agents and arbiter."""
+
+    QUIET = enum.auto()
+    NORMAL = enum.auto()
+    VERBOSE = enum.auto()
 
 
 @dataclass(frozen=True)
-class Happening:
-    """One line of the timeline.
+class Event:
+    """One entry of the timeline.
 
-    `kind`: suspicion, claim and release of a node, grant and decision of the arbiter, move at EC2,
-    fault, note of a scene, client of the address.
+    Attributes:
+        at: When the event occurred.
+        kind: The type of the event.
+        node: The node that reported, received the IP or responded to the client, if any.
+        text: The message to print.
+        rule: The ID of the rule behind a grant or decision.
+        term: The term of a grant.
     """
 
     at: float
-    kind: str
+    kind: EventKind
     node: str
     text: str
     rule: str = ""
@@ -47,170 +65,164 @@ class Happening:
 
 
 class Timeline:
-    """Records happenings, and prints them in order, each a little after it came.
+    """Records events from the AWS emulator and prints them in order. Thread-safe."""
 
-    Args:
-        aws: the embedded AWS to listen to.
-        world: gives names to instances.
-        quiet: print nothing.
-    """
-
-    def __init__(self, aws: AwsEmulator, world: World, *, quiet: bool = False) -> None:
-        self._names = {node.instance_id: node.name for node in world.nodes.values()}
-        self._quiet = quiet
-        self._answering: str | None = None
-        """Whose answer the client got last, "" for nobody's; None until it calls."""
-        self._colours = sys.stdout.isatty()
-        self._lock = threading.Lock()
-        self._seen: list[Happening] = []
-        self._last: dict[str, str] = {}
-        self._held: list[tuple[float, int, str, str]] = []
-        self._number = itertools.count()
-        self._began = time.monotonic()
-        self.progress = ""
-        """Which scene of how many this is, said with its title."""
-
+    def __init__(self, aws: AwsEmulator, world: World) -> None:
+        self.verbosity = Verbosity.QUIET
         self.cold_starts = 0
-        self.reports = 0
-        self.listens_since = aws.journal.now()
+        self.report_count = 0
+        self.created_at = aws.journal.now()
+        self._node_names = {node.instance_id: node.name for node in world.nodes.values()}
+        self._lock = threading.RLock()
+        self._events: list[Event] = []
+        self._unprinted: list[Event] = []
+        self._previous_values: dict[str, str] = {}
+        self._origin = math.inf
+        self._has_client = False
+        self._responding_node = ""
         reports.listen(aws, self._on_report)
         aws.subscribe_to_invocations(self._on_invocation)
-        aws.journal.subscribe(self._on_entry)
+        aws.journal.subscribe(self._on_journal_entry)
 
-    def scene(self, title: str) -> float:
-        """Begins a scene: later times are printed relative to it; returns its monotonic begin."""
+    def start_section(self, title: str) -> None:
+        """Print a heading, and print later events with their time relative to now."""
         with self._lock:
-            self._print_until(float("inf"))
-            self._began = time.monotonic()
-            self._last.clear()
-            self._print(f"\n{self.progress}{title}", "scene")
-        return self._began
+            self.flush()
+            self._origin = time.monotonic()
+            self._previous_values.clear()
+            self._print(f"\n{title}", _BOLD)
 
-    def finish(self) -> None:
-        """Prints what still waits for its turn."""
+    def add(self, event: Event) -> None:
+        """Record an event. Events from before the first section are never printed."""
+        is_visible = event.kind not in _PROTOCOL_KINDS or self.verbosity is Verbosity.VERBOSE
         with self._lock:
-            self._print_until(float("inf"))
+            self._events.append(event)
+            if is_visible and event.at >= self._origin:
+                self._unprinted.append(event)
+            self.flush(time.monotonic() - PRINT_DELAY_SECONDS)
 
-    def fault(self, text: str) -> float:
-        """Notes that a fault is put on now, and restarts the scene's clock."""
-        with self._lock:
-            self._began = time.monotonic()
-        self.add(Happening(self._began, "fault", "", text))
-        return self._began
-
-    def note(self, text: str) -> None:
-        """Notes something that a scene saw."""
-        self.add(Happening(time.monotonic(), "note", "", text))
-
-    def watch_client(self, probe_client: Callable[[], str | None], ended: threading.Event) -> None:
-        """Calls the Elastic IP again and again, and notes whenever somebody else answers."""
-        while not ended.wait(CLIENT_SECONDS):
-            with self._lock:
-                self._print_until(time.monotonic() - HOLD_SECONDS)
-            answer = probe_client() or ""
-            before, self._answering = self._answering or "", answer
-            if answer != before:
-                text = f"a client of the address is answered by {answer or 'nobody'}"
-                self.add(Happening(time.monotonic(), "client", answer, text))
-
-    def client_is_answered_by(self, node: str) -> bool:
-        """Whether the last answer was this node's; true where no client calls."""
-        return self._answering in (node, None)
-
-    def since(self, at: float, kind: str = "", node: str = "") -> list[Happening]:
-        """The happenings at or after a time, of one kind and node if given."""
+    def since(self, at: float, kind: EventKind | None = None, node: str = "") -> list[Event]:
+        """Return the events at or after a time, optionally filtered by kind and node."""
         with self._lock:
             return [
-                h
-                for h in self._seen
-                if h.at >= at and (not kind or h.kind == kind) and (not node or h.node == node)
+                event
+                for event in self._events
+                if event.at >= at and kind in (None, event.kind) and node in ("", event.node)
             ]
 
-    def name(self, instance_id: str) -> str:
-        """The node's name, or "nobody"."""
-        return self._names.get(instance_id, instance_id or "nobody")
-
-    def _on_report(self, detail: dict[str, Any]) -> None:
-        self.reports += 1
-        at, node = time.monotonic(), str(detail["node_name"])
-        suspects = ", ".join(s["node_name"] for s in detail["suspects"])
-        self._change(at, "suspicion", node, suspects, f"{node} lost sight of {suspects}")
-        claims = ", ".join(detail["awaiting"])
-        self._change(at, "claim", node, claims, f"{node} claims {claims}")
-        if detail["cause"] == "release":
-            self.add(Happening(at, "release", node, f"{node} releases"))
-
-    def _change(self, at: float, kind: str, node: str, value: str, text: str) -> None:
-        """Notes a report's statement when it differs from the node's last one."""
+    def flush(self, until: float = math.inf) -> None:
+        """Print the pending events up to a time, oldest first."""
         with self._lock:
-            changed = self._last.get(f"{kind} {node}", "") != value
-            self._last[f"{kind} {node}"] = value
-        if changed and value:
-            self.add(Happening(at, kind, node, text))
+            self._unprinted.sort(key=lambda event: event.at)
+            while self._unprinted and self._unprinted[0].at <= until:
+                event = self._unprinted.pop(0)
+                elapsed = event.at - self._origin
+                prefix = f"{elapsed:6.1f} s"
+                if self.verbosity is Verbosity.VERBOSE:
+                    prefix = f"{elapsed:7.2f} s  {event.rule or event.kind:9}"
+                self._print(f"{prefix}  {event.text}", _COLORS.get(event.kind))
+
+    @contextlib.contextmanager
+    def run_client(self, probe: Callable[[], str | None]) -> Iterator[None]:
+        """Probe the floating IP in the background, and record each change of the response."""
+        stopped = threading.Event()
+
+        def probe_repeatedly() -> None:
+            while not stopped.wait(_PROBE_INTERVAL_SECONDS):
+                self.flush(time.monotonic() - PRINT_DELAY_SECONDS)
+                node = probe() or ""
+                if node != self._responding_node:
+                    text = f"Clients are served by {node}" if node else "Clients get no response"
+                    self.add(Event(time.monotonic(), "client", node, text))
+                    self._responding_node = node
+
+        # A signal can raise an exception at any line. A daemon thread never blocks the exit.
+        thread = threading.Thread(target=probe_repeatedly, daemon=True)
+        try:
+            self._has_client = True
+            thread.start()
+            yield
+        finally:
+            self._has_client = False
+            stopped.set()
+            if thread.is_alive():
+                thread.join()
+
+    def is_client_served_by(self, node: str) -> bool:
+        """Return True if this node sent the last response, or if no client is running."""
+        return not self._has_client or self._responding_node == node
+
+    def measure_client_downtime(self, since: float) -> float | None:
+        """Return the total length in seconds of the outages that began since then.
+
+        The result is None if no client is running.
+        """
+        if not self._has_client:
+            return None
+        total, next_change_at = 0.0, time.monotonic()
+        for event in reversed(self.since(since, "client")):
+            if not event.node:
+                total += next_change_at - event.at
+            next_change_at = event.at
+        return total
+
+    def _on_report(self, report: dict[str, Any]) -> None:
+        self.report_count += 1
+        at, node = time.monotonic(), str(report["node_name"])
+        suspects = ", ".join(suspect["node_name"] for suspect in report["suspects"])
+        if self._swap_value(f"suspects of {node}", suspects) != suspects and suspects:
+            self.add(Event(at, "suspicion", node, f"{node} cannot reach {suspects}"))
+        claims = ", ".join(report["awaiting"])
+        if self._swap_value(f"claims of {node}", claims) != claims and claims:
+            self.add(Event(at, "claim", node, f"{node} claims {claims}"))
+        if report["cause"] == "release":
+            self.add(Event(at, "release", node, f"{node} releases the IP"))
 
     def _on_invocation(self, invocation: Invocation) -> None:
         self.cold_starts += invocation.cold
         for line in invocation.logs:
-            data = line.data or {}
-            rule = str(data.get("rule", ""))
-            if not rule or data.get("level") not in ("INFO", "ERROR"):
+            fields = line.data or {}
+            rule, step = str(fields.get("rule", "")), fields.get("step")
+            # "superseded" means that another invocation had a newer report and made the decision.
+            if not rule or fields.get("level") not in ("INFO", "ERROR") or step == "superseded":
                 continue
-            step = data.get("step")
-            if step == "superseded":
-                continue  # Another invocation had a newer report, and decided.
-            kind = "grant" if step == "grant" else "decision"
-            with self._lock:
-                # A sentence is repeated with each report while nothing changes.
-                repeated = self._last.get("rule") == rule and kind == "decision"
-                self._last["rule"] = rule if step != "settled" else ""
-            if not repeated:
-                at = time.monotonic() - (time.time() - _said_at(data, line.wall))
-                term = int(data.get("term", 0))
-                self.add(Happening(at, kind, "", _describe_log_line(data), rule, term))
+            kind: EventKind = "grant" if step == "grant" else "decision"
+            # While nothing changes, the arbiter logs the same decision for every report.
+            previous_rule = self._swap_value("rule", "" if step == "settled" else rule)
+            if kind == "grant" or rule != previous_rule:
+                at = time.monotonic() - (time.time() - _parse_timestamp(fields, line.wall))
+                term = int(fields.get("term", 0))
+                self.add(Event(at, kind, "", _describe_log_line(fields), rule, term))
 
-    def _on_entry(self, entry: Entry) -> None:
+    def _on_journal_entry(self, entry: Entry) -> None:
         if isinstance(entry, Move):
-            was, now = self.name(entry.from_instance), self.name(entry.to_instance)
-            text = f"EC2 {entry.operation}: {entry.public_ip} {was} -> {now}"
-            self.add(Happening(entry.at, "move", now, text))
+            node = self._node_names.get(entry.to_instance, entry.to_instance)
+            change = f"moves to {node}" if node else "is disassociated"
+            self.add(Event(entry.at, "move", node, f"The IP {entry.public_ip} {change}"))
 
-    def add(self, happening: Happening) -> None:
-        """Takes a happening in; its line is printed when its turn has come."""
-        colours = {"fault": "fault", "move": "move", "grant": "rule", "decision": "rule"}
-        label = happening.rule or happening.kind
+    def _swap_value(self, key: str, value: str) -> str:
+        """Store a value and return the previous one."""
         with self._lock:
-            self._seen.append(happening)
-            elapsed = happening.at - self._began
-            line = f"  {elapsed:+8.2f} s  {label:{LABEL_WIDTH}}  {happening.text}"
-            colour = colours.get(happening.kind, "node")
-            heapq.heappush(self._held, (happening.at, next(self._number), line, colour))
-            self._print_until(time.monotonic() - HOLD_SECONDS)
+            previous = self._previous_values.get(key, "")
+            self._previous_values[key] = value
+        return previous
 
-    def _print_until(self, at: float) -> None:
-        """Prints what happened by then, the earliest first; the caller has the lock."""
-        while self._held and self._held[0][0] <= at:
-            _, _, line, colour = heapq.heappop(self._held)
-            self._print(line, colour)
-
-    def _print(self, text: str, colour: str) -> None:
-        if self._quiet:
-            return
-        if self._colours:
-            text = f"\033[{COLOURS[colour]}m{text}\033[0m"
-        print(text, flush=True)
+    def _print(self, text: str, style: str | None) -> None:
+        if self.verbosity is not Verbosity.QUIET:
+            is_styled = style and sys.stdout.isatty()
+            print(f"\033[{style}m{text}\033[0m" if is_styled else text, flush=True)
 
 
-def _describe_log_line(data: dict[str, Any]) -> str:
+def _describe_log_line(fields: dict[str, Any]) -> str:
     """Return a rule's explanation, or else the fixed message with its node and details."""
-    if "resource" in data and "details" in data and data.get("step") != "settled":
-        return str(data["details"])
-    return ": ".join(str(data[key]) for key in ("message", "node", "details") if key in data)
+    if "resource" in fields and "details" in fields and fields.get("step") != "settled":
+        return str(fields["details"])
+    return ": ".join(str(fields[key]) for key in ("message", "node", "details") if key in fields)
 
 
-def _said_at(data: dict[str, Any], collected: float) -> float:
-    """When a line was logged, by its own timestamp; else when it was collected."""
+def _parse_timestamp(fields: dict[str, Any], default: float) -> float:
+    """Return the Unix time of a log line, or the default if the line has no timestamp."""
     try:
-        said = datetime.strptime(str(data.get("timestamp")), "%Y-%m-%d %H:%M:%S,%f%z")
+        return datetime.strptime(str(fields.get("timestamp")), "%Y-%m-%d %H:%M:%S,%f%z").timestamp()
     except ValueError:
-        return collected
-    return said.timestamp()
+        return default

@@ -1,35 +1,28 @@
-"""Nodes that have no way to AWS but the address that a move takes away.
+"""Nodes whose only connection to AWS is a public IP that each move of the Elastic IP replaces.
 
-`python -m tools.lab.layouts` plays a whole year of them, in each layout.
+`python -m tools.lab run layouts` runs all scenarios in all network layouts.
 """
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator
 
 import pytest
 
-from tools.lab.emulator.connectivity import LAYOUTS
-from tools.lab.environment import real_cluster
-from tools.lab.layouts.steps import Year
-from tools.lab.solutions import EipArbiter
+from tools.lab.scenarios.layouts import SUITE, LayoutContext
+from tools.lab.scenarios.runner import Options
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(900)]
 
-PUBLIC = dataclasses.replace(LAYOUTS["public"], new_address_seconds=20.0)
-
 
 @pytest.fixture(scope="module")
-def year() -> Iterator[Year]:
-    with real_cluster(layout=PUBLIC) as place:
-        ours = EipArbiter()
-        ours.join(place)
-        yield Year(place, ours, PUBLIC)
+def ctx() -> Iterator[LayoutContext]:
+    with SUITE.start_cluster("public/eip-arbiter", Options(new_address_seconds=20.0)) as context:
+        yield context
 
 
-@pytest.mark.parametrize("step", ["planned_stop", "reboots"])
-def test_it_ends_with_the_service_at_its_address_and_nobody_banned(year: Year, step: str) -> None:
-    told = getattr(year, step)()
-    assert (told.helped, told.problems) == ([], [])
-    assert told.moves >= 1
+@pytest.mark.parametrize("scenario", ["planned-stop", "rolling-reboot"])
+def test_cluster_recovers_without_manual_cleanup(ctx: LayoutContext, scenario: str) -> None:
+    result = SUITE.run_scenario(ctx, scenario)
+    assert result.failures == []
+    assert result.values["moves"] >= 1

@@ -96,8 +96,8 @@ def demo() -> Iterator[str]:
     )
     try:
         assert process.stdout is not None
-        url_line = next(line for line in process.stdout if "the dashboard's widget: " in line)
-        yield url_line.partition("widget: ")[2].split(" ")[0]
+        url_line = next(line for line in process.stdout if "Open the dashboard: " in line)
+        yield url_line.split()[-1]
     finally:
         process.terminate()
         assert process.wait(30) in (0, 128 + 15)

@@ -17,14 +17,14 @@ def samples(**changes: Any) -> dict[str, dict[str, list[Any]]]:
         return {
             "address_seconds": address,
             "started_seconds": address + 0.1,
-            "nobody_seconds": nobody,
+            "unassigned_seconds": nobody,
         }
 
     partition = {
         "moves": 0,
-        "away_seconds": 0.0,
-        "doubled_seconds": 0.0,
-        "idle_seconds": 0.0,
+        "displaced_seconds": 0.0,
+        "multiple_active_seconds": 0.0,
+        "stopped_seconds": 0.0,
         "restarts": 0,
         "successor_seconds": 4.0,
     }
@@ -40,15 +40,18 @@ def samples(**changes: Any) -> dict[str, dict[str, list[Any]]]:
 
 def overlay_samples() -> dict[str, dict[str, list[Any]]]:
     made = samples()
-    refused = {"seconds": 30.0, "others_seconds": 4.0, "whole_seconds": 2.0}
+    refused = {"seconds": 30.0, "other_routes_seconds": 4.0, "recovery_seconds": 2.0}
     return {
         "3 tables, planned stop": {**made["planned stop"], "aws-vpc-move-ip": []},
         "partition": made["partition"],
         "one table refused": {
-            "aws-vpc-move-ip": [{**refused, "others_seconds": None}],
+            "aws-vpc-move-ip": [{**refused, "other_routes_seconds": None}],
             "EIP Arbiter": [refused],
         },
-        "drift": {"aws-vpc-move-ip": [None], "EIP Arbiter": [70.0]},
+        "drift": {
+            "aws-vpc-move-ip": [{"recovery_seconds": None}],
+            "EIP Arbiter": [{"recovery_seconds": 70.0}],
+        },
     }
 
 

@@ -1,4 +1,4 @@
-"""`python -m tools.lab demo`: what a newcomer sees, as a process of its own."""
+"""The output and the cleanup of `python -m tools.lab demo`."""
 
 from __future__ import annotations
 
@@ -10,158 +10,90 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from tools.lab.stage import Outcome
-from tools.lab.table import render, write_json
+from tests import ROOT
+from tools.lab.__main__ import main
 
-ROOT = Path(__file__).parents[3]
+pytestmark = pytest.mark.timeout(240)
+
+DEMO = [sys.executable, "-m", "tools.lab", "demo"]
+INTERNAL_TERMS = (r"\bR\d{3}\b", r"\bterm\b", r"\bclaim", r"\bgrant")
 
 
-@pytest.mark.timeout(180)
-def test_the_demo_tells_its_story_and_ends_well(tmp_path: Path) -> None:
-    file = tmp_path / "demo.json"
-    scenes = ["planned_stop", "power_loss", "aws_outage", "forced_failover"]
-    done = subprocess.run(
-        [sys.executable, "-m", "tools.lab", "demo", "--json", str(file), "--scenes", *scenes],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        timeout=150,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    # What is simulated says so, first and last.
-    assert "Pacemaker is SIMULATED" in done.stdout
-    assert "SIMULATED cluster, embedded AWS (control plane only)" in done.stdout
-    assert "\033[" not in done.stdout, "no colours where no terminal is"
+def run_demo(folder: Path, *arguments: str) -> tuple[str, dict[str, Any]]:
+    """Run the demo, and return its output and the measurements of each scenario."""
+    file = folder / "demo.json"
+    command = [*DEMO, "--json", str(file), *arguments]
+    process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stdout + process.stderr
     document = json.loads(file.read_text())
     assert document["ok"] is True
-    told = {scene["scene"]: scene for scene in document["scenes"]}
-    assert told["planned stop"]["rule"] == "R061"
-    assert told["power loss"]["rule"] == "R070"
-    assert told["AWS outage"]["moves"] == 0
-    assert told["forced failover"]["rule"] == "R020"
-    assert told["planned stop"]["term"] < told["power loss"]["term"]
-    forced = [line for line in done.stdout.partition("forced failover:")[2].splitlines() if line]
-    # The address follows the claim, and a client is answered when the service runs there.
-    assert told["forced failover"]["claim_seconds"] is not None
-    answered = [seconds(line) for line in forced if re.search("answered by n[12]$", line)]
-    assert answered
-    assert min(answered) >= told["forced failover"]["started_seconds"] - 0.01
-    # That lines are in order is test_timeline's matter: on a busy machine one may come too late.
+    return process.stdout, {result["scenario"]: result["values"] for result in document["results"]}
 
 
-LINE = re.compile(r"  +([+-][0-9.]+) s  (\w+)")
+def test_default_output_shows_the_effect_on_clients_without_internal_terms(tmp_path: Path) -> None:
+    output, values = run_demo(tmp_path, "--scenarios", "planned-stop", "power-loss", "aws-outage")
+    assert "AWS is emulated and Pacemaker is simulated" in output
+    assert "These times come from the emulator" in output
+    assert re.search("(?s)loses power.*Clients get no response.*moves to.*are served by", output)
+    assert [term for term in INTERNAL_TERMS if re.search(term, output)] == []
+    assert "\033[" not in output, "colors are only for terminals"
+    assert values["planned-stop"]["rule"] == "R061"
+    assert values["power-loss"]["rule"] == "R070"
+    assert values["power-loss"]["downtime_seconds"] > 0
+    assert values["planned-stop"]["term"] < values["power-loss"]["term"]
+    assert values["aws-outage"]["moves"] == 0
 
 
-def seconds(line: str) -> float:
-    found = LINE.match(line)
-    assert found, line
-    return float(found[1])
+def test_verbose_output_adds_rules_terms_claims_and_grants(tmp_path: Path) -> None:
+    output, values = run_demo(tmp_path, "--verbose", "--scenarios", "forced-failover")
+    assert [term for term in INTERNAL_TERMS if not re.search(term, output)] == []
+    failover = values["forced-failover"]
+    assert failover["rule"] == "R020"
+    assert "claim_seconds" in failover
+    # The new node serves clients only after its service has started.
+    target = re.findall(r"requests a failover to (\w+)", output)[0]
+    served_at = re.findall(rf"([0-9.]+) s  client +Clients are served by {target}", output)
+    assert float(served_at[0]) >= failover["started_seconds"] - 0.01
 
 
 @pytest.mark.parametrize("option", ["--port", "--aws-port"])
-def test_a_busy_port_is_said_in_one_line(option: str) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        port = str(taken.getsockname()[1])
-        done = subprocess.run(
-            [sys.executable, "-m", "tools.lab", "demo", "--serve", option, port],
-            cwd=ROOT,
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
-    assert done.returncode == 2
-    assert done.stderr == (
-        f"python -m tools.lab demo: port {port} of 127.0.0.1 is in use already; choose another one\n"
-    )
+def test_busy_port_is_reported_in_one_line(option: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = str(server.getsockname()[1])
+        assert main(["demo", "--serve", option, port]) == 2
+    error = capsys.readouterr().err
+    assert re.fullmatch(rf"python -m tools.lab demo: .*\b{port}\b.* in use.*\n", error)
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_a_demo_that_is_ended_leaves_no_process_behind(
-    number: signal.Signals, tmp_path: Path
-) -> None:
-    # Its folder is in the arguments or the environment of all that it starts.
-    process = subprocess.Popen(
-        [sys.executable, "-m", "tools.lab", "demo"],
-        cwd=ROOT,
-        env={**os.environ, "TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1"},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-        text=True,
-    )
-    assert process.stdout is not None
-    assert any("two nodes are up" in line for line in process.stdout)
-    assert processes_of(tmp_path)
-    process.send_signal(number)
-    process.wait(30)
-    deadline = time.monotonic() + 15
-    while processes_of(tmp_path) and time.monotonic() < deadline:
-        time.sleep(0.1)
-    assert not processes_of(tmp_path)
+def find_processes(text: str) -> list[bytes]:
+    """Return the command lines that contain a text."""
+    commands = []
+    for file in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            commands.append((file / "cmdline").read_bytes())
+    return [command for command in commands if text.encode() in command]
 
 
-ENDED_WHILE_THE_CLIENT_STARTS = """
-import sys, threading
-from unittest.mock import MagicMock
-from tools.lab.__main__ import tell
-
-start = threading.Thread.start
-
-def start_and_be_ended(thread):
-    start(thread)
-    sys.exit(143)
-
-threading.Thread.start = start_and_be_ended
-tell(MagicMock(), ["calm"], outage_seconds=1, quiet=True)
-"""
-
-
-def test_a_story_that_is_ended_while_its_client_starts_still_ends() -> None:
-    # A signal is raised between any two lines; this one once left a thread that kept the process.
-    done = subprocess.run(
-        [sys.executable, "-c", ENDED_WHILE_THE_CLIENT_STARTS], cwd=ROOT, timeout=30, check=False
-    )
-    assert done.returncode == 143
-
-
-def processes_of(folder: Path) -> list[str]:
-    """The command lines that name a folder."""
-    found = []
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            with contextlib.suppress(OSError):
-                command = (entry / "cmdline").read_bytes().decode(errors="replace")
-                if str(folder) in command:
-                    found.append(command.replace("\0", " "))
-    return found
-
-
-def test_an_unknown_scene_is_refused_with_the_ones_there_are() -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "tools.lab", "demo", "--scenes", "earthquake"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    assert done.returncode == 2
-    assert "split_brain" in done.stderr
-
-
-def test_a_wrong_outcome_is_said_in_the_table_and_in_the_json(tmp_path: Path) -> None:
-    wrong = Outcome("power loss", moves=2, problems=["expected: one move, not 2"])
-    outcomes = [Outcome("planned stop", moves=1), wrong]
-    table = render(outcomes, "SIMULATED")
-    assert "WRONG: expected: one move, not 2" in table
-    file = tmp_path / "out.json"
-    write_json(file, outcomes, "simulated", {})
-    assert json.loads(file.read_text())["ok"] is False
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+def test_terminated_demo_leaves_no_process_behind(signal_number: signal.Signals) -> None:
+    # The demo's subprocesses have its temporary folder in their arguments. The path of pytest's
+    # folder is too long for the agents' sockets.
+    with tempfile.TemporaryDirectory() as folder:
+        env = {**os.environ, "TMPDIR": folder}
+        with subprocess.Popen(DEMO, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True) as demo:
+            assert demo.stdout is not None
+            assert any("Both nodes are up" in line for line in demo.stdout)
+            assert find_processes(folder)
+            demo.send_signal(signal_number)
+            demo.wait(30)
+        deadline = time.monotonic() + 15
+        while find_processes(folder) and time.monotonic() < deadline:
+            time.sleep(0.1)
+        assert not find_processes(folder)

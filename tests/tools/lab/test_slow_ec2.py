@@ -1,6 +1,6 @@
-"""Failovers while `AssociateAddress` is as slow as somebody has seen it. `-rP` shows the times.
+"""Failovers while `AssociateAddress` is as slow as users have reported on AWS.
 
-`EC2_SECONDS="0 1 2 4"` takes each figure in turn.
+Set `EC2_SECONDS="0 1 2 4"` to test other latencies. Pass `-rP` to pytest to see the timelines.
 """
 
 from __future__ import annotations
@@ -11,29 +11,33 @@ from pathlib import Path
 
 import pytest
 
-from tools.lab.__main__ import tell
-from tools.lab.deployment import simulated_deployment
+from tools.lab.deployment import Deployment, simulated_deployment
 from tools.lab.emulator.assumptions import VARIABLE, Latencies
+from tools.lab.scenarios.failover import SUITE, FailoverContext
+from tools.lab.scenarios.results import Result
+from tools.lab.timeline import Verbosity
 
-SCENES = ["planned_stop", "power_loss", "forced_failover"]
+SCENARIOS = ["planned-stop", "power-loss", "forced-failover"]
+
+
+def run_scenarios(deployment: Deployment, names: list[str]) -> list[Result]:
+    ctx = FailoverContext(deployment)
+    ctx.timeline.verbosity = Verbosity.VERBOSE
+    return [SUITE.run_scenario(ctx, name) for name in names]
 
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("seconds", [*map(float, os.environ.get("EC2_SECONDS", "4").split())])
-def test_each_failover_is_one_move_and_no_agent_blames_the_url(
+def test_slow_ec2_causes_no_extra_move_and_no_early_url_timeout(
     seconds: float, tmp_path: Path
 ) -> None:
-    with simulated_deployment(tmp_path) as site:
-        site.aws.latencies = Latencies((seconds,))
-        outcomes = tell(site, SCENES, outage_seconds=0, quiet=True)
-        logs = "".join(site.agent_log(node).read_text() for node in site.cluster.nodes)
-        function_timeout = site.aws.functions.get("Arbitration").spec.timeout_seconds
-    told = [
-        f"EC2 takes {seconds:g} s: {o.scene}: started at {o.started_seconds} s" for o in outcomes
-    ]
-    print(*told, *re.findall(".*Operation failed.*", logs), sep="\n")  # noqa: T201 - for -rP
-    assert [each.moves for each in outcomes] == [1] * len(SCENES)
-    assert all(each.started_seconds for each in outcomes)
+    with simulated_deployment(tmp_path) as deployment:
+        deployment.aws.latencies = Latencies((seconds,))
+        results = run_scenarios(deployment, SCENARIOS)
+        logs = "".join(deployment.agent_log(node).read_text() for node in deployment.cluster.nodes)
+        function_timeout = deployment.aws.functions.get("Arbitration").spec.timeout_seconds
+    assert [result.values["moves"] for result in results] == [1] * len(SCENARIOS)
+    assert all(result.values["started_seconds"] for result in results)
     # On a busy machine, an emulated cold start can add many seconds to a call. The only acceptable
     # failure is therefore a timeout after the agent has waited longer than the function may run.
     for failure in re.findall("Operation failed  operation=call_function_url.*", logs):
@@ -43,10 +47,10 @@ def test_each_failover_is_one_move_and_no_agent_blames_the_url(
 
 
 @pytest.mark.timeout(300)
-def test_calls_of_5_and_10_s_among_the_others_end_in_service_too(tmp_path: Path) -> None:
-    with simulated_deployment(tmp_path) as site:
-        site.aws.latencies = VARIABLE
-        outcomes = tell(site, SCENES[:2], outage_seconds=0, quiet=True)
-        calls = site.aws.journal.calls(principal="Arbitration*")
+def test_failover_succeeds_when_some_calls_take_5_to_10_seconds(tmp_path: Path) -> None:
+    with simulated_deployment(tmp_path) as deployment:
+        deployment.aws.latencies = VARIABLE
+        results = run_scenarios(deployment, SCENARIOS[:2])
+        calls = deployment.aws.journal.calls(principal="Arbitration*")
         assert max(call.seconds for call in calls) >= 5
-    assert all(each.started_seconds for each in outcomes)
+    assert all(result.values["started_seconds"] for result in results)

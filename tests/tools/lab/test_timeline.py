@@ -1,4 +1,4 @@
-"""The story as a person reads it: in order, with labels that are whole words."""
+"""The order and format of the timeline's output, and its background client."""
 
 from __future__ import annotations
 
@@ -8,50 +8,56 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from tools.lab.timeline import HOLD_SECONDS, Happening, Timeline
+from tools.lab.timeline import Event, Timeline, Verbosity
 
 
 @pytest.fixture
-def timeline() -> Timeline:
-    return Timeline(MagicMock(), MagicMock())
+def timeline(capsys: pytest.CaptureFixture[str]) -> Timeline:
+    timeline = Timeline(MagicMock(), MagicMock())
+    timeline.verbosity = Verbosity.VERBOSE
+    timeline.start_section("Title")
+    capsys.readouterr()
+    return timeline
 
 
-def printed(capsys: pytest.CaptureFixture[str]) -> list[str]:
-    return [line for line in capsys.readouterr().out.splitlines() if line.strip()]
-
-
-def test_lines_are_in_the_order_of_time_even_if_one_is_known_later(
+def test_events_are_printed_in_time_order_with_aligned_labels(
     timeline: Timeline, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    began = timeline.scene("a scene")
-    timeline.add(Happening(began + 0.30, "move", "n2", "second"))
-    # A function's lines come when it ends, after what it did.
-    timeline.add(Happening(began + 0.20, "grant", "", "first", "R070", 2))
-    timeline.finish()
-    assert [line.split()[-1] for line in printed(capsys)] == ["scene", "first", "second"]
-
-
-def test_labels_are_whole_words_in_one_column(
-    timeline: Timeline, capsys: pytest.CaptureFixture[str]
-) -> None:
-    began = timeline.scene("a scene")
-    for kind in ("suspicion", "release", "client"):
-        timeline.add(Happening(began, kind, "n1", "TEXT"))
-    timeline.add(Happening(began, "grant", "n1", "TEXT", "R070", 2))
-    timeline.finish()
-    lines = printed(capsys)[1:]
-    assert [line.split()[2] for line in lines] == ["suspicion", "release", "client", "R070"]
+    now = time.monotonic()
+    timeline.add(Event(now + 10, "suspicion", "n2", "TEXT"))
+    timeline.add(Event(now + 30, "move", "n2", "TEXT"))
+    # A function's log arrives when the invocation ends, which is after its move.
+    timeline.add(Event(now + 20, "grant", "", "TEXT", "R070", 2))
+    timeline.flush()
+    lines = capsys.readouterr().out.splitlines()
+    assert [line.split()[2] for line in lines] == ["suspicion", "R070", "move"]
     assert len({line.index("TEXT") for line in lines}) == 1
 
 
-def test_a_line_is_not_kept_until_something_else_happens(
-    timeline: Timeline, capsys: pytest.CaptureFixture[str]
+def test_last_event_is_printed_without_waiting_for_another(
+    timeline: Timeline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ended = threading.Event()
-    watching = threading.Thread(target=timeline.watch_client, args=(lambda: "n1", ended))
-    watching.start()
-    time.sleep(HOLD_SECONDS + 1)
-    ended.set()
-    watching.join()
-    (line,) = printed(capsys)
-    assert line.endswith("client     a client of the address is answered by n1")
+    printed = threading.Event()
+    print_mock = MagicMock(side_effect=lambda *_, **__: printed.set())
+    monkeypatch.setattr("builtins.print", print_mock)
+    with timeline.run_client(lambda: "n1"):
+        assert printed.wait(30)
+    print_mock.assert_called_once()
+    assert "client     Clients are served by n1" in print_mock.call_args.args[0]
+
+
+def test_client_thread_ends_if_a_signal_interrupts_its_start(
+    timeline: Timeline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads, start = [], threading.Thread.start
+
+    def start_and_exit(thread: threading.Thread) -> None:
+        threads.append(thread)
+        start(thread)
+        raise SystemExit
+
+    monkeypatch.setattr(threading.Thread, "start", start_and_exit)
+    with pytest.raises(SystemExit), timeline.run_client(lambda: None):
+        pass
+    assert threads[0].daemon
+    assert not threads[0].is_alive()

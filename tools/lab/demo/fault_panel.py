@@ -1,4 +1,4 @@
-"""What a visitor of `make demo ARGS=--serve` can break, and what is broken now."""
+"""The faults that a user can inject from the demo page, and their current state."""
 
 from __future__ import annotations
 
@@ -12,67 +12,87 @@ from tools.lab.cluster.protocol import Cluster, ClusterError
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """Something to break and to repair, with the words on its button before and after."""
+    """A button that injects a fault, and repairs the fault when it is pressed again."""
 
     name: str
-    breaks: str
-    repairs: str
-    off: Callable[[], None]
-    on: Callable[[], None]
+    inject_label: str
+    repair_label: str
+    inject: Callable[[], None]
+    repair: Callable[[], None]
 
 
-def _workers() -> ThreadPoolExecutor:
-    # A node's processes end with the thread that started them, so it has to be one that stays.
-    return ThreadPoolExecutor(max_workers=4, thread_name_prefix="playground")
+def _create_workers() -> ThreadPoolExecutor:
+    # A node's processes exit with the thread that started them, so the threads must be long-lived.
+    return ThreadPoolExecutor(max_workers=4, thread_name_prefix="fault-panel")
 
 
 @dataclass
 class FaultPanel:
-    """The switches of a cluster; `broken` are those that are off, `trouble` what did not work."""
+    """The fault switches of a cluster.
+
+    Attributes:
+        cluster: The cluster that the switches act on.
+        active_faults: The names of the switches whose fault is in effect.
+        error: The error message of the last action, or an empty string if it succeeded.
+    """
 
     cluster: Cluster
-    broken: set[str] = field(default_factory=set)
-    trouble: str = ""
-    _workers: ThreadPoolExecutor = field(default_factory=_workers)
+    active_faults: set[str] = field(default_factory=set)
+    error: str = ""
+    _workers: ThreadPoolExecutor = field(default_factory=_create_workers)
 
-    def switches(self) -> list[Switch]:
-        """All that makes sense now: a node without power has no Corosync to stop."""
+    def list_switches(self) -> list[Switch]:
+        """Return the available switches. A powered-off node has no switch for Corosync."""
         cluster, last = self.cluster, self.cluster.nodes[-1]
-        cut = partial(cluster.partition, last)
-        found = [Switch("ring", "Cut the ring", "Heal the ring", cut, cluster.heal)]
+        partition = partial(cluster.partition, last)
+        switches = [
+            Switch(
+                "partition", "Partition the network", "Repair the network", partition, cluster.heal
+            )
+        ]
         for node in cluster.nodes:
-            off, on = partial(cluster.power_off, node), partial(cluster.power_on, node)
-            found.append(Switch(f"power {node}", f"Power off {node}", f"Power on {node}", off, on))
-            off, on = (
+            inject, repair = partial(cluster.power_off, node), partial(cluster.power_on, node)
+            switches.append(
+                Switch(f"power {node}", f"Power off {node}", f"Power on {node}", inject, repair)
+            )
+            inject, repair = (
                 partial(cluster.block_aws, node, "blackhole"),
                 partial(cluster.restore_aws, node),
             )
-            found.append(Switch(f"aws {node}", f"Cut {node} off AWS", f"Reconnect {node}", off, on))
-            if f"power {node}" not in self.broken:
-                words = f"Stop Corosync on {node}", f"Start Corosync on {node}"
-                off, on = partial(cluster.stop, node), partial(cluster.start, node)
-                found.append(Switch(f"corosync {node}", *words, off, on))
-        return found
+            switches.append(
+                Switch(
+                    f"aws {node}", f"Block AWS on {node}", f"Unblock AWS on {node}", inject, repair
+                )
+            )
+            if f"power {node}" not in self.active_faults:
+                labels = f"Stop Corosync on {node}", f"Start Corosync on {node}"
+                inject, repair = partial(cluster.stop, node), partial(cluster.start, node)
+                switches.append(Switch(f"corosync {node}", *labels, inject, repair))
+        return switches
 
     def press(self, name: str) -> None:
-        """Breaks what is whole, or repairs what is broken; the page does not wait for it."""
-        switch = next((each for each in self.switches() if each.name == name), None)
+        """Inject or repair a fault in the background, so that the page does not have to wait."""
+        switch = next(
+            (candidate for candidate in self.list_switches() if candidate.name == name), None
+        )
         if switch is None:
             return
-        self._workers.submit(self._carry_out, switch.on if name in self.broken else switch.off)
-        self.broken ^= {name}
-        what, _, node = name.partition(" ")
-        if what == "power":
-            # It boots with Corosync, whatever was before.
-            self.broken.discard(f"corosync {node}")
+        self._workers.submit(
+            self._run_action, switch.repair if name in self.active_faults else switch.inject
+        )
+        self.active_faults ^= {name}
+        kind, _, node = name.partition(" ")
+        if kind == "power":
+            # A node always starts Corosync at boot, even if Corosync was stopped before.
+            self.active_faults.discard(f"corosync {node}")
 
     def close(self, *, wait: bool = False) -> None:
-        """Lets nothing new begin; may wait for what has."""
+        """Stop accepting actions, and either wait for the pending ones or cancel them."""
         self._workers.shutdown(wait=wait, cancel_futures=not wait)
 
-    def _carry_out(self, act: Callable[[], None]) -> None:
+    def _run_action(self, action: Callable[[], None]) -> None:
         try:
-            act()
-            self.trouble = ""
+            action()
+            self.error = ""
         except ClusterError as error:
-            self.trouble = str(error).partition(" (")[0]
+            self.error = str(error).partition(" (")[0]

@@ -1,7 +1,6 @@
-"""A custom widget as CloudWatch's console shows it: cleaned, and with buttons that work.
+"""An emulation of how the CloudWatch console sanitizes a custom widget and handles its buttons.
 
-What the documentation says is imitated, and nothing kinder than that: what is not known to be
-allowed is removed. Pure functions over HTML; nothing is served here.
+The emulation is strict: it removes all markup that the documentation does not clearly allow.
 
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_security.html
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/add_custom_widget_dashboard_interactivity.html
@@ -24,19 +23,21 @@ ELEMENTS = frozenset({
     "svg", "path", "rect", "text", "title",
     ACTION,
 })  # fmt: skip
-"""The plainest of "most HTML tags", and of SVG. `iframe`, `use` and all that runs JavaScript are
-named as removed."""
+"""A conservative subset of SVG and of the "most HTML tags" that CloudWatch supports.
+
+The documentation states that CloudWatch removes `iframe`, `use` and all JavaScript.
+"""
 ATTRIBUTES = frozenset({
     "class", "name", "open", "role", "scope", "style", "type", "value",
     "d", "height", "rx", "text-anchor", "viewbox", "width", "x", "y",
     "action", "confirmation", "display", "endpoint",
 })  # fmt: skip
-VOID = frozenset({"br", "input"})
+_VOID_ELEMENTS = frozenset({"br", "input"})
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Action:
-    """A call that a widget offers: which function, with what, and the question before it."""
+    """A function call that a widget offers: the function's ARN, the payload and the prompt."""
 
     endpoint: str
     payload: str
@@ -45,7 +46,7 @@ class Action:
 
 @dataclasses.dataclass
 class Node:
-    """An element, or a text where `tag` is empty."""
+    """An HTML element, or a text node if `tag` is empty."""
 
     tag: str
     attributes: dict[str, str] = dataclasses.field(default_factory=dict)
@@ -56,22 +57,24 @@ class Node:
         if not self.tag:
             return self.text if self.attributes else html.escape(self.text, quote=False)
         inner = "".join(map(str, self.children))
-        shown = "".join(f' {k}="{html.escape(v)}"' for k, v in self.attributes.items())
-        return f"<{self.tag}{shown}>" + ("" if self.tag in VOID else f"{inner}</{self.tag}>")
+        attributes = "".join(f' {k}="{html.escape(v)}"' for k, v in self.attributes.items())
+        return f"<{self.tag}{attributes}>" + (
+            "" if self.tag in _VOID_ELEMENTS else f"{inner}</{self.tag}>"
+        )
 
     def walk(self) -> Iterator[Node]:
-        """This one and all below it."""
+        """Yield this node and all of its descendants."""
         yield self
         for child in self.children:
             yield from child.walk()
 
     def content(self) -> str:
-        """The text of all that is below it."""
+        """Return the text of this node and all of its descendants."""
         return "".join(node.text for node in self.walk())
 
 
-class _Reader(HTMLParser):
-    """Reads a widget into a tree, as a browser would."""
+class _TreeParser(HTMLParser):
+    """Parses a widget's HTML into a tree of nodes."""
 
     def __init__(self) -> None:
         super().__init__(convert_charrefs=True)
@@ -79,10 +82,10 @@ class _Reader(HTMLParser):
         self._open = [self.root]
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        made = Node(tag, {name: value or "" for name, value in attrs})
-        self._open[-1].children.append(made)
-        if tag not in VOID:
-            self._open.append(made)
+        element = Node(tag, {name: value or "" for name, value in attrs})
+        self._open[-1].children.append(element)
+        if tag not in _VOID_ELEMENTS:
+            self._open.append(element)
 
     def handle_endtag(self, tag: str) -> None:
         if tag in [node.tag for node in self._open[1:]]:
@@ -90,62 +93,62 @@ class _Reader(HTMLParser):
                 pass
 
     def handle_data(self, data: str) -> None:
-        # A browser takes a stylesheet as it is written.
-        as_written = {"raw": ""} if self._open[-1].tag == "style" else {}
-        self._open[-1].children.append(Node("", as_written, text=data))
+        # A browser does not decode entities in a stylesheet, so its text must not be escaped.
+        attributes = {"raw": ""} if self._open[-1].tag == "style" else {}
+        self._open[-1].children.append(Node("", attributes, text=data))
 
 
 @dataclasses.dataclass(frozen=True)
 class Widget:
-    """A widget after the cleaning; `removed` are the elements and attributes that it lost."""
+    """A sanitized widget. `removed` lists the elements and attributes that were stripped."""
 
     root: Node
     removed: tuple[str, ...]
 
     def fields(self) -> dict[str, str]:
-        """The form fields, which CloudWatch sends along with each call."""
-        found = (node.attributes for node in self.root.walk() if node.tag == "input")
-        return {field["name"]: field.get("value", "") for field in found if "name" in field}
+        """Return the form fields, which CloudWatch sends with each call."""
+        inputs = (node.attributes for node in self.root.walk() if node.tag == "input")
+        return {field["name"]: field.get("value", "") for field in inputs if "name" in field}
 
 
 def sanitize_widget(markup: str) -> Widget:
-    """The widget that is left of a function's answer."""
-    reader = _Reader()
-    reader.feed(markup)
-    reader.close()
+    """Parse a function's HTML and remove everything that CloudWatch might not allow."""
+    parser = _TreeParser()
+    parser.feed(markup)
+    parser.close()
     removed: list[str] = []
-    first = next(iter(reader.root.children), None)
+    first = next(iter(parser.root.children), None)
     if first and first.tag == "style":
-        # Whoever parses this as a document finds it in the head, and shows the body.
-        reader.root.children.remove(first)
-        removed.append("style before all else")
-    _clean(reader.root, removed)
-    return Widget(reader.root, tuple(removed))
+        # An HTML parser moves a leading style element to the head, and only the body is displayed.
+        parser.root.children.remove(first)
+        removed.append("leading style")
+    _sanitize_children(parser.root, removed)
+    return Widget(parser.root, tuple(removed))
 
 
-def _clean(node: Node, removed: list[str]) -> None:
+def _sanitize_children(node: Node, removed: list[str]) -> None:
     kept = []
     for child in node.children:
         if child.tag and child.tag not in ELEMENTS:
             removed.append(child.tag)
             continue
         for name, value in list(child.attributes.items()):
-            known = name in ATTRIBUTES or name.startswith("aria-") or not child.tag
-            if not known or value.strip().lower().startswith("javascript:"):
+            is_allowed = name in ATTRIBUTES or name.startswith("aria-") or not child.tag
+            if not is_allowed or value.strip().lower().startswith("javascript:"):
                 removed.append(f"{child.tag} {name}")
                 del child.attributes[name]
-        _clean(child, removed)
+        _sanitize_children(child, removed)
         kept.append(child)
     node.children = kept
 
 
 def render_with_forms(widget: Widget, widget_arn: str, *, hidden_fields: dict[str, str]) -> str:
-    """The widget's HTML with a form for each action, around the element right before it.
+    """Render the widget, and turn each action and its preceding element into a form.
 
     Args:
-        widget: after the cleaning.
-        widget_arn: the function that may replace what the widget shows.
-        hidden_fields: hidden fields of every form.
+        widget: The sanitized widget.
+        widget_arn: The only function whose response may replace the widget's content.
+        hidden_fields: Additional fields for every form.
     """
     root = copy.deepcopy(widget.root)
     for node in list(root.walk()):
@@ -154,37 +157,39 @@ def render_with_forms(widget: Widget, widget_arn: str, *, hidden_fields: dict[st
             if child.tag != ACTION:
                 children.append(child)
             elif children and children[-1].tag:
-                children[-1] = _form(children[-1], child, widget_arn, hidden_fields)
+                children[-1] = _build_form(children[-1], child, widget_arn, hidden_fields)
             else:
-                widget_has = child.content()[:40]
-                raise ValueError(f"no element stands right before the action {widget_has}")
+                excerpt = child.content()[:40]
+                raise ValueError(f"no element directly precedes the action {excerpt}")
         node.children = children
     return str(root)
 
 
-def _form(before: Node, action: Node, widget_arn: str, hidden_fields: dict[str, str]) -> Node:
-    """What CloudWatch does when the element is clicked, as a form without a script."""
-    given, payload = action.attributes, action.content()
+def _build_form(
+    element: Node, action: Node, widget_arn: str, hidden_fields: dict[str, str]
+) -> Node:
+    """Build a form that does what CloudWatch does when the element is clicked."""
+    attributes, payload = action.attributes, action.content()
     json.loads(payload)
-    endpoint = given["endpoint"]
-    if given.get("display", "widget") == "widget":
+    endpoint = attributes["endpoint"]
+    if attributes.get("display", "widget") == "widget":
         if endpoint != widget_arn:
-            raise ValueError(f"{endpoint} would replace the widget, which it knows nothing of")
+            raise ValueError(f"{endpoint} would replace the widget, but is not its function")
         fields = {**hidden_fields, "call": payload}
         form = Node("form", {"method": "get", "action": "/"})
     else:
-        asked = Action(endpoint, payload, given.get("confirmation", ""))
-        fields = {**hidden_fields, **dataclasses.asdict(asked)}
+        call = Action(endpoint, payload, attributes.get("confirmation", ""))
+        fields = {**hidden_fields, **dataclasses.asdict(call)}
         form = Node("form", {"method": "post", "action": "/confirm"})
-    buttons = [node for node in before.walk() if node.tag == "button"]
+    buttons = [node for node in element.walk() if node.tag == "button"]
     if not buttons:
-        before = Node("button", {}, [before])
+        element = Node("button", {}, [element])
     for button in buttons:
         button.attributes["type"] = "submit"
-    form.children = [*hidden(fields), before]
+    form.children = [*build_hidden_inputs(fields), element]
     return form
 
 
-def hidden(fields: dict[str, str]) -> list[Node]:
-    """Fields that a form sends and does not show."""
+def build_hidden_inputs(fields: dict[str, str]) -> list[Node]:
+    """Return a hidden input element for each field."""
     return [Node("input", {"type": "hidden", "name": k, "value": v}) for k, v in fields.items()]

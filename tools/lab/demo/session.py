@@ -1,0 +1,121 @@
+"""The two modes of the demo: a series of failures, or a cluster that the user operates."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import socket
+import tempfile
+import threading
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from tools.lab.demo.server import LOOPBACK, WidgetServer
+from tools.lab.deployment import CLUSTER_ID, ROOT, Deployment, simulated_deployment
+from tools.lab.emulator.server import explain_bind_errors
+from tools.lab.scenarios.failover import SUITE, FailoverContext
+from tools.lab.scenarios.results import Result, align_columns, format_measurements, format_verdict
+from tools.lab.timeline import Verbosity
+
+SCENARIOS = ("planned-stop", "power-loss", "split-brain", "aws-outage", "forced-failover")
+_OUTAGE_SECONDS = 6.0
+_READY_TIMEOUT_SECONDS = 120.0
+_INTRODUCTION = """\
+EIP Arbiter demo
+
+Two nodes, n1 and n2, share an Elastic IP. The Lambda functions and the node
+agents are the real code. AWS is emulated and Pacemaker is simulated.
+
+Starting the cluster..."""
+_CONCLUSION = """
+These times come from the emulator. On AWS, traffic needs additional seconds to
+follow the IP. See docs/how-it-works.md#recovery-time.
+
+To operate the cluster in a browser:  make demo ARGS=--serve
+To see each decision of the arbiter:  make demo ARGS=--verbose"""
+
+
+@contextlib.contextmanager
+def _start_cluster(aws_port: int) -> Iterator[Deployment]:
+    print(_INTRODUCTION, flush=True)
+    with (
+        tempfile.TemporaryDirectory(prefix="eip-arbiter-demo-") as folder,
+        simulated_deployment(Path(folder), aws_port=aws_port) as deployment,
+    ):
+        print("Both nodes are up.", flush=True)
+        yield deployment
+
+
+def show_scenarios(names: Sequence[str], verbosity: Verbosity, aws_port: int) -> list[Result]:
+    """Run the scenarios while a client uses the Elastic IP, then print a summary."""
+    results = []
+    with _start_cluster(aws_port) as deployment:
+        context = FailoverContext(deployment, outage_seconds=_OUTAGE_SECONDS)
+        context.timeline.verbosity = verbosity
+        with context.timeline.run_client(deployment.probe_client):
+            active, standby = context.prepare()
+            context.wait(lambda: context.timeline.is_client_served_by(active), f"{active} serves")
+            print(f"{active} has the IP and serves clients. {standby} is the standby node.")
+            for number, name in enumerate(names, 1):
+                label = f"{number}/{len(names)} "
+                result = SUITE.run_scenario(context, name, variant="simulated", label=label)
+                if result.ok and not result.values["moves"]:
+                    context.log(f"{context.active} kept the IP and ran the service the whole time")
+                    context.timeline.flush()
+                results.append(result)
+    if verbosity is Verbosity.VERBOSE:
+        print(f"\n{format_measurements(results)}")
+    print(f"\n{_format_summary(results)}\n\n{format_verdict(results)}\n{_CONCLUSION}")
+    return results
+
+
+def _format_summary(results: Sequence[Result]) -> str:
+    rows = [["Summary", "IP moves", "Downtime", "Result"]]
+    for result in results:
+        downtime = result.values.get("downtime_seconds")
+        rows.append(
+            [
+                SUITE.by_name[result.scenario].title,
+                str(result.values.get("moves", "-")),
+                "-" if downtime is None else f"{downtime:.1f} s",
+                "passed" if result.ok else "FAILED",
+            ]
+        )
+    return align_columns(rows)
+
+
+def serve(port: int, aws_port: int) -> None:
+    """Serve the dashboard and the emulated AWS API until the process is interrupted."""
+    # Report a busy port now, before the slow start of the cluster.
+    for number in (port, aws_port):
+        with explain_bind_errors(LOOPBACK, number):
+            socket.create_server((LOOPBACK, number)).close()
+    with _start_cluster(aws_port) as deployment:
+        aws, doctor = deployment.aws, {"action": "doctor", "cluster": CLUSTER_ID}
+        # The user's first command may be a switchover, which needs a ready standby node.
+        print("Waiting until the cluster is ready for a failover...", flush=True)
+        deployment.cluster.wait_until(
+            lambda: (
+                deployment.world.holder() in deployment.running_on()
+                and (aws.invoke("Api", doctor).result or {}).get("outcome") == "ok"
+            ),
+            "one node serves and the doctor finds no problem",
+            _READY_TIMEOUT_SECONDS,
+        )
+        key, secret = aws.credentials("operator")
+        variables = {
+            "AWS_ENDPOINT_URL": aws.endpoint_url,
+            "AWS_REGION": aws.region,
+            "AWS_DEFAULT_REGION": aws.region,
+            "AWS_ACCESS_KEY_ID": key,
+            "AWS_SECRET_ACCESS_KEY": secret,
+            "EIP_ARBITER_STACK": aws.context.name,
+        }
+        with WidgetServer(aws, port, deployment.cluster) as server:
+            print("\nTo use the CLI with this cluster, run in a new terminal:\n")
+            print(f"  pipx install {shlex.quote(str(ROOT / 'cli'))}")
+            for name, value in variables.items():
+                print(f"  export {name}={shlex.quote(value)}")
+            print(f"  eip-arbiter status {CLUSTER_ID}")
+            print(f"\nOpen the dashboard: {server.url}\nPress Ctrl-C to stop the demo.", flush=True)
+            threading.Event().wait()

@@ -1,0 +1,326 @@
+"""A comparison with other resource agents under the same faults.
+
+The measurements come only from Pacemaker and from the AWS emulator's journal, so they mean the
+same for every solution. `make bench` runs these scenarios and checks the results against goals.
+
+Measurements, in seconds after the fault unless they are durations:
+    address_seconds: The other node has the IP. For an overlay IP, all route tables point to it.
+        For Dummy, which has no IP, its start has finished.
+    started_seconds: Pacemaker on the other node reports "Started".
+    unassigned_seconds: How long no running node had the IP.
+    displaced_seconds: How long the IP was not on the healthy node that had it before.
+    multiple_active_seconds: How long both nodes reported that they run the resource.
+    stopped_seconds: How long no node reported that it runs the resource.
+    successor_seconds: The time to take over after a final power loss, without manual cleanup.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from tools.lab.cluster.protocol import ClusterError
+from tools.lab.deployment import OVERLAY_IP
+from tools.lab.environment import Environment, real_cluster
+from tools.lab.scenarios.context import RealContext, sleep_until
+from tools.lab.scenarios.runner import Options, Scenario, Suite
+from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp, Dummy, EipArbiter, Solution
+
+SOLUTIONS: dict[str, Callable[[], Solution]] = {
+    "dummy": Dummy,
+    "awseip": Awseip,
+    "eip-arbiter": EipArbiter,
+    "aws-vpc-move-ip": AwsVpcMoveIp,
+    "eip-arbiter-overlay": EipArbiter,
+}
+OVERLAY_VARIANTS = ("aws-vpc-move-ip", "eip-arbiter-overlay")
+VARIANTS_WITH_IP = ("awseip", "eip-arbiter", *OVERLAY_VARIANTS)
+
+_PARTITION_SECONDS, _AFTER_PARTITION_SECONDS = 40.0, 15.0
+_AWS_OUTAGE_SECONDS, _AFTER_AWS_OUTAGE_SECONDS = 60.0, 10.0
+_ROUTE_DENIAL_SECONDS, _ROUTE_RECOVERY_SECONDS = 30.0, 60.0
+_DRIFT_TIMEOUT_SECONDS = 150.0
+"""Enough for two checks at one-minute intervals, because the first check skips a recent move."""
+_OPERATION_RESULT = re.compile(rf"Result of (start|stop) operation for {RESOURCE} on (\S+?): ")
+
+
+class SolutionContext(RealContext):
+    """A real cluster on which a solution's resource has already been created."""
+
+    def __init__(self, environment: Environment, solution: Solution) -> None:
+        super().__init__(environment)
+        self.solution = solution
+        # Times are measured by polling, so the polling must not back off.
+        self.cluster.max_poll_seconds = 0.0
+
+    def wait_for_steady_state(self) -> str:
+        """Clean up failures if the solution needs that, and wait until one node serves."""
+        self.cluster.wait_online()
+        if self.solution.needs_cleanup:
+            self.cluster.clean_up(RESOURCE)
+        return self.wait_for_serving_node(
+            self.timeout_seconds + self.solution.takeover_timeout_seconds,
+            lambda node: self.started_on() == (node,) and self.solution.is_steady(self.environment),
+        )
+
+    def wait_for_links(self) -> None:
+        """Wait for the links, and for at least a second in which nothing polls the cluster."""
+        time.sleep(1.0)
+        super().wait_for_links()
+
+    def wait_for_serving_node(
+        self, seconds: float, is_ready: Callable[[str], bool] = lambda _node: True
+    ) -> str:
+        """Wait until exactly one node serves and is ready, and return that node."""
+        # Keep the last observation. A second query could already give a different result.
+        nodes: list[str] = []
+
+        def is_one_serving() -> bool:
+            nodes[:] = self.serving_on()
+            return len(nodes) == 1 and is_ready(nodes[0])
+
+        self.wait(is_one_serving, f"{self.solution.name} serves on one node", seconds)
+        return nodes[0]
+
+    @contextlib.contextmanager
+    def observe(self) -> Iterator[None]:
+        """Restore AWS access and power after each scenario."""
+        yield
+        self.restore_aws()
+        self.power_on_all()
+
+    def started_on(self) -> tuple[str, ...]:
+        """Return the nodes on which Pacemaker has started the whole service."""
+        return self.cluster.started_on(self.solution.last_resource)
+
+    def serving_on(self) -> tuple[str, ...]:
+        """Return the nodes that run the service and have the IP, if the solution has an IP."""
+        if not self.solution.has_address:
+            return self.started_on()
+        holder = self.world.holder(RESOURCE)
+        return tuple(node for node in self.started_on() if node == holder)
+
+    def count_operations(self, *nodes: str, action: str = "") -> int:
+        """Count the resource's starts and stops, or only one action, in Pacemaker's logs."""
+        count = 0
+        for node in nodes or self.cluster.nodes:
+            log = self.cluster.node(node).disk / "var/log/pacemaker/pacemaker.log"
+            text = log.read_text(errors="replace") if log.exists() else ""
+            for logged_action, logged_node in _OPERATION_RESULT.findall(text):
+                count += logged_node == node and action in ("", logged_action)
+        return count
+
+    def count_moves(self) -> int:
+        """Count how often the IP has moved to a node since the fault."""
+        return sum(bool(move.to_instance) for move in self.world.moves(RESOURCE, self.started_at))
+
+
+def _measure_monitor(ctx: SolutionContext) -> None:
+    ctx.record(cpu_seconds=ctx.solution.measure_monitor_cpu(ctx.environment, ctx.active))
+
+
+def _measure_takeover(ctx: SolutionContext) -> float:
+    """Wait for the standby node to take over, record the times, and return `address_seconds`."""
+    started_seconds = ctx.wait(
+        lambda: ctx.started_on() == (ctx.standby,),
+        f"{ctx.standby} takes over",
+        2 * ctx.solution.takeover_timeout_seconds,
+    )
+    if ctx.solution.has_address:
+        target = ctx.world.nodes[ctx.standby].instance_id
+        ctx.wait(lambda: ctx.world.holder(RESOURCE) == ctx.standby, f"{ctx.standby} has the IP")
+        moves = ctx.world.moves(RESOURCE, ctx.started_at)
+        seconds = next(move.at for move in moves if move.to_instance == target) - ctx.started_at
+    else:
+        file = ctx.cluster.node(ctx.standby).path(f"/run/resource-agents/Dummy-{RESOURCE}.state")
+        seconds = file.stat().st_mtime - (time.time() - ctx.elapsed_seconds)
+    ctx.record(address_seconds=seconds, started_seconds=started_seconds)
+    return seconds
+
+
+def _stop_active_node(ctx: SolutionContext) -> None:
+    with ctx.stop_active_node():
+        assigned_at = ctx.started_at + _measure_takeover(ctx)
+    moves = ctx.world.moves(RESOURCE, ctx.started_at)
+    released_at = next((move.at for move in moves if not move.to_instance), assigned_at)
+    ctx.record(unassigned_seconds=max(0.0, assigned_at - released_at))
+    ctx.cluster.start(ctx.active)
+    ctx.links_up_at = time.monotonic()
+
+
+def _power_off_active_node(ctx: SolutionContext) -> None:
+    ctx.power_off_active_node()
+    ctx.record(unassigned_seconds=_measure_takeover(ctx))
+
+
+def _measure_successor(ctx: SolutionContext, node: str) -> None:
+    others = tuple(set(ctx.cluster.nodes) - {node})
+    ctx.announce_fault(f"{node} loses power")
+    ctx.cluster.power_off(node)
+    timeout_seconds = ctx.solution.takeover_timeout_seconds
+    ctx.record(successor_seconds=ctx.try_wait(lambda: ctx.serving_on() == others, timeout_seconds))
+
+
+def _measure_displacement(ctx: SolutionContext) -> float:
+    """Return how long the IP has not been on the original active node since the fault."""
+    total, next_move_at = 0.0, time.monotonic()
+    for move in reversed(ctx.world.moves(RESOURCE, ctx.started_at)):
+        if move.to_instance != ctx.world.nodes[ctx.active].instance_id:
+            total += next_move_at - move.at
+        next_move_at = move.at
+    return round(total, 1)
+
+
+def _partition_then_power_off(ctx: SolutionContext) -> None:
+    def sample() -> dict[str, bool]:
+        nodes = ctx.started_on()
+        return {"multiple_active_seconds": len(nodes) > 1, "stopped_seconds": not nodes}
+
+    ctx.announce_fault("The network between the nodes fails")
+    ctx.cluster.partition(ctx.active)
+    with ctx.record_durations(sample):
+        sleep_until(ctx.started_at + _PARTITION_SECONDS)
+    ctx.record(moves=ctx.count_moves(), displaced_seconds=_measure_displacement(ctx))
+    operations_before = {node: ctx.count_operations(node) for node in ctx.cluster.nodes}
+    ctx.cluster.heal()
+    ctx.cluster.wait_online()
+    time.sleep(_AFTER_PARTITION_SECONDS)
+    try:
+        winner = ctx.wait_for_serving_node(30)
+    except ClusterError:  # Some solutions never recover. That is a valid measurement.
+        ctx.record(restarts=0, successor_seconds=None)
+        return
+    ctx.record(restarts=ctx.count_operations(winner) - operations_before[winner])
+    _measure_successor(ctx, winner)
+
+
+def _block_aws_on_all_nodes(ctx: SolutionContext) -> None:
+    before = ctx.count_operations()
+    ctx.block_aws("refuse")
+    time.sleep(_AWS_OUTAGE_SECONDS)
+    ctx.restore_aws()
+    time.sleep(_AFTER_AWS_OUTAGE_SECONDS)
+    ctx.record(moves=ctx.count_moves())
+    ctx.record(operations=ctx.count_operations() - before, serving_nodes=len(ctx.serving_on()))
+
+
+def _block_aws_then_power_off(ctx: SolutionContext) -> None:
+    before = ctx.count_operations()
+    ctx.cluster.block_aws(ctx.active, "blackhole")
+    time.sleep(_AWS_OUTAGE_SECONDS)
+    ctx.record(operations=ctx.count_operations() - before, serving_nodes=len(ctx.serving_on()))
+    _measure_successor(ctx, ctx.active)
+
+
+def _deny_route_changes(ctx: SolutionContext, *, all_tables: bool) -> None:
+    """Measure when the permitted routes move, and how soon after the denial the rest follow."""
+    tables = ctx.world.overlays[RESOURCE].tables
+    denied = tables if all_tables else tables[:1]
+    for table in denied:
+        ctx.aws.faults.set(
+            "error",
+            service="ec2",
+            operation="ReplaceRoute",
+            resource=table,
+            code="UnauthorizedOperation",
+            status=403,
+        )
+
+    def have_other_routes_moved() -> bool:
+        targets = ctx.world.route_targets(RESOURCE)
+        return all(targets[table] == ctx.standby for table in tables if table not in denied)
+
+    ctx.power_off_active_node()
+    ctx.record(other_routes_seconds=ctx.try_wait(have_other_routes_moved, _ROUTE_DENIAL_SECONDS))
+    sleep_until(ctx.started_at + _ROUTE_DENIAL_SECONDS)
+    ctx.aws.faults.clear()
+    ctx.started_at = time.monotonic()
+    seconds = ctx.try_wait(lambda: ctx.serving_on() == (ctx.standby,), _ROUTE_RECOVERY_SECONDS)
+    ctx.record(recovery_seconds=seconds)
+
+
+def _change_route_manually(ctx: SolutionContext) -> None:
+    overlay = ctx.world.overlays[RESOURCE]
+
+    def point_route_to(node: str) -> None:
+        ctx.aws.client("ec2", "operator").replace_route(
+            RouteTableId=overlay.tables[0],
+            DestinationCidrBlock=overlay.destination,
+            NetworkInterfaceId=ctx.world.nodes[node].interface_id,
+        )
+
+    def is_repaired() -> bool:
+        return set(ctx.world.route_targets(RESOURCE).values()) == {ctx.active}
+
+    point_route_to(ctx.standby)
+    ctx.record(recovery_seconds=ctx.try_wait(is_repaired, _DRIFT_TIMEOUT_SECONDS))
+    point_route_to(ctx.active)
+
+
+@contextlib.contextmanager
+def start_cluster(variant: str, options: Options) -> Iterator[SolutionContext]:
+    """Start a cluster with the variant's solution and the type of IP that it manages."""
+    is_overlay = variant in OVERLAY_VARIANTS
+    with real_cluster(
+        token_ms=options.token_ms,
+        resources=() if is_overlay else None,
+        overlays={RESOURCE: OVERLAY_IP} if is_overlay else None,
+    ) as environment:
+        solution = SOLUTIONS[variant]()
+        solution.install(environment)
+        yield SolutionContext(environment, solution)
+
+
+SUITE = Suite(
+    variants=list(SOLUTIONS),
+    start_cluster=start_cluster,
+    scenarios=[
+        Scenario("monitor", "CPU time of one monitor operation", _measure_monitor),
+        Scenario("planned-stop", "Planned stop of the active node", _stop_active_node),
+        Scenario(
+            "power-loss",
+            "Power loss on the active node",
+            _power_off_active_node,
+            needs_settled_links=True,
+        ),
+        Scenario(
+            "partition",
+            "Network partition, repair, then power loss on the active node",
+            _partition_then_power_off,
+            needs_settled_links=True,
+            variants=VARIANTS_WITH_IP,
+        ),
+        Scenario(
+            "aws-outage",
+            "Outage of the AWS APIs",
+            _block_aws_on_all_nodes,
+            variants=VARIANTS_WITH_IP,
+        ),
+        Scenario(
+            "offline-power-loss",
+            "Power loss on an active node that cannot reach AWS",
+            _block_aws_then_power_off,
+            variants=VARIANTS_WITH_IP,
+        ),
+        Scenario(
+            "one-route-denied",
+            "Power loss while EC2 denies changes to one route table",
+            partial(_deny_route_changes, all_tables=False),
+            needs_settled_links=True,
+            variants=OVERLAY_VARIANTS,
+        ),
+        Scenario(
+            "all-routes-denied",
+            "Power loss while EC2 denies changes to all route tables",
+            partial(_deny_route_changes, all_tables=True),
+            needs_settled_links=True,
+            variants=OVERLAY_VARIANTS,
+        ),
+        Scenario(
+            "drift", "Manual change of one route", _change_route_manually, variants=OVERLAY_VARIANTS
+        ),
+    ],
+)
