@@ -1,6 +1,6 @@
 """The node's lease and the arbiter's count together, under random faults: never two votes.
 
-Corosync, Pacemaker and the network are fakes. The real ones are in tests/e2e/cluster/test_vote.py.
+Corosync, Pacemaker and the network are fakes. The real ones are in tests/e2e/cluster.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tests quorum device registration. tests/e2e/cluster/test_vote.py uses the real library."""
+"""Tests quorum device registration. The tests in tests/e2e/cluster use the real library."""
 
 from __future__ import annotations
 
