@@ -29,6 +29,9 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CLEAN_ENVIRONMENT: Mapping[str, str] = {"PATH": PATH, "LANG": "C.UTF-8"}
 """The default environment of a systemd unit. A node inherits no variables from the caller."""
 
+BASE_IMAGE = STATE / "image"
+"""If this directory exists, its contents are copied to the disk of each new node."""
+
 _COPY_ON_WRITE = ("/etc", "/tmp", "/usr", "/var")  # noqa: S108
 # These directories hide the host's contents, because the host may belong to a cluster itself.
 _EMPTY_DIRECTORIES = {
@@ -86,6 +89,8 @@ class Node:
             os.setxattr(directory, "trusted.overlay.opaque", b"y")
             directory.chmod(mode)
             shutil.chown(directory, user, group)
+        if BASE_IMAGE.exists():
+            shutil.copytree(BASE_IMAGE, self.disk, dirs_exist_ok=True)
         for name in ("run", "log"):
             (self.home / name).mkdir()
         for name in ("blackbox", "cib", "cores", "pengine"):
