@@ -40,7 +40,7 @@ def _adopt_client_context(client: socket.socket, streams: list[int]) -> None:
     pid, _, _ = struct.unpack("3i", client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     process = Path(f"/proc/{pid}")
     sys.argv[:] = _read_strings(process / "cmdline")[2:]  # Skip "python3 -IS".
-    os.environ.clear()
+    # Keep the existing variables, because importing the AWS CLI sets AWS_DATA_PATH.
     for variable in _read_strings(process / "environ"):
         name, _, value = variable.partition("=")
         os.environ[name] = value

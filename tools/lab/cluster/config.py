@@ -14,6 +14,7 @@ CLUSTER_PROPERTIES: Mapping[str, str] = {
     "stonith-enabled": "false",
     "no-quorum-policy": "ignore",
     "dc-deadtime": "2s",  # The default of 20 s would dominate the cluster's startup time.
+    "load-threshold": "0%",  # Do not throttle actions because of unrelated load on the host.
 }
 """The properties of a typical two-node cluster without fencing."""
 
