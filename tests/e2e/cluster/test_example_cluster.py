@@ -178,8 +178,10 @@ def test_user_data_configures_the_node_and_prints_the_steps_that_need_systemd(
             f"{PREFIX}the distribution's packages are here",
             *[f"{PREFIX}'{INSTALL}' failed; trying again for ten minutes"] * (name == "n1"),
             f"{PREFIX}this is {name} of web, at {ADDRESSES[name]}",
-            f"{PREFIX}systemd does not run here: start {SERVICES},"
-            f" then run: {CACHED_BOOTSTRAP} cluster",
+            (
+                f"{PREFIX}systemd does not run here: start {SERVICES},"
+                f" then run: {CACHED_BOOTSTRAP} cluster"
+            ),
         ], output
         node = example.cluster.node(name)
         for unit in (

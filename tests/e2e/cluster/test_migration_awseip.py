@@ -1,6 +1,7 @@
 """Tests docs/migrate.md with the real `awseip` agent.
 
-The tests share a cluster and run in order."""
+The tests share a cluster and run in order.
+"""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ def run_workers(commands: Sequence[Command]) -> Iterator[dict[str, Any]]:
     """Run the commands in parallel, and yield each result as it arrives.
 
     Raises:
-        WorkerError: A worker exited with an error, or sent an error message in the key `broken`.
+        WorkerError: A worker exited with an error. The message is the end of its output.
     """
     results: queue.SimpleQueue[tuple[_Worker, str]] = queue.SimpleQueue()
     # Start the workers in this thread, because Linux kills a worker when its parent thread exits.
@@ -57,10 +57,7 @@ def run_workers(commands: Sequence[Command]) -> Iterator[dict[str, Any]]:
         while running:
             worker, line = results.get()
             if line:
-                data = json.loads(line)
-                if "broken" in data:
-                    raise WorkerError(str(data["broken"]))
-                yield data
+                yield json.loads(line)
                 continue
             running -= 1
             if worker.process.wait() != 0:
