@@ -218,5 +218,5 @@ def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path:
         with WidgetServer(aws) as server:
             browser.get(server.url)
             wait_for_text(browser, "is unhealthy: its agent reports “(img src=x")
-            assert browser.title == "EIP Arbiter, on this machine"
+            assert browser.title == "EIP Arbiter demo"
             assert browser.find_elements(By.CSS_SELECTOR, ".eip img, .eip script") == []
