@@ -119,7 +119,7 @@ class Timeline:
                 elapsed = event.at - self._origin
                 prefix = f"{elapsed:6.1f} s"
                 if self.verbosity is Verbosity.VERBOSE:
-                    prefix = f"{elapsed:7.2f} s  {event.rule or event.kind:9}"
+                    prefix = f"{elapsed:7.2f} s  {event.rule or event.kind:10}"
                 self._print(f"{prefix}  {event.text}", _COLORS.get(event.kind))
 
     @contextlib.contextmanager

@@ -43,7 +43,7 @@ def test_last_event_is_printed_without_waiting_for_another(
     with timeline.run_client(lambda: "n1"):
         assert printed.wait(30)
     print_mock.assert_called_once()
-    assert "client     Clients are served by n1" in print_mock.call_args.args[0]
+    assert "client      Clients are served by n1" in print_mock.call_args.args[0]
 
 
 def test_client_thread_ends_if_a_signal_interrupts_its_start(

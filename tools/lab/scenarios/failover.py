@@ -147,6 +147,7 @@ class FailoverContext(Context):
         self.expect_eventually(
             lambda: self._has_grant_for_each_move(since), "each move has a logged grant", 10
         )
+        # The time of a grant is that of its log message, which can be written after the move.
         for kind in ("suspicion", "claim", "grant"):
             if events := self.timeline.since(since, kind):
                 self.record(**{f"{kind}_seconds": events[0].at - since})
