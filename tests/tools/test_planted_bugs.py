@@ -26,8 +26,10 @@ def test_original_expression_occurs_once_and_the_faulty_source_is_valid(bug: Bug
 def test_every_named_test_exists_and_is_part_of_make_test() -> None:
     tests = {bug.test for bug in BUGS}
     files = sorted({test.partition("::")[0] for test in tests})
+    fast_folders = ("tests/unit/", "tests/integration/", "tests/simulation/")
+    assert [file for file in files if not file.startswith(fast_folders)] == []
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "quick", *files],
+        [sys.executable, "-m", "pytest", "--collect-only", "-q", *files],
         cwd=ROOT,
         env=isolated_environment(),
         capture_output=True,

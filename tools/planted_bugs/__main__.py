@@ -1,7 +1,6 @@
 """Plant each bug in a temporary copy of the project, and check that its test catches it.
 
-Run from `tests/`. The exit status is 0 only if every test passes without its bug, and fails an
-assertion with it.
+The exit status is 0 only if every test passes without its bug, and fails an assertion with it.
 """
 
 from __future__ import annotations

@@ -16,8 +16,8 @@ from botocore.compat import HTTPHeaders
 from moto.backends import get_backend
 from moto.core.botocore_stubber import BotocoreStubber
 from moto.core.model_instances import reset_model_data
-from moto.core.serialize import BaseJSONSerializer
 
+from tools.lab.emulator import moto_speedups
 from tools.lab.emulator.wire import Reply, Request, WireError
 
 # Maps each supported service to its host name prefix in moto. STS is left out on purpose, because
@@ -41,25 +41,7 @@ _locks: dict[str, threading.RLock] = collections.defaultdict(threading.RLock)
 _stubber = BotocoreStubber()
 _caller = threading.local()
 
-
-_original_serialize_structure: Any = BaseJSONSerializer._serialize_type_structure  # noqa: SLF001
-
-
-def _serialize_structure_fast(self: Any, serialized: Any, value: Any, shape: Any, key: str) -> None:
-    """Serialize a structure, passing DynamoDB attribute values through unchanged.
-
-    These values are already in wire format. Moto would look up each key under all possible names,
-    which took 10 of the 17 ms of an UpdateItem that returns a state item. Binary values are not
-    supported and raise an exception.
-    """
-    if shape.name == "AttributeValue" and isinstance(value, dict):
-        serialized[key] = value
-    else:
-        _original_serialize_structure(self, serialized, value, shape, key)
-
-
-_serializer: Any = BaseJSONSerializer
-_serializer._serialize_type_structure = _serialize_structure_fast  # noqa: SLF001
+moto_speedups.install()
 
 
 def get_lock(service: str) -> threading.RLock:

@@ -75,6 +75,14 @@ def _parse_yaml(text: str) -> Any:
     return yaml_parse(text)
 
 
+@functools.lru_cache(maxsize=32)
+def _run_sam_translator(template_json: str, parameters_json: str, region: str) -> str:
+    """Return the CloudFormation template as JSON. The arguments are JSON so they can be cached."""
+    logging.getLogger("samtranslator").setLevel(logging.CRITICAL)
+    translator = Translator(_MANAGED_POLICIES, Parser(), boto_session=Session(region_name=region))
+    return json.dumps(translator.translate(json.loads(template_json), json.loads(parameters_json)))
+
+
 def translate(
     path: Path, parameters: Mapping[str, str] | None = None, region: str = "eu-central-1"
 ) -> Translation:
@@ -88,15 +96,13 @@ def translate(
     values = parameter_values(source.get("Parameters", {}), parameters or {})
     check_rules(source.get("Rules", {}), values)
     code = _extract_code(source, path.resolve().parent)
-    translator = Translator(_MANAGED_POLICIES, Parser(), boto_session=Session(region_name=region))
     as_text = {k: ",".join(v) if isinstance(v, list) else str(v) for k, v in values.items()}
-    logging.getLogger("samtranslator").setLevel(logging.CRITICAL)
     try:
-        template = translator.translate(copy.deepcopy(source), parameter_values=as_text)
+        template = _run_sam_translator(json.dumps(source), json.dumps(as_text), region)
     except InvalidDocumentException as error:
         causes = [cause.message for cause in error.causes]
         raise TemplateError(f"{path.name}: {'; '.join(map(str, causes))}") from error
-    return Translation(json.loads(json.dumps(template)), values, code)
+    return Translation(json.loads(template), values, code)
 
 
 def parameter_values(declared: Mapping[str, Any], overrides: Mapping[str, str]) -> dict[str, Any]:

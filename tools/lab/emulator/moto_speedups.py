@@ -1,0 +1,87 @@
+"""Patches that make moto faster without changing its responses.
+
+The tests spend more CPU time in moto than in the product. Each patch removes work that a profile
+showed moto to repeat for every request. The patches depend on the pinned version of moto.
+"""
+
+# ruff: noqa: SLF001 - moto has no public hooks for these changes
+
+from __future__ import annotations
+
+import functools
+import types
+from typing import Any
+
+from moto.core import responses
+from moto.core.serialize import BaseJSONSerializer, XFormedAttributePicker
+from moto.dynamodb.comparisons import ConditionExpressionParser
+from moto.dynamodb.parsing.expressions import UpdateExpressionParser
+from moto.ec2.models.core import TaggedEC2Resource
+from moto.ec2.models.tags import TagBackend
+
+_CACHED_EXPRESSIONS = 4096
+
+
+def install() -> None:
+    """Apply all patches. Call this once in each process."""
+    _cache_action_names(responses)
+    _cache_attribute_names(XFormedAttributePicker)
+    _cache_expressions(ConditionExpressionParser, UpdateExpressionParser)
+    _pass_attribute_values_through(BaseJSONSerializer)
+    _look_up_tags_by_id(TaggedEC2Resource)
+
+
+def _cache_action_names(module: Any) -> None:
+    """List the methods of each service once. EC2 has several hundred."""
+    module.method_names_from_class = functools.cache(module.method_names_from_class)
+
+
+def _cache_attribute_names(picker: Any) -> None:
+    """Work out only once under which attribute names a model may store a response field."""
+    original = picker.get_possible_keys
+    names: dict[tuple[Any, ...], tuple[str, ...]] = {}
+
+    def get_possible_keys(self: Any, context: Any) -> tuple[str, ...]:
+        parent = getattr(context.shape, "parent", None)
+        service = context.service_model and context.service_model.service_name
+        key = (service, type(context.obj), parent and parent.name, context.shape.name, context.key)
+        if key not in names:
+            names[key] = tuple(dict.fromkeys(original(self, context)))
+        return names[key]
+
+    picker.get_possible_keys = get_possible_keys
+
+
+def _cache_expressions(condition_parser: Any, update_parser: Any) -> None:
+    """Parse each DynamoDB expression once. Moto copies a syntax tree before it changes it."""
+    cache = functools.lru_cache(_CACHED_EXPRESSIONS)
+    lexer = condition_parser(None, None, None)
+    condition_parser._lex_one_node = staticmethod(cache(lexer._lex_one_node))
+    update_parser.make = staticmethod(cache(update_parser.make))
+
+
+def _pass_attribute_values_through(serializer: Any) -> None:
+    """Skip the serialization of DynamoDB attribute values, which are in wire format already.
+
+    Binary values are not supported and raise an exception.
+    """
+    original = serializer._serialize_type_structure
+
+    def serialize(self: Any, serialized: Any, value: Any, shape: Any, key: str) -> None:
+        if shape.name == "AttributeValue" and isinstance(value, dict):
+            serialized[key] = value
+        else:
+            original(self, serialized, value, shape, key)
+
+    serializer._serialize_type_structure = serialize
+
+
+def _look_up_tags_by_id(resource_class: Any) -> None:
+    """Read the tags of an EC2 resource without searching the tags of all other resources."""
+
+    def get_tags(self: Any) -> list[dict[str, str]]:
+        own_tags = {self.id: self.ec2_backend.tags.get(self.id, {})}
+        backend_with_own_tags: Any = types.SimpleNamespace(tags=own_tags)
+        return TagBackend.describe_tags(backend_with_own_tags)
+
+    resource_class.get_tags = get_tags
