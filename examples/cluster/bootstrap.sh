@@ -3,25 +3,25 @@
 # (template.yaml beside this file) fetches the agent's package, which brings this script along, and
 # runs it once:
 #
-#   classic-bootstrap all          everything below, in this order
-#   classic-bootstrap install      the packages that are missing, and the agent's
-#   classic-bootstrap configure    corosync.conf, the cluster's key, the agent's settings, the web page
-#   classic-bootstrap start        the services; where systemd does not run, it says what to start
-#   classic-bootstrap cluster      waits for both nodes; the first one sets properties and resource
+#   example-cluster-bootstrap all          everything below, in this order
+#   example-cluster-bootstrap install      the packages that are missing, and the agent's
+#   example-cluster-bootstrap configure    corosync.conf, the cluster's key, the agent's settings, the web page
+#   example-cluster-bootstrap start        the services; where systemd does not run, it says what to start
+#   example-cluster-bootstrap cluster      waits for both nodes; the first one sets properties and resource
 #
-# Each step may be repeated. /etc/eip-classic.conf says what the stack knows.
+# Each step may be repeated. /etc/eip-example.conf says what the stack knows.
 set -eu
 umask 022 # the user data has a stricter one
 
-SETTINGS=/etc/eip-classic.conf
+SETTINGS=/etc/eip-example.conf
 PACKAGE=/var/cache/eip-agent/eip-agent.deb
 AGENT_CONF=/etc/eip-agent/eip-agent.conf
-PAGE=/var/lib/eip-classic-page
-PAGE_UNIT=/etc/systemd/system/eip-classic-page.service
+PAGE=/var/lib/eip-example-page
+PAGE_UNIT=/etc/systemd/system/eip-example-page.service
 PACKAGES="corosync iproute2 nftables pacemaker pacemaker-cli-utils pcs python3 resource-agents"
-SERVICES="eip-metadata-guard corosync pacemaker pcsd eip-agent eip-classic-page"
+SERVICES="eip-metadata-guard corosync pacemaker pcsd eip-agent eip-example-page"
 
-say() { echo "classic-bootstrap: $*"; }
+say() { echo "example-cluster-bootstrap: $*"; }
 fail() { say "$*" >&2; exit 1; }
 
 read_settings() {
@@ -194,7 +194,7 @@ try:
     endpoint = ServiceClient("secretsmanager", "1.1", settings, keyring, AwsClock())
     answer = endpoint.call("secretsmanager.GetSecretValue", {"SecretId": sys.argv[2]})
 except AwsError as error:
-    sys.exit(f"classic-bootstrap: the cluster's key cannot be read: {error}")
+    sys.exit(f"example-cluster-bootstrap: the cluster's key cannot be read: {error}")
 sys.stdout.write(answer["SecretString"])
 PYTHON
         [ "$try" = 6 ] || sleep "${EIP_CLASSIC_RETRY_SECONDS:-10}"

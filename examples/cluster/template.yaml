@@ -443,7 +443,7 @@ Resources:
                 set -eu
                 umask 077
                 mkdir -p /var/cache/eip-agent
-                cat > /etc/eip-classic.conf <<'SETTINGS'
+                cat > /etc/eip-example.conf <<'SETTINGS'
                 cluster_id='${ClusterId}'
                 first_address='${FirstNodeAddress}'
                 second_address='${SecondNodeAddress}'
@@ -467,8 +467,8 @@ Resources:
                 curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o "$package" '${AgentPackageUrl}'
                 echo "${AgentPackageSha256}  $package" | sha256sum --check
                 dpkg-deb --fsys-tarfile "$package" |
-                    tar -x -C /var/cache/eip-agent --strip-components 4 ./usr/lib/eip-agent/classic-bootstrap
-                sh /var/cache/eip-agent/classic-bootstrap all
+                    tar -x -C /var/cache/eip-agent --strip-components 4 ./usr/lib/eip-agent/example-cluster-bootstrap
+                sh /var/cache/eip-agent/example-cluster-bootstrap all
               - Bus: {"Fn::ImportValue": !Sub "${ArbiterStack}-BusName"}
                 Table: {"Fn::ImportValue": !Sub "${ArbiterStack}-TableName"}
                 FunctionUrl: {"Fn::ImportValue": !Sub "${ArbiterStack}-FunctionUrl"}

@@ -27,7 +27,7 @@ STATIC_FILES = (
     (NODE_AGENT_DIR / "alert/eip-agent-alert", f"{LIB_DIR}/eip-agent-alert", 0o755),
     (NODE_AGENT_DIR / "guard/metadata-guard", f"{LIB_DIR}/metadata-guard", 0o755),
     # This example is not installed in /usr/share/doc, because minimal images omit that directory.
-    (PROJECT_DIR / "examples/cluster/bootstrap.sh", f"{LIB_DIR}/classic-bootstrap", 0o755),
+    (PROJECT_DIR / "examples/cluster/bootstrap.sh", f"{LIB_DIR}/example-cluster-bootstrap", 0o755),
     (NODE_AGENT_DIR / "etc/eip-agent.conf", "etc/eip-agent/eip-agent.conf", 0o644),
     (NODE_AGENT_DIR / "ocf/eip", "usr/lib/ocf/resource.d/eip-arbiter/eip", 0o755),
     (NODE_AGENT_DIR / "systemd/eip-agent.service", f"{UNIT_DIR}/eip-agent.service", 0o644),

@@ -118,7 +118,7 @@ CHECKS: Mapping[str, Check] = {
     "boot": Check(
         "Do both nodes finish their first boot?", "yes",
         "The cluster was not set up. On the affected node, run "
-        "`sh /var/cache/eip-agent/classic-bootstrap all`."),
+        "`sh /var/cache/eip-agent/example-cluster-bootstrap all`."),
     "doctor": Check(
         "Does `eip-arbiter doctor` report a healthy cluster?", "yes, without any repair",
         "Failovers do not work until the cluster is healthy. If the error is "

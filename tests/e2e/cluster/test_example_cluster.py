@@ -36,10 +36,10 @@ pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(180)]
 
 ADDRESSES = {"n1": "10.0.0.10", "n2": "10.0.1.10"}
 PACKAGES_PORT = 8081
-BOOTSTRAP = "/usr/lib/eip-agent/classic-bootstrap"
-CACHED_BOOTSTRAP = "/var/cache/eip-agent/classic-bootstrap"
-SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent eip-classic-page"
-PREFIX = "classic-bootstrap: "
+BOOTSTRAP = "/usr/lib/eip-agent/example-cluster-bootstrap"
+CACHED_BOOTSTRAP = "/var/cache/eip-agent/example-cluster-bootstrap"
+SERVICES = "eip-metadata-guard corosync pacemaker pcsd eip-agent eip-example-page"
+PREFIX = "example-cluster-bootstrap: "
 USER_DATA = "/var/lib/user-data"
 LOG = "/var/log/cloud-init-output.log"
 INSTALL = "dpkg --install /var/cache/eip-agent/eip-agent.deb"
@@ -188,7 +188,7 @@ def test_user_data_configures_the_node_and_prints_the_steps_that_need_systemd(
             "corosync",
             "pacemaker",
             "eip-agent",
-            "eip-classic-page",
+            "eip-example-page",
             "eip-metadata-guard",
         ):
             assert node.run(["systemctl", "is-enabled", unit]).stdout.strip() == "enabled"
@@ -218,7 +218,7 @@ def test_only_root_and_the_agent_can_reach_instance_metadata(example: ExampleClu
 
 
 def test_web_page_unit_passes_systemd_verification(example: ExampleCluster) -> None:
-    unit = "/etc/systemd/system/eip-classic-page.service"
+    unit = "/etc/systemd/system/eip-example-page.service"
     result = example.cluster.run("n1", ["systemd-analyze", "verify", unit], check=False)
     assert result.returncode == 0, result.stderr
 
@@ -230,7 +230,7 @@ def start_services(example: ExampleCluster, name: str) -> None:
     boot_agent(
         cluster, name, with_page=False, env={"EIP_AGENT_ENDPOINT_URL": example.aws.endpoint_url}
     )
-    unit = node.path("/etc/systemd/system/eip-classic-page.service").read_text()
+    unit = node.path("/etc/systemd/system/eip-example-page.service").read_text()
     (command,) = [line for line in unit.splitlines() if line.startswith("ExecStart=")]
     node.spawn(command.removeprefix("ExecStart=").split(), log="page.log")
 
@@ -305,17 +305,17 @@ def test_planned_stop_moves_the_ip_once(example: ExampleCluster) -> None:
 
 def test_configure_step_rejects_a_wrong_or_missing_node_address(example: ExampleCluster) -> None:
     node = example.cluster.node("n2")
-    settings = node.path("/etc/eip-classic.conf").read_text()
-    node.install("/etc/eip-classic.conf", settings.replace(ADDRESSES["n2"], "10.0.1.99"))
+    settings = node.path("/etc/eip-example.conf").read_text()
+    node.install("/etc/eip-example.conf", settings.replace(ADDRESSES["n2"], "10.0.1.99"))
     result = node.run([BOOTSTRAP, "configure"], check=False)
     assert result.returncode == 1
     assert "this machine has neither 10.0.0.10 nor 10.0.1.99" in result.stderr
-    node.install("/etc/eip-classic.conf", "cluster_id=web\n")
+    node.install("/etc/eip-example.conf", "cluster_id=web\n")
     result = node.run([BOOTSTRAP, "configure"], check=False)
     assert "does not say first_address" in result.stderr
     conf = node.path("/etc/corosync/corosync.conf").read_text()
     assert ADDRESSES["n2"] in conf, "the existing configuration must be kept"
-    node.install("/etc/eip-classic.conf", settings)
+    node.install("/etc/eip-example.conf", settings)
 
 
 def test_install_step_gives_up_on_a_held_lock_and_prints_the_retry_command(
