@@ -1,20 +1,21 @@
-"""The other Pythons that a machine may have, of pyenv's or on the path."""
+"""Finds other Python versions, for tests of the versions that the agent and the CLI support."""
 
 from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 
 def interpreter(version: str) -> str | None:
-    """One that runs and is of this version, such as "3.9"; None where there is none."""
-    built = sorted(Path.home().glob(f".pyenv/versions/{version}.*/bin/python"))
-    for candidate in (*map(str, built), shutil.which(f"python{version}")):
-        if candidate is None:
-            continue
-        command = [candidate, "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
-        said = subprocess.run(command, capture_output=True, text=True, check=False, timeout=20)
-        if said.stdout.strip() == version:
-            return candidate
+    """Return the path of a working Python of a version such as "3.9", or None if there is none."""
+    from_pyenv = sorted(Path.home().glob(f".pyenv/versions/{version}.*/bin/python"))
+    current = Path(sys.executable).resolve()
+    for candidate in filter(None, (*from_pyenv, shutil.which(f"python{version}"), current)):
+        # Run the candidate, because a pyenv shim on PATH fails unless its version is selected.
+        command = [str(candidate), "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=20)
+        if result.stdout.strip() == version:
+            return str(candidate)
     return None

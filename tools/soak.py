@@ -1,7 +1,7 @@
-"""`make soak MINUTES=60`: what finds rare things, for as long as one likes.
+"""Run the randomized tests with new seeds for a given time.
 
-Run from `tests/`. The parts take turns by their shares of the time, in batches that are commands of
-their own. What fails is named with the command that shows it again. Exits with 1 if anything did.
+The suites take turns, one batch at a time, according to their shares of the time. The summary lists
+the command that reproduces each failure. The exit status is 1 if a batch failed or none completed.
 """
 
 from __future__ import annotations
@@ -11,128 +11,176 @@ import contextlib
 import math
 import os
 import re
-import shlex
 import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from itertools import cycle
-from pathlib import Path
 
 from tools.interpreters import interpreter
+from tools.source_tree import ROOT
 
-ROOT = Path(__file__).parents[1]
-FINDING = re.compile(r"^seed \d+: |VIOLA|again: make (?!.*\{)")
-"""Lines that name a finding, or how to see it again."""
-ENOUGH_FAILURES = 5
+PYTHON = os.path.relpath(sys.executable, ROOT)
+VIOLATION = re.compile(r"^[Ss]eed \d+: |VIOLA")
+"""Matches a violation in a batch's output. A batch that is stopped early has no exit status."""
+MAX_FAILURES = 5
+"""A suite stops after this many failed batches."""
+BATCH_TIMEOUT_SECONDS = 1_800.0
 
 
 @dataclass
-class Part:
-    """One kind of test.
+class Suite:
+    """One kind of randomized test, and its progress.
 
-    `batch` gives the arguments of `make` for the batch that begins at a seed, and how many seeds it
-    takes. `needs` is a program, which is run as root. After `most` batches there is nothing new,
-    and one that takes more than `patience` seconds hangs.
+    Attributes:
+        name: The value of `--only` that selects the suite. Related suites share a name.
+        description: What one batch does.
+        share: The suite's relative share of the time.
+        build_command: Returns the shell command for the batch that starts at a seed.
+        seeds_per_batch: How many consecutive seeds one batch uses.
+        program: A program that must be installed and run as root, or "".
+        max_batches: The number of batches after which the suite would only repeat itself.
+        shows_output: Whether the output of a successful batch is printed.
+        batches: The number of completed batches.
+        seconds: The time used so far.
+        failures: The command and the relevant output of each failed batch.
     """
 
     name: str
+    description: str
     share: float
-    batch: Callable[[int], tuple[Sequence[str], int]]
-    needs: str = ""
-    most: float = math.inf
-    patience: float = 600.0
-    done: int = 0
+    build_command: Callable[[int], str]
+    seeds_per_batch: int = 1
+    program: str = ""
+    max_batches: float = math.inf
+    shows_output: bool = False
+    batches: int = 0
     seconds: float = 0.0
-    failed: list[str] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+
+    @property
+    def can_run(self) -> bool:
+        """Whether this machine meets the suite's prerequisites."""
+        return not self.program or (os.geteuid() == 0 and shutil.which(self.program) is not None)
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether more batches would be of no use."""
+        return len(self.failures) >= MAX_FAILURES or self.batches >= self.max_batches
 
 
-def _simulation(seed: int) -> tuple[Sequence[str], int]:
-    return ("sim", "SEEDS=200", f"ARGS=--no-shrink --first {seed}"), 200
-
-
-def _fault_rounds(seed: int) -> tuple[Sequence[str], int]:
-    more = "--overlay" if seed % 2 else ""
-    return ("lab-faults", "ROUNDS=10", f"SEED={seed}", f"ARGS={more}"), 1
-
-
-def _promise_rounds(seed: int) -> tuple[Sequence[str], int]:
-    return ("lab-faults", "ROUNDS=10", f"SEED={seed}", "ARGS=--promises"), 1
-
-
-def _clusters(seed: int) -> tuple[Sequence[str], int]:
-    return ("clusters", "DRAWS=50", f"SEED={seed}"), 50
-
-
-_PYTHONS = cycle([path for minor in range(9, 15) if (path := interpreter(f"3.{minor}"))])
-
-
-def _hostile_input(seed: int) -> tuple[Sequence[str], int]:
-    return ("hostile", "INPUTS=20000", f"ARGS=--seed {seed} --python {next(_PYTHONS)}"), 1
-
-
-_RELEASES = cycle(("trixie", "sid", "bookworm"))
-
-
-def _distributions(_seed: int) -> tuple[Sequence[str], int]:
-    return ("matrix", f"ARGS=--releases {next(_RELEASES)}"), 1
-
-
-def parts() -> list[Part]:
-    """All parts, with their shares of the time."""
+def build_suites() -> list[Suite]:
+    """Return all suites."""
+    pythons = [path for minor in range(9, 15) if (path := interpreter(f"3.{minor}"))]
+    fault_modes, releases = ("", "--overlay", "--predictions"), ("trixie", "sid", "bookworm")
+    run = f"{PYTHON} -m"
     return [
-        Part("simulated seeds", 0.40, _simulation),
-        Part("fault rounds of ten", 0.25, _fault_rounds, needs="pcs"),
-        Part("promise rounds of ten", 0.15, _promise_rounds, needs="pcs"),
-        Part("drawn clusters against Pacemaker's scheduler", 0.05, _clusters, needs="pcs"),
-        Part("rounds of 20,000 hostile inputs", 0.05, _hostile_input),
-        Part("checks of the specification", 0.02, lambda _: (("spec",), 1), needs="spin", most=1),
-        Part(
-            "other distributions",
-            0.08,
-            _distributions,
-            needs="debootstrap",
-            most=3,
-            patience=1_800.0,
+        Suite(
+            "sim",
+            "50 simulated runs",
+            35,
+            lambda seed: f"{run} tests.simulation --seeds 50 --first {seed} --no-shrink",
+            seeds_per_batch=50,
+        ),
+        Suite(
+            "cluster",
+            "10 random faults on real clusters",
+            35,
+            lambda seed: (
+                f"{run} tools.lab.random_faults --runs 10 --seed {seed} {fault_modes[seed % 3]}"
+            ),
+            program="pcs",
+        ),
+        Suite(
+            "cluster",
+            "50 random configurations for the agent's doctor",
+            5,
+            lambda seed: (
+                f"FIRST_DRAW={seed} DRAWS=50 {run} pytest -q tests/e2e/pacemaker -k test_generated"
+            ),
+            seeds_per_batch=50,
+            program="pcs",
+        ),
+        Suite(
+            "hostile",
+            "20,000 hostile inputs for the agent",
+            5,
+            lambda seed: (
+                f"{run} tests.support.agent.hostile --inputs 20000 --seed {seed} "
+                f"--python {pythons[seed % len(pythons)]}"
+            ),
+        ),
+        Suite(
+            "hostile",
+            "the unit tests with more random inputs",
+            5,
+            lambda seed: (
+                f"{run} pytest -q tests/unit --hypothesis-profile=soak --hypothesis-seed={seed}"
+            ),
+        ),
+        Suite(
+            "spec",
+            "the model check",
+            2,
+            lambda _: f"{run} tools.spec",
+            program="spin",
+            max_batches=1,
+        ),
+        Suite(
+            "mutants",
+            "10 mutants of the failover rules",
+            5,
+            lambda seed: f"{run} tools.mutants --count 10 --seed {seed}",
+            shows_output=True,
+        ),
+        Suite(
+            "distros",
+            "a failover on one Debian release",
+            8,
+            lambda seed: f"{run} tools.lab.distributions --releases {releases[seed % 3]}",
+            program="debootstrap",
+            max_batches=len(releases),
         ),
     ]
 
 
-def play(part: Part, seed: int, seconds_left: float) -> None:
-    """Carry out the part's next batch. One that the end of the time cuts off is not counted."""
-    words, size = part.batch(seed + part.done)
-    command, began = shlex.join(["make", *words]), time.monotonic()
+def run_batch(suite: Suite, first_seed: int, seconds_left: float) -> None:
+    """Run the suite's next batch, and record the result in the suite."""
+    command = suite.build_command(first_seed + suite.batches * suite.seeds_per_batch)
     print(f"{seconds_left / 60:.0f} min left: {command}", flush=True)
-    status, output = _carried_out(words, min(seconds_left, part.patience))
-    part.seconds += time.monotonic() - began
+    started_at = time.monotonic()
+    status, output = _run_command(command, min(seconds_left, BATCH_TIMEOUT_SECONDS))
+    suite.seconds += time.monotonic() - started_at
     lines = output.splitlines()
-    found = [line for line in lines if FINDING.search(line)]
-    if status is None and seconds_left > part.patience:
-        found.append(f"it did not end within {part.patience:.0f} s")
-    if status is not None or found:
-        part.done += size
-    else:
-        print(f"  cut off after {seconds_left:.0f} s: the time is over", flush=True)
-    if status or found:
-        part.failed.append("\n    ".join([command, *(found or lines[-6:])]))
-        print(f"  FAILED: {part.failed[-1]}", flush=True)
+    problems = [line for line in lines if VIOLATION.search(line)]
+    if status is None and seconds_left > BATCH_TIMEOUT_SECONDS:
+        problems.append(f"The batch did not finish within {BATCH_TIMEOUT_SECONDS:.0f} s.")
+    if status is None and not problems:
+        print("  The time ran out, so this batch is not counted.", flush=True)
+        return
+    suite.batches += 1
+    if status or problems:
+        suite.failures.append("\n    ".join([command, *(problems or lines[-6:])]))
+        print(f"  FAILED: {suite.failures[-1]}", flush=True)
+    elif suite.shows_output:
+        print(output, end="", flush=True)
 
 
-def _carried_out(words: Sequence[str], seconds: float) -> tuple[int | None, str]:
-    """The status and the output of `make`; None where it had to be ended after so long."""
+def _run_command(command: str, timeout_seconds: float) -> tuple[int | None, str]:
+    """Return a shell command's exit status and output. The status is None after a timeout."""
     process = subprocess.Popen(
-        ["make", "--no-print-directory", *words],
+        ["sh", "-c", command],
         cwd=ROOT,
+        env={**os.environ, "PYTHONUNBUFFERED": "1"},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
         start_new_session=True,
     )
     try:
-        output, _ = process.communicate(timeout=seconds)
+        output, _ = process.communicate(timeout=timeout_seconds)
     except BaseException as error:
         os.killpg(process.pid, signal.SIGTERM)
         output, _ = process.communicate()
@@ -142,37 +190,39 @@ def _carried_out(words: Sequence[str], seconds: float) -> tuple[int | None, str]
     return process.returncode, output
 
 
+def _summarize(suite: Suite) -> str:
+    if not suite.can_run:
+        return f"not run, because it needs root and {suite.program}"
+    if not suite.batches:
+        return "no batch finished in time"
+    return f"{len(suite.failures)} of {suite.batches} batches failed"
+
+
 def main() -> int:
-    """Runs the command line and returns its exit status."""
-    parser = argparse.ArgumentParser(prog="make soak", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--minutes", type=float, default=60.0, help="for all parts together")
-    today = int(time.time() // 86_400) * 1_000_000
-    parser.add_argument("--seed", type=int, default=today, help="the first one; others each day")
-    parser.add_argument("--only", default="", help="parts whose name has this in it")
+    """Parse the command line and return the exit status."""
+    suites = build_suites()
+    daily_seed = int(time.time() // 86_400) * 1_000_000
+    parser = argparse.ArgumentParser(prog="python -m tools.soak", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=60.0, help="total time (default: 60)")
+    parser.add_argument("--seed", type=int, default=daily_seed, help="default: changes daily")
+    parser.add_argument("--only", choices=sorted({suite.name for suite in suites}))
     arguments = parser.parse_args()
-    chosen = [part for part in parts() if arguments.only in part.name]
-    if not chosen:
-        parser.error(f"--only matches none of: {', '.join(part.name for part in parts())}")
-    can_run = [p for p in chosen if not p.needs or (os.geteuid() == 0 and shutil.which(p.needs))]
-    end = time.monotonic() + 60 * arguments.minutes
-    with contextlib.suppress(KeyboardInterrupt):  # what was found so far is still told
-        while (left := end - time.monotonic()) > 0 and (
-            going := [p for p in can_run if len(p.failed) < ENOUGH_FAILURES and p.done < p.most]
-        ):
-            play(min(going, key=lambda part: part.seconds / part.share), arguments.seed, left)
-    print(f"\nfrom seed {arguments.seed}:")
-    for part in chosen:
-        if part.done:
-            verdict = f"{len(part.failed)} FAILED" if part.failed else "nothing found"
-            print(f"  {part.name}: {part.done} in {part.seconds / 60:.0f} min, {verdict}")
-        else:
-            why = "no time was left" if part in can_run else f"needs root and {part.needs}"
-            print(f"  {part.name}: not run, {why}")
-    again = [failure for part in can_run for failure in part.failed]
-    print(
-        "\n".join(["", "See them again:", *(f"  {failure}" for failure in again)] if again else [])
-    )
-    return 1 if again or not any(part.done for part in chosen) else 0
+    selected = [suite for suite in suites if arguments.only in (None, suite.name)]
+    deadline = time.monotonic() + 60 * arguments.minutes
+    with contextlib.suppress(KeyboardInterrupt):  # Print the summary after Ctrl-C too.
+        while (seconds_left := deadline - time.monotonic()) > 0:
+            active = [suite for suite in selected if suite.can_run and not suite.is_finished]
+            if not active:
+                break
+            furthest_behind = min(active, key=lambda suite: suite.seconds / suite.share)
+            run_batch(furthest_behind, arguments.seed, seconds_left)
+    print(f"\nResults, starting at seed {arguments.seed}:")
+    for suite in selected:
+        print(f"  {suite.name} ({suite.description}): {_summarize(suite)}")
+    failures = [failure for suite in selected for failure in suite.failures]
+    if failures:
+        print("\nTo reproduce the failures, run:", *failures, sep="\n  ")
+    return 1 if failures or not any(suite.batches for suite in selected) else 0
 
 
 if __name__ == "__main__":
