@@ -19,7 +19,7 @@ from tests.simulation import digests
 from tests.simulation.setups import Setup, make_setup
 from tests.simulation.shrink import shrink
 from tests.simulation.summary import Summary, write_json
-from tests.simulation.world import Result, run
+from tests.simulation.world import GC_THRESHOLDS, Result, run
 
 PROGRESS_SECONDS = 10.0
 CHUNK = 8
@@ -107,19 +107,13 @@ def many(arguments: argparse.Namespace) -> int:
 
 def results(seeds: range, jobs: int) -> Iterator[Result]:
     """The results of many seeds, as they come."""
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
     if jobs <= 1:
         yield from map(one, seeds)
         return
-    with multiprocessing.get_context("fork").Pool(
-        jobs, _collect_seldom, maxtasksperchild=25
-    ) as pool:
+    with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=25) as pool:
         yield from pool.imap_unordered(one, seeds, CHUNK)
-
-
-def _collect_seldom() -> None:
-    """What is made at the start stays, and a run makes little that refers to itself."""
-    gc.freeze()
-    gc.set_threshold(200_000, 20, 100)
 
 
 def one(seed: int) -> Result:

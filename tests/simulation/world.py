@@ -32,6 +32,9 @@ from tests.simulation.product import Node as NodeFacts
 from tests.simulation.setups import Setup
 from tools.lab.limits import Limit
 
+GC_THRESHOLDS = (200_000, 20, 100)
+"""A run creates many objects but few reference cycles, so frequent collections only waste time."""
+
 RUNS_RED = 4
 """In each fourth run Pacemaker runs its resources on unhealthy nodes as well."""
 
