@@ -98,7 +98,8 @@ def build_suites() -> list[Suite]:
             "50 random configurations for the agent's doctor",
             5,
             lambda seed: (
-                f"FIRST_DRAW={seed} DRAWS=50 {run} pytest -q tests/e2e/pacemaker -k test_generated"
+                f"CIB_FIRST_SEED={seed} CIB_SEEDS=50 {run} pytest -q "
+                "tests/e2e/pacemaker/doctor/test_random_cibs.py"
             ),
             seeds_per_batch=50,
             program="pcs",

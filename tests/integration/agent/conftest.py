@@ -1,25 +1,7 @@
-"""Fixtures that provide a fake node and fake system commands."""
+"""Fixtures for the agent's tests."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
+from tests.support.agent.fixtures import commands, node
 
-import pytest
-
-from tests.support.agent.fake_commands import FakeCommands
-from tests.support.agent.fake_node import FakeNode
-
-
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[FakeNode]:
-    fake = FakeNode(tmp_path)
-    try:
-        yield fake
-    finally:
-        fake.close()
-
-
-@pytest.fixture
-def commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCommands:
-    return FakeCommands(tmp_path, monkeypatch)
+__all__ = ["commands", "node"]

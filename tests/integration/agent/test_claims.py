@@ -12,8 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.agent.test_socket import send_request
-from tests.support.agent.fake_node import ME, PEER, PUBLIC_IP, RESOURCE_AGENT, FakeNode, wait_until
+from tests.support.agent.fake_node import (
+    ME,
+    PEER,
+    PUBLIC_IP,
+    RESOURCE_AGENT,
+    FakeNode,
+    send_request,
+    wait_until,
+)
 from tests.support.agent.ocf_actions import start_agent_and_resource, start_in_background
 
 

@@ -7,7 +7,6 @@ import email.utils
 import os
 import random
 import socket
-import subprocess
 import sys
 import threading
 import time
@@ -25,13 +24,12 @@ from eip_agent.aws.imds import CredentialCache, ImdsClient
 from eip_agent.daemon import EX_SOFTWARE, _exit_on_thread_error
 from eip_agent.log import PACKAGE_LOGGER, configure_logging, logger
 from eip_agent.pacemaker import corosync
-from eip_agent.pacemaker.corosync import LibraryLinks, is_corosync_stopped
+from eip_agent.pacemaker.corosync import LibraryLinks
 from eip_agent.tools.status import AgentUnavailableError, query_agent
 from eip_contract.validation import parse_json_object
 
-from tests.integration.agent.aws.test_client import KEYS, settings
 from tests.support.agent.builders import report
-from tests.support.agent.fake_node import ME, FakeNode, wait_until
+from tests.support.agent.fake_node import KEYS, ME, FakeNode, build_client_settings, wait_until
 from tests.support.agent.hostile import (
     MUTATIONS,
     Fuzzer,
@@ -39,7 +37,6 @@ from tests.support.agent.hostile import (
     endless_response,
     slow_response,
 )
-from tests.support.prerequisites import require
 
 RNG = random.Random(1)  # noqa: S311 - not used for security
 
@@ -72,7 +69,7 @@ def test_malformed_responses_raise_only_aws_error(node: FakeNode, kind: Any) -> 
     clock, credentials = AwsClock(), CredentialCache(ImdsClient(node.url), KEYS)
     node.region.rewrite_response = lambda status, body: kind(status, body, RNG)
     imds = ImdsClient(node.url)
-    arbiter = AwsArbiterClient(settings(node), credentials, clock)
+    arbiter = AwsArbiterClient(build_client_settings(node), credentials, clock)
     calls = (
         imds.identity,
         imds.credentials,
@@ -210,7 +207,7 @@ def test_infinite_number_in_response_is_rejected(node: FakeNode) -> None:
 
     node.region.rewrite_response = response
     arbiter = AwsArbiterClient(
-        settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
+        build_client_settings(node), CredentialCache(ImdsClient(node.url), KEYS), AwsClock()
     )
     with pytest.raises(AwsError, match="cannot be read"):
         arbiter.get_status(consistent=True)
@@ -255,20 +252,3 @@ def test_closed_log_neither_raises_nor_prevents_fatal_exit(
     with suppress(OSError):
         _exit_on_thread_error(failed)
     assert exit_codes == [EX_SOFTWARE]
-
-
-def test_unprivileged_listener_is_not_mistaken_for_corosync() -> None:
-    require("root", available=os.geteuid() == 0)
-    name = f"eip-squat-{os.getpid()}"
-    code = (
-        "import os, socket, sys, time\nos.setuid(65534)\nc = socket.socket(socket.AF_UNIX)\n"
-        "c.bind('\\0' + sys.argv[1])\nc.listen()\nprint('listens', flush=True)\ntime.sleep(60)"
-    )
-    command = ["/usr/bin/python3", "-c", code, name]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as squatter:
-        try:
-            assert squatter.stdout is not None
-            squatter.stdout.readline()
-            assert is_corosync_stopped([b"\0" + name.encode()])
-        finally:
-            squatter.kill()

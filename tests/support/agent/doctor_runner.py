@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
@@ -12,9 +11,7 @@ from eip_agent.tools.doctor.main import run_checks
 from tests.support.agent.doctor_samples import SAMPLES
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.offline_cluster import listed
-from tests.support.prerequisites import require
 
-_TOOLS = ("cibadmin", "crm_mon", "crm_simulate", "crm_resource", "crm_verify", "crm_attribute")
 _HOST_CHECKS = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service")
 """Checks whose results depend on the machine that runs the tests."""
 
@@ -24,8 +21,6 @@ class DoctorRunner:
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self._directory, self._monkeypatch = directory, monkeypatch
-        for tool in _TOOLS:
-            require(tool, available=shutil.which(tool) is not None)
         (directory / "shadow").mkdir()
         monkeypatch.setenv("CIB_shadow_dir", str(directory / "shadow"))
         self.commands = FakeCommands(directory, monkeypatch)

@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -18,6 +19,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from eip_agent.aws.client import Credentials
+from eip_agent.config import Settings
 from eip_contract.envelope import parse_envelope
 from eip_contract.report import parse_report
 from eip_contract.state import CHECK_SORT_KEY, FINDINGS, to_attribute
@@ -31,6 +34,7 @@ ROOT = Path(__file__).parents[3]
 RESOURCE_AGENT = ROOT / "node_agent/ocf/eip"
 ME, PEER = "i-0aaaaaaaaaaaaaaa1", "i-0bbbbbbbbbbbbbbb2"
 PUBLIC_IP = "203.0.113.7"
+KEYS = Credentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "token+/=")
 SOURCE_DIRS = "layers/contract/src", "node_agent/src"
 
 
@@ -431,3 +435,17 @@ def wait_until(condition: Callable[[], object], what: str, seconds: float = 30.0
     while not condition():
         assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
         time.sleep(0.02)
+
+
+def build_client_settings(node: FakeNode) -> Settings:
+    """Return settings that direct an AWS client in this process to the node's fake services."""
+    return Settings("c", "bus", "tab", "eu-central-1", node.url, read_seconds=0.3)
+
+
+def send_request(node: FakeNode, text: bytes) -> dict[str, Any]:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(5)
+        connection.connect(str(node.socket))
+        connection.sendall(text)
+        response: dict[str, Any] = json.loads(connection.makefile("rb").readline())
+    return response

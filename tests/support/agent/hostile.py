@@ -1,7 +1,7 @@
 """Fuzz a running agent with malformed HTTP responses and socket requests.
 
-The tests do a short run. For a long run, use `make hostile INPUTS=100000`. Add `ARGS="--python
-python3.13"` to select the agent's interpreter.
+The tests do a short run. For a long run, use `python -m tests.support.agent.hostile --inputs
+100000`. Add `--python python3.13` to select the agent's interpreter.
 """
 
 from __future__ import annotations

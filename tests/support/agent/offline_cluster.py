@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import shutil
+import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -13,9 +14,7 @@ from eip_agent.state import Placement
 
 from tests.support.agent.cibs import primitive
 from tests.support.agent.fake_commands import FakeCommands
-from tests.support.prerequisites import require
 
-TOOLS = ("crm_simulate", "crm_mon")
 EIP = primitive("eip")
 
 
@@ -86,8 +85,6 @@ class OfflineCluster:
             holder: The node that has the floating IP, or "" if it is unknown.
             fencer_devices: The devices that the fencer lists for n1. None makes the query fail.
         """
-        for tool in TOOLS:
-            require(tool, available=shutil.which(tool) is not None)
         (self.folder / "cib").write_text(text)
         (self.folder / "quorum").write_text(quorum)
         if hidden:
@@ -106,3 +103,15 @@ BAN_ON_N2 = "<rsc_location id='avoid' rsc='{}' node='n2' score='-INFINITY'/>"
 EIP_WITH_DB = "<rsc_colocation id='co' rsc='eip' with-rsc='db' score='INFINITY'/>"
 FENCING = "stonith-enabled=true"
 STOPPED = "the scheduler leaves it stopped: see `pcs status`"
+
+
+def start_all_resources(cluster: OfflineCluster, text: str) -> str:
+    """Return the CIB after Pacemaker has started all resources."""
+    path = cluster.folder / "running.xml"
+    path.write_text(text)
+    for _ in range(3):
+        file_options = [f"--xml-file={path}", f"--save-output={path}"]
+        command = ["crm_simulate", "--simulate", "--quorum=true", *file_options]
+        environment = {**os.environ, "CIB_shadow_dir": str(cluster.scratch)}
+        subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
+    return path.read_text()

@@ -12,15 +12,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoCredentials
 from eip_agent.aws.client import AwsClock, Credentials, sign_request
 from eip_agent.aws.http import AwsError, HttpConnection
-from eip_agent.config import Settings
 
-from tests.support.agent.fake_node import FakeNode
-
-KEYS = Credentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "token+/=")
-
-
-def settings(node: FakeNode) -> Settings:
-    return Settings("c", "bus", "tab", "eu-central-1", node.url, read_seconds=0.3)
+from tests.support.agent.fake_node import KEYS
 
 
 @pytest.mark.parametrize("token", [None, "token+/="])

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from eip_agent.tools.doctor import cluster
 
-from tests.support.agent.doctor_runner import DoctorRunner, format_problems
 from tests.support.agent.doctor_samples import (
     CMAP,
     QUORUM,
@@ -109,12 +108,3 @@ def test_quorum_check_accepts_a_quorum_device_and_warns_without_quorum() -> None
 @pytest.mark.parametrize("cmap", ["", "Failed to initialize the cmap API. Error CS_ERR_LIBRARY"])
 def test_corosync_check_fails_when_cmapctl_prints_no_settings(cmap: str) -> None:
     assert get_only_problem(cluster.check_corosync(cmap, ""))[0] == "failure"
-
-
-@pytest.mark.parametrize("cibadmin", ["true", "false"])
-def test_pacemaker_check_fails_when_the_cib_is_unreadable(
-    doctor: DoctorRunner, cibadmin: str
-) -> None:
-    doctor.commands.install("cibadmin", cibadmin)
-    output = format_problems(doctor.run(""))
-    assert "failure: Pacemaker: cannot read the CIB" in output

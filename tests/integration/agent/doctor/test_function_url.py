@@ -12,9 +12,8 @@ from eip_agent.tools.doctor.aws import check_function_url
 from eip_arbiter.arbitration.handler import build_error_response
 from eip_contract.report import ReportRejected
 
-from tests.integration.agent.aws.test_client import KEYS
 from tests.support.agent.builders import report
-from tests.support.agent.fake_node import FakeNode
+from tests.support.agent.fake_node import KEYS, FakeNode
 from tests.support.agent.hostile import build_response
 
 

@@ -10,8 +10,7 @@ import pytest
 from eip_agent.tools.doctor.aws import check_addresses, check_network_services
 from eip_contract.state import NO_PRIVATE_IP
 
-from tests.integration.agent.doctor.test_node import build_status
-from tests.support.agent.doctor_samples import SETTINGS
+from tests.support.agent.doctor_samples import SETTINGS, build_status
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.fake_node import ME
 

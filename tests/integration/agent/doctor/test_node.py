@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import email.utils
-import time
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_agent import __version__
 from eip_agent.aws import http
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity, ImdsClient, Interface
@@ -18,18 +16,21 @@ from eip_agent.config import Settings
 from eip_agent.tools.doctor import aws
 from eip_agent.tools.doctor import node as node_checks
 from eip_agent.tools.doctor.aws import RouteFacts, check_function_url, check_route
-from eip_contract.state import NO_PRIVATE_IP, AddressStatus, ClusterStatus, NodeStatus
+from eip_contract.state import NO_PRIVATE_IP, AddressStatus
 
-from tests.integration.agent.aws.test_client import KEYS
 from tests.support.agent.builders import report
 from tests.support.agent.doctor_samples import (
+    N1,
+    N2,
     SAMPLES,
     SETTINGS,
+    build_agent_status,
+    build_status,
     get_only_problem,
     list_problems,
     replace_once,
 )
-from tests.support.agent.fake_node import ME, PEER, PUBLIC_IP, FakeNode
+from tests.support.agent.fake_node import KEYS, ME, PEER, PUBLIC_IP, FakeNode
 
 
 def test_version_check_reports_old_and_unknown_versions() -> None:
@@ -46,21 +47,6 @@ def test_version_check_reports_old_and_unknown_versions() -> None:
     older = replace_once(corosync, "3.1.7", "2.4.5")
     assert "show its links" in get_only_problem(node_checks.check_versions(pacemaker, older))[1]
     assert len(list_problems(node_checks.check_versions("", ""))) == 2
-
-
-def build_agent_status(**changes: Any) -> dict[str, Any]:
-    defaults = {
-        "version": __version__,
-        "schema_version": 1,
-        "publishing": "ok",
-        "state_reads": "ok",
-        "error_codes": {},
-        "reports_sent": 3,
-        "links": {"2": True},
-        "refused_starts": [],
-        "report": {"incarnation": 4, "seq": 9, "observed_at_ms": int(time.time() * 1000)},
-    }
-    return defaults | changes
 
 
 @pytest.mark.parametrize(
@@ -125,22 +111,9 @@ def test_clock_check_is_skipped_without_a_date_header() -> None:
     assert aws.check_clock("", 0.0).level == "note"
 
 
-N1, N2 = NodeStatus("n1", (4, 8)), NodeStatus("n2", (1, 1))
-
-
 def change_n1(**fields: Any) -> dict[str, Any]:
     """Return the arguments for `build_status` that change fields of this node's record."""
     return {"nodes": {ME: N1._replace(**fields), PEER: N2}}
-
-
-def build_status(**changes: Any) -> ClusterStatus:
-    address = AddressStatus("eip", PUBLIC_IP, ME, 7, "settled", None, None, 0)
-    status = ClusterStatus(
-        version=1,
-        addresses={"eip": address},
-        nodes={ME: N1, PEER: N2},
-    )
-    return dataclasses.replace(status, **changes)
 
 
 @pytest.mark.parametrize(

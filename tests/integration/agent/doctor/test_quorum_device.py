@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 from eip_agent.tools.doctor.cluster import check_corosync
 
-from tests.support.agent.doctor_cibs import build_cib
-from tests.support.agent.doctor_runner import DoctorRunner, format_problems
+from tests.support.agent.doctor_runner import format_problems
 from tests.support.agent.doctor_samples import (
     CMAP,
     QUORUM,
@@ -17,11 +16,6 @@ from tests.support.agent.doctor_samples import (
 
 DEVICE = "quorum.device.model (str) = eip_arbiter\nquorum.device.sync_timeout (u32) = 3000"
 CMAP_WITH_DEVICE = replace_once(CMAP, "\nquorum.two_node (u8) = 1\n", f"\n{DEVICE}\n")
-CONSTRAINT = (
-    "<rsc_location id='eip-arbiter-outvoted' rsc-pattern='.*'><rule id='r' score='-INFINITY'>"
-    "<expression id='e' attribute='eip-arbiter-instance' operation='eq' value='outvoted'/>"
-    "</rule></rsc_location>"
-)
 
 
 def build_quorum_output(first: str = "A,V,NMW", second: str = "A,V,NMW") -> str:
@@ -106,14 +100,3 @@ def test_check_does_not_pass_when_the_quorum_status_is_unreadable() -> None:
     findings = list(check_corosync(CMAP_WITH_DEVICE, "", "freeze"))
     assert list_problems(findings)
     assert ("ok", "Quorum device") not in [(finding.level, finding.check) for finding in findings]
-
-
-def test_device_constraint_causes_no_warning_and_no_advice_to_delete_it(
-    doctor: DoctorRunner,
-) -> None:
-    baseline = format_problems(doctor.run(build_cib()))
-    assert format_problems(doctor.run(build_cib(constraints=CONSTRAINT))) == baseline
-    outvoted = build_cib(constraints=CONSTRAINT, transient={"n2": "eip-arbiter-instance=outvoted"})
-    assert not [
-        finding for finding in doctor.run(outvoted) if "constraint delete" in finding.remediation
-    ]

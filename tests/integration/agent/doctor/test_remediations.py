@@ -29,11 +29,9 @@ from eip_agent.tools.doctor.findings import (
     get_remediation,
 )
 
-from tests.integration.agent.aws.test_client import KEYS
-from tests.integration.agent.doctor.test_node import build_agent_status
 from tests.support.agent.builders import report
-from tests.support.agent.doctor_samples import SETTINGS, list_problems
-from tests.support.agent.fake_node import FakeNode
+from tests.support.agent.doctor_samples import SETTINGS, build_agent_status, list_problems
+from tests.support.agent.fake_node import KEYS, FakeNode
 from tests.support.agent.hostile import build_response
 
 COMMON_ERRORS = {
@@ -311,8 +309,13 @@ def test_imds_check_passes_when_only_the_credentials_are_missing(
     monkeypatch.setattr(ImdsClient, "credentials", no_role)
     settings = dataclasses.replace(SETTINGS, metadata_endpoint=node.url)
     findings = aws.check_aws(settings, None, {})
-    levels = {finding.check: finding.level for finding in findings}
+    # Use the first finding of each check. As root, the doctor adds a second finding about the
+    # metadata service, which depends on whether an unprivileged user can run this interpreter.
+    levels = {finding.check: finding.level for finding in reversed(findings)}
     assert (levels["Metadata service"], levels["Credentials"]) == ("ok", "failure")
+    assert "Metadata service" not in {
+        f.check for f in findings if f.level in ("warning", "failure")
+    }
     assert [finding.check for finding in findings].count("Metadata service") == 1
 
 

@@ -1,4 +1,4 @@
-"""Tests for the commands that `eip-agent setup` plans. tests/e2e/cluster runs them on real clusters."""
+"""The plans of `eip-agent setup`. The tests in tests/e2e/cluster run them on real clusters."""
 
 from __future__ import annotations
 

@@ -7,9 +7,15 @@ import xml.etree.ElementTree as ET
 import pytest
 from eip_agent.state import Placement
 
-from tests.integration.agent.pacemaker.test_next_node import start_all_resources
 from tests.support.agent.cibs import cib, primitive, ran
-from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, EIP_WITH_DB, FENCING, OfflineCluster
+from tests.support.agent.offline_cluster import (
+    BAN_ON_N2,
+    EIP,
+    EIP_WITH_DB,
+    FENCING,
+    OfflineCluster,
+    start_all_resources,
+)
 
 UNRELATED = [f"d{number}" for number in range(400)]
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"

@@ -1,7 +1,8 @@
 """Compares the doctor's failover prediction with Pacemaker's scheduler on random CIBs.
 
 The expected result comes from the text output of `crm_simulate`. The agent never parses that
-output, so the two results are independent.
+output, so the two results are independent. For a longer run, set the environment variable CIB_SEEDS
+to the number of CIBs, and optionally CIB_FIRST_SEED.
 """
 
 from __future__ import annotations
@@ -9,7 +10,6 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -20,10 +20,9 @@ from eip_agent.tools.doctor.resources import check_placement, try_predict_placem
 
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.random_cibs import VARIATIONS, generate_cluster, render_cib
-from tests.support.prerequisites import require
 
-FIRST_SEED, SEED_COUNT = int(os.environ.get("FIRST_DRAW", "0")), int(os.environ.get("DRAWS", "0"))
-"""`make clusters` sets these variables."""
+FIRST_SEED = int(os.environ.get("CIB_FIRST_SEED", "0"))
+SEED_COUNT = int(os.environ.get("CIB_SEEDS", "0"))
 DEFAULT_SEEDS = (2, 21, 23, 25, 40, 41, 45, 48, 64, 79)
 _MAX_TRANSITIONS = 4
 
@@ -72,7 +71,6 @@ def simulate_takeover(
 def test_doctor_prediction_matches_the_scheduler(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    require("crm_simulate", available=shutil.which("crm_simulate") is not None)
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
     FakeCommands(tmp_path, monkeypatch).install("corosync-quorumtool", "exit 1")
     cluster, cib = generate_cluster(seed), tmp_path / "cib.xml"
@@ -88,7 +86,7 @@ def test_doctor_prediction_matches_the_scheduler(
         )
         expected = {None: ("warning",), False: ("no",)}.get(runs, ("ok", "failure", "warning"))
         assert prediction in expected, (
-            f"{cluster.variations}, {node}; again: make clusters SEED={seed} DRAWS=1"
+            f"{cluster.variations}, {node}. To reproduce, set CIB_FIRST_SEED={seed} CIB_SEEDS=1."
         )
 
 

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-import subprocess
 from collections.abc import Mapping
 
 import pytest
 from eip_agent.state import Placement
 
 from tests.support.agent.cibs import cib, clone, group, primitive, ran
-from tests.support.agent.offline_cluster import EIP, TOOLS, OfflineCluster, votes
-from tests.support.prerequisites import require
+from tests.support.agent.offline_cluster import (
+    EIP,
+    OfflineCluster,
+    start_all_resources,
+    votes,
+)
 
 MAJORITY = votes(1, 1, 1, quorum=2)
 PREFERS = "".join(
@@ -137,20 +138,6 @@ def test_bundle_fails_over_to_cluster_node(cluster: OfflineCluster) -> None:
     for resource in ("b", "web"):
         placement = cluster.predict(text, resource=resource)
         assert placement == Placement(could_run=True, next_node="n2")
-
-
-def start_all_resources(cluster: OfflineCluster, text: str) -> str:
-    """Return the CIB after Pacemaker has started all resources."""
-    for tool in TOOLS:
-        require(tool, available=shutil.which(tool) is not None)
-    path = cluster.folder / "running.xml"
-    path.write_text(text)
-    for _ in range(3):
-        file_options = [f"--xml-file={path}", f"--save-output={path}"]
-        command = ["crm_simulate", "--simulate", "--quorum=true", *file_options]
-        environment = {**os.environ, "CIB_shadow_dir": str(cluster.scratch)}
-        subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
-    return path.read_text()
 
 
 def test_partially_started_group_fails_over(cluster: OfflineCluster) -> None:

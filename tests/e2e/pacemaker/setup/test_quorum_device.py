@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import stat
 from argparse import Namespace
 from pathlib import Path
@@ -13,7 +12,6 @@ from eip_agent.config import Settings
 from eip_agent.tools.setup import main
 
 from tests.support.agent.cibs import cib, primitive
-from tests.support.prerequisites import require
 
 CONF = """totem {
 \tconfig_version: 7
@@ -84,7 +82,6 @@ class FakeNode:
 def node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> FakeNode:
-    require("cibadmin", available=shutil.which("cibadmin") is not None)
     for name, script in FAKE_COMMANDS.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)

@@ -1,4 +1,4 @@
-"""The doctor's checks of Pacemaker's ACLs and node health strategy."""
+"""The doctor's checks of access to the CIB and of the node health strategy."""
 
 from __future__ import annotations
 
@@ -86,3 +86,12 @@ def test_acl_check_reports_missing_read_and_write_access(
     assert not [
         finding for finding in doctor.run(acls_disabled) if finding.check == "Pacemaker ACLs"
     ]
+
+
+@pytest.mark.parametrize("cibadmin", ["true", "false"])
+def test_pacemaker_check_fails_when_the_cib_is_unreadable(
+    doctor: DoctorRunner, cibadmin: str
+) -> None:
+    doctor.commands.install("cibadmin", cibadmin)
+    output = format_problems(doctor.run(""))
+    assert "failure: Pacemaker: cannot read the CIB" in output

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from argparse import Namespace
 from pathlib import Path
@@ -11,8 +10,6 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.system import CommandError
 from eip_agent.tools.setup.main import Setup
-
-from tests.support.prerequisites import require
 
 CIB = """<cib validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0"
 have-quorum="1"><configuration><crm_config><cluster_property_set id="options">
@@ -27,7 +24,6 @@ BAN = '<constraints><rsc_location id="ban" rsc="app" node="n1" score="-INFINITY"
 def test_check_detects_stop_that_maintenance_mode_defers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    require("crm_simulate", available=shutil.which("crm_simulate") is not None)
     cib_file = tmp_path / "live.xml"
     cib_file.write_text(CIB)
     start_app = [

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,8 +15,7 @@ from eip_agent.system import System
 from tests.support.agent.builders import build_node_state
 from tests.support.agent.cibs import cib, group, primitive, ran
 from tests.support.agent.fake_commands import FakeCommands
-from tests.support.agent.offline_cluster import EIP, TOOLS
-from tests.support.prerequisites import require
+from tests.support.agent.offline_cluster import EIP
 
 SHOWN_STARTED = build_node_state(
     last_actions={}, history__last_roles={"eip": "started", "web": "started"}
@@ -32,8 +30,6 @@ class Cluster:
     """A CIB in a file, of a cluster in which n1 ran the resource a moment ago."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        for tool in (*TOOLS, "cibadmin"):
-            require(tool, available=shutil.which(tool) is not None)
         self.commands = FakeCommands(folder, monkeypatch)
         self._path = folder / "cib.xml"
         monkeypatch.setenv("CIB_file", str(self._path))
