@@ -25,11 +25,11 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
 from tests.integration.arbitration.test_function_url import Keys, settings
-from tests.integration.conftest import NewCluster, moving_routes
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
 from tools.lab.demo.server import WidgetServer
 from tools.lab.emulator import alternative_responses
 from tools.lab.emulator.assumptions import Assumptions
@@ -51,7 +51,7 @@ class Setup:
     """
 
     cluster: Cluster
-    local: Local
+    local: LocalArbiter
     new_cluster: NewCluster
     assumption_holds: bool
 
@@ -92,7 +92,7 @@ def terminate_without_event(cluster: Cluster, node: str) -> None:
 def check_standby_terminated_without_event(setup: Setup) -> None:
     """Check that the reconciler finishes and moves nothing, whatever the dry run returns."""
     cluster = setup.cluster
-    standby, watched = cluster.world.nodes["n2"], LocalReconciler(setup.local, cluster)
+    standby, local_reconciler = cluster.world.nodes["n2"], LocalReconciler(setup.local, cluster)
     terminate_without_event(cluster, "n2")
     address = cluster.address.allocation_id
     code = ElasticIpProvider(setup.local.ec2).dry_run(
@@ -100,8 +100,8 @@ def check_standby_terminated_without_event(setup: Setup) -> None:
     )
     assert code == ("InvalidNetworkInterfaceID.NotFound" if setup.assumption_holds else None)
     setup.local.deliver(cluster.runs("n1"), after_seconds=60)
-    assert watched.run_once(1)["not_ready"] == 1
-    assert watched.gauges[-1] == {"Down": 0, "AtRisk": 1, "Unchecked": 0}
+    assert local_reconciler.run_once(1)["not_ready"] == 1
+    assert local_reconciler.gauges[-1] == {"Down": 0, "AtRisk": 1, "Unchecked": 0}
     assert cluster.world.holder() == "n1"
 
 
@@ -135,7 +135,7 @@ def check_stale_association_removed(setup: Setup) -> None:
 def check_overlay_ip_move(setup: Setup) -> None:
     """Check that a move is confirmed when the calls return, and not repeated while routes lag."""
     cluster, local = setup.new_cluster(resources=(), overlays={"eip": "10.99.0.10"}), setup.local
-    moving_routes(cluster.aws, local)
+    enable_overlay_ips(cluster.aws, local)
     local.deliver(cluster.stands_by("n1"))
     since = cluster.aws.journal.now()
     local.deliver(cluster.claims("n2", lost=()))
@@ -209,7 +209,11 @@ SCENARIOS: dict[str, Callable[[Setup], None]] = {
 @pytest.mark.parametrize("assumption_holds", [False, True])
 @pytest.mark.parametrize("guess", SCENARIOS)
 def test_behavior_is_as_documented_whether_or_not_assumption_holds(
-    new_cluster: NewCluster, local: Local, guesses: Assumptions, guess: str, assumption_holds: bool
+    new_cluster: NewCluster,
+    local: LocalArbiter,
+    guesses: Assumptions,
+    guess: str,
+    assumption_holds: bool,
 ) -> None:
     cluster = new_cluster()
     cluster.settle_on_n1()
@@ -221,7 +225,7 @@ def test_behavior_is_as_documented_whether_or_not_assumption_holds(
     "guess", sorted({*Assumptions.__slots__} - {"credentials_identify_instance"})
 )
 def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong(
-    cluster: Cluster, local: Local, guesses: Assumptions, guess: str
+    cluster: Cluster, local: LocalArbiter, guesses: Assumptions, guess: str
 ) -> None:
     setattr(guesses, guess, not getattr(guesses, guess))
     cluster.send(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
@@ -233,13 +237,13 @@ def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong
 
 
 def test_failover_succeeds_when_describe_instances_is_unavailable(
-    aws: AwsEmulator, watched: LocalReconciler
+    aws: AwsEmulator, local_reconciler: LocalReconciler
 ) -> None:
     """`DescribeInstances` can fail while an Availability Zone is disrupted."""
-    cluster, local = watched.cluster, watched.local
+    cluster, local = local_reconciler.cluster, local_reconciler.local
     aws.faults.set("error", operation="DescribeInstances", code="Unavailable", status=503)
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     assert cluster.world.holder() == "n2"
     with pytest.raises(Ec2Error, match="Unavailable"):
-        watched.run_once(1)
-    assert watched.gauges[-1]["Unchecked"] == 1
+        local_reconciler.run_once(1)
+    assert local_reconciler.gauges[-1]["Unchecked"] == 1

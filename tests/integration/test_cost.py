@@ -13,7 +13,7 @@ from eip_contract.report import RequestProgress
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import rules
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.writes import write_address, write_pause
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -73,7 +73,7 @@ def is_notified_after_move(cluster: Cluster, since: float) -> bool:
 
 
 def test_repeated_claims_add_only_their_own_writes_to_failover_from_dead_holder(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     since = aws.journal.now()
@@ -118,7 +118,7 @@ def test_item_bytes_follows_dynamodb_size_rules() -> None:
 
 
 def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))
@@ -133,7 +133,7 @@ def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
 
 
 def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_when_full(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1", peers=(cluster.instance("n2"),)))

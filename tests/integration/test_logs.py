@@ -5,17 +5,16 @@ from __future__ import annotations
 import datetime as dt
 import re
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_contract.report import ResourceState
 
+from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines
 from tools.lab.emulator.cloud import AwsEmulator
 
-ROOT = Path(__file__).parents[2]
 STOPPED = ResourceState("stopped", 0)
 RFC_3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _CONDITION = re.compile(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,16 +11,16 @@ from eip_arbiter.config import EC2_READ_SECONDS
 from eip_arbiter.decision.models import Phase
 from eip_contract.state import from_attribute, to_attribute
 
+from tests import ROOT
 from tests.simulation.model.versions import newer_item
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.stack import Stack
 from tools.lab.emulator.translate import translate
 
-ROOT = Path(__file__).parents[2]
 Update = Callable[..., Stack]
 
 
@@ -99,10 +98,10 @@ def test_update_during_ec2_call_loses_no_report_or_history_entry(
 
 
 def test_move_started_by_old_version_is_resumed_by_new_version(
-    aws: AwsEmulator, cluster: Cluster, local: Local, update: Update
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, update: Update
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     since = aws.journal.now()
     refused = aws.faults.set("refuse", principal="local", operation="AssociateAddress")
     local.deliver(claim)
@@ -110,7 +109,7 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
     refused.clear()
     assert (cluster.address.phase, cluster.holder) == (Phase.MOVING, "n2")
     update(DriftSeconds="40")
-    newer = Local(aws)
+    newer = LocalArbiter(aws)
     assert newer.arbiter.policy.drift_grace_ms == 40_000
     newer.now_ms = local.now_ms
     newer.deliver(cluster.claims("n2"), after_seconds=local.arbiter.policy.move_timeout_ms / 1000)
@@ -122,12 +121,12 @@ def test_move_started_by_old_version_is_resumed_by_new_version(
 
 
 def test_rolled_back_stack_reads_state_written_by_newer_version(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     newer = newer_item(from_attribute({"M": cluster.item()}))
     local.dynamodb.put_item(TableName=cluster.table_name, Item=to_attribute(newer)["M"])
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     assert cluster.world.holder() == "n2"
 
 

@@ -25,7 +25,7 @@ from tools.lab.emulator.runtime import Invocation
 from tools.lab.emulator.world import World
 
 if TYPE_CHECKING:
-    from tests.support.local_arbiter import Local
+    from tests.support.local_arbiter import LocalArbiter
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Cluster:
     aws: AwsEmulator
     world: World
     invocations: Invocations
-    local: Local
+    local: LocalArbiter
     seqs: dict[str, int] = field(default_factory=dict)
 
     @property

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 from eip_arbiter.api.handler import ApiHandler
@@ -26,13 +25,13 @@ from eip_contract.report import DETAIL_TYPE
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
+from tests import ROOT
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
 from tests.support.fake_notifier import Silent
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
 
-ROOT = Path(__file__).parents[2]
 SCHEMA = json.loads((ROOT / "events" / "node-report.schema.json").read_text())
 
 

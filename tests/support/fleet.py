@@ -18,14 +18,16 @@ MAX_BATCH_ITEMS = 25
 """The maximum number of items in one DynamoDB `BatchWriteItem` call."""
 
 
-def build_recording_store(cluster: Cluster) -> tuple[DynamoDbFleetStore, local_arbiter.Calls]:
+def build_recording_store(
+    cluster: Cluster,
+) -> tuple[DynamoDbFleetStore, local_arbiter.CallRecorder]:
     """Return a store for reading many clusters, and the record of its DynamoDB calls.
 
     On a busy machine, the AWS emulator can take longer for a full batch than the production
     client's read timeout of one second. This store uses botocore's default of 60 seconds.
     """
     client = local_arbiter.client(cluster.aws, "dynamodb", Config())
-    return DynamoDbFleetStore(client, cluster.table_name), local_arbiter.Calls(client)
+    return DynamoDbFleetStore(client, cluster.table_name), local_arbiter.CallRecorder(client)
 
 
 @contextmanager

@@ -33,16 +33,16 @@ from tests.support.lambda_context import FakeLambdaContext
 from tools.lab.emulator.cloud import AwsEmulator
 
 
-class CrashedHere(Exception):
+class SimulatedCrash(Exception):
     """Simulates a crash of the process immediately after an AWS call."""
 
 
-class Calls:
+class CallRecorder:
     """Records the AWS calls of an arbiter in this process, and injects crashes.
 
     Attributes:
         made: The operation names of the calls so far.
-        crash_after: The number of calls after which `CrashedHere` is raised, or None.
+        crash_after: The number of calls after which `SimulatedCrash` is raised, or None.
     """
 
     def __init__(self, *clients: Any) -> None:
@@ -54,14 +54,14 @@ class Calls:
     def _after(self, model: Any, **_more: Any) -> None:
         self.made.append(model.name)
         if self.crash_after is not None and len(self.made) >= self.crash_after:
-            raise CrashedHere(f"after {self.made}")
+            raise SimulatedCrash(f"after {self.made}")
 
 
 SETTLED_NODES = 2
 
 
 @dataclass(frozen=True)
-class Settled:
+class HealthyClusterItems:
     """The serialized items of a healthy two-node cluster, which can be copied to other clusters.
 
     Most tests start from this state, and reaching it through reports takes twenty calls.
@@ -104,7 +104,7 @@ def _get_identifiers(cluster: Cluster) -> tuple[str, ...]:
     )
 
 
-class Local:
+class LocalArbiter:
     """The production arbiter in this process, on a clock that the test controls.
 
     Attributes:
@@ -118,7 +118,7 @@ class Local:
         self.telemetry = FakeTelemetry()
         self.dynamodb = dynamodb = client(aws, "dynamodb", DYNAMODB_CONFIG)
         self.ec2 = ec2 = client(aws, "ec2", EC2_CONFIG)
-        self.calls = Calls(dynamodb, ec2)
+        self.calls = CallRecorder(dynamodb, ec2)
         environment = aws.functions.get("Arbitration").spec.environment
         self.settings = read_settings(environment)
         assembled = build_arbiter(
@@ -130,7 +130,7 @@ class Local:
         )
         self.fleet = DynamoDbFleetStore(dynamodb, self.settings.table_name)
         self._ec2_reader = build_ec2(self.settings, ec2)
-        self._settled: Settled | None = None
+        self._settled: HealthyClusterItems | None = None
         self._arbiter = replace(assembled, notifier=Silent(), clock=lambda: self.now_ms)
         self.timeouts_ms = {
             name: int(1000 * aws.functions.get(name).spec.timeout_seconds)
@@ -213,14 +213,14 @@ class Local:
             self.wait(0.001)
             self.deliver(cluster.runs("n1", for_ms=0))
             if len(cluster.world.nodes) == SETTLED_NODES:
-                self._settled = Settled.of(cluster, self.now_ms)
+                self._settled = HealthyClusterItems.of(cluster, self.now_ms)
         else:
             self._settled.copy_to(cluster, self.now_ms)
         # Reset the backoff, as if the nodes had registered long ago.
         self.arbiter = replace(self.arbiter, describe_backoff=DescribeBackoff())
         self.clear_records()
 
-    def n1_dies(self, cluster: Cluster) -> NodeReport:
+    def time_out_n1(self, cluster: Cluster) -> NodeReport:
         """Let n1 stay silent until n2's challenge times out, and return n2's winning claim."""
         self.deliver(cluster.claims("n2"))
         self.wait(self.arbiter.policy.challenge_timeout_ms / 1000)
@@ -232,13 +232,13 @@ class Local:
         self.telemetry.records.clear()
         self.calls.made.clear()
 
-    def crashes(self, after: int, what: Callable[[], object]) -> None:
+    def run_and_crash(self, after: int, what: Callable[[], object]) -> None:
         """Call `what`, and simulate a crash after `after` AWS calls."""
         self.calls.made.clear()
         self.calls.crash_after = after
         try:
             what()
-        except CrashedHere:
+        except SimulatedCrash:
             return
         finally:
             self.calls.crash_after = None

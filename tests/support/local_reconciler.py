@@ -16,7 +16,7 @@ from eip_arbiter.reconciler.loop import Reconciler
 
 from tests.support.cluster_driver import Cluster
 from tests.support.lambda_context import FakeLambdaContext
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 HEALTHY_GAUGES = {"Down": 0, "AtRisk": 0, "Unchecked": 0}
 """The gauges of a healthy fleet."""
@@ -79,7 +79,7 @@ class LocalReconciler:
         gauges: The gauges that each run published.
     """
 
-    def __init__(self, local: Local, cluster: Cluster) -> None:
+    def __init__(self, local: LocalArbiter, cluster: Cluster) -> None:
         self.local, self.cluster = local, cluster
         self.notifier = RecordingNotifier()
         self.gauges: list[Mapping[str, float]] = []

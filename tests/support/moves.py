@@ -7,7 +7,7 @@ from typing import Any
 from eip_arbiter.ports import Committed, Store
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 ASSOCIATE = "AssociateAddress"
 
@@ -22,7 +22,7 @@ def moved_once_to(cluster: Cluster, node: str, since: float) -> bool:
     return changes_of_place(cluster, since) == [(ASSOCIATE, cluster.instance(node))]
 
 
-def after_the_deadline(local: Local) -> None:
+def after_the_deadline(local: LocalArbiter) -> None:
     """Advance the clock by the move timeout."""
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
 
@@ -30,7 +30,7 @@ def after_the_deadline(local: Local) -> None:
 class StallsAfterTheGrant:
     """A store that delays its caller by some seconds immediately after the first commit."""
 
-    def __init__(self, local: Local, seconds: float) -> None:
+    def __init__(self, local: LocalArbiter, seconds: float) -> None:
         self._local, self._seconds = local, seconds
 
     def write(self, *args: Any, **kwargs: Any) -> Any:

@@ -11,10 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).parents[2]
-
 from selenium.webdriver import Chrome
 
+from tests import ROOT
 from tests.support.chromium import chromium
 from tests.support.fake_fleet import ARN, Clusters, build_dashboard, fleet, ill, moved, well
 from tools.lab.demo.fault_panel import FaultPanel

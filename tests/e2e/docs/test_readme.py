@@ -15,7 +15,7 @@ from tests import ROOT
 from tests.e2e.docs.pages import read_blocks
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.prerequisites import require
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
@@ -47,7 +47,7 @@ def test_forced_failover_is_accepted_for_a_node_in_standby_mode(tmp_path: Path) 
     (block,) = (block for block in read_blocks("../README.md") if "aws lambda invoke" in block.text)
     with AwsEmulator(ROOT / "template.yaml", work_dir=tmp_path, minute_seconds=0) as aws:
         world = World(aws, tmp_path / "web", cluster_id="web", node_names=["n1", "n2"])
-        cluster = Cluster(aws, world, Invocations(aws), Local(aws))
+        cluster = Cluster(aws, world, Invocations(aws), LocalArbiter(aws))
         cluster.settle_on_n1()
         # Only a forced failover may target a node in standby mode. The long report deadline gives
         # the AWS CLI time to start on a busy machine.

@@ -19,7 +19,7 @@ from eip_arbiter.reconciler.loop import Reconciler
 
 from tests.support.alert_receivers import delivered
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.random_problems import (
     IN_A_PAUSE,
@@ -55,7 +55,7 @@ def simulate_minute(cluster: Cluster, problem: InjectedProblem | None, minute: i
 
 
 def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
-    aws: AwsEmulator, local: Local, new_cluster: Callable[..., Cluster]
+    aws: AwsEmulator, local: LocalArbiter, new_cluster: Callable[..., Cluster]
 ) -> None:
     minutes, clusters = int(os.environ.get("MINUTES", "16")), [new_cluster() for _ in range(40)]
     for cluster in clusters:
@@ -96,7 +96,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
 
 @pytest.mark.parametrize("service", ["sns", "events"])
 def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
-    aws: AwsEmulator, local: Local, cluster: Cluster, service: str
+    aws: AwsEmulator, local: LocalArbiter, cluster: Cluster, service: str
 ) -> None:
     local.settle_on_n1(cluster)
     events = list[dict[str, Any]]()
@@ -124,7 +124,7 @@ def test_opened_and_resolved_events_are_sent_once_when_sns_or_eventbridge_fails(
     )
 
 
-def test_node_name_in_email_is_not_a_link(aws: AwsEmulator, local: Local) -> None:
+def test_node_name_in_email_is_not_a_link(aws: AwsEmulator, local: LocalArbiter) -> None:
     mailbox, notifier = Mailbox(aws), local.build_notifier(aws)
     detail = {"message": "www.evil.example cannot take over.", "details": "See www.evil.example."}
     notifier.enqueue(Notification(ADDRESS_MOVED, {**detail, "cluster_id": "web", "runbook": "x"}))

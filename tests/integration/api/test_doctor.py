@@ -14,12 +14,12 @@ from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 
 class TestDoctor:
-    def find_failed_checks(self, local: Local, cluster: Cluster) -> dict[str, str]:
+    def find_failed_checks(self, local: LocalArbiter, cluster: Cluster) -> dict[str, str]:
         """Run `doctor` and return the message of each failed check, keyed by check name."""
         response = local.query("doctor", cluster)
         failed = {c["check"]: c["message"] for c in response["checks"] if not c["ok"]}
@@ -51,7 +51,7 @@ class TestDoctor:
         assert cluster.moves(since) == []
 
     def test_reports_a_dry_run_that_ec2_refuses(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1"))
@@ -69,7 +69,7 @@ class TestDoctor:
         )
 
     def test_reports_an_address_that_was_moved_outside_the_arbiter(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.wait(60)
@@ -82,7 +82,7 @@ class TestDoctor:
         )
 
     def test_stale_ec2_data_is_not_reported_as_drift(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1"))
@@ -91,7 +91,7 @@ class TestDoctor:
         assert self.find_failed_checks(local, cluster) == {}
 
     def test_reports_the_error_code_when_ec2_refuses_a_move(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         refusal: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
@@ -102,7 +102,7 @@ class TestDoctor:
         assert expected in self.find_failed_checks(local, cluster)["down"]
 
     def test_nofailover_node_is_listed_but_is_not_a_problem(
-        self, new_cluster: Callable[..., Cluster], local: Local
+        self, new_cluster: Callable[..., Cluster], local: LocalArbiter
     ) -> None:
         cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
         local.settle_on_n1(cluster)
@@ -137,7 +137,9 @@ class TestWithoutEc2:
         assert names.count("ec2") == 1
         assert "standby" not in names
 
-    def test_unreachable_ec2_endpoint_is_reported(self, cluster: Cluster, local: Local) -> None:
+    def test_unreachable_ec2_endpoint_is_reported(
+        self, cluster: Cluster, local: LocalArbiter
+    ) -> None:
         self.make_healthy(cluster)
         unreachable_client = boto3.client(
             "ec2",
@@ -153,7 +155,7 @@ class TestWithoutEc2:
         assert response["message"] == "Some EC2 checks did not complete: EndpointConnectionError."
 
     def test_no_dry_run_starts_if_it_could_outlast_the_function_timeout(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         call_ms = 1000 * (EC2_CONNECT_SECONDS + EC2_READ_SECONDS)
         seconds = cluster.aws.stack.resources["Api"].properties["Timeout"]

@@ -16,7 +16,7 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.reply import EC2_DENIED, Reply
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local, client
+from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.moves import ASSOCIATE
 from tests.support.writes import write_address
@@ -37,7 +37,7 @@ def fail_dry_runs(aws: AwsEmulator, fault: dict[str, Any], **overrides: Any) -> 
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
 def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
-    aws: AwsEmulator, cluster: Cluster, local: Local, fault: str
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, fault: str
 ) -> None:
     local.settle_on_n1(cluster)
     fail_dry_runs(aws, INCONCLUSIVE[fault])
@@ -47,7 +47,7 @@ def test_only_a_forced_failover_proceeds_after_an_inconclusive_dry_run(
 
 
 def test_forced_move_proceeds_after_one_throttled_dry_run(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.stands_by("n1"))
@@ -57,7 +57,7 @@ def test_forced_move_proceeds_after_one_throttled_dry_run(
 
 
 def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403})
@@ -68,20 +68,20 @@ def test_forced_failover_is_refused_when_ec2_refuses_the_dry_run(
 
 @pytest.mark.parametrize("fault", INCONCLUSIVE)
 def test_check_does_not_blame_a_standby_node_for_an_inconclusive_dry_run(
-    aws: AwsEmulator, watched: LocalReconciler, fault: str
+    aws: AwsEmulator, local_reconciler: LocalReconciler, fault: str
 ) -> None:
-    watched.send_heartbeats()
+    local_reconciler.send_heartbeats()
     fail_dry_runs(aws, INCONCLUSIVE[fault])
-    assert watched.run_once(1) == {"clusters": 1, "not_ready": 0}
+    assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
 
 
 @pytest.mark.parametrize("fault", ["throttled", "connection reset"])
 def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
-    aws: AwsEmulator, watched: LocalReconciler, fault: str
+    aws: AwsEmulator, local_reconciler: LocalReconciler, fault: str
 ) -> None:
     """The denial of n1 is lifted only if EC2 really refuses the active node and accepts n1."""
-    cluster, local = watched.cluster, watched.local
-    claim = local.n1_dies(cluster)
+    cluster, local = local_reconciler.cluster, local_reconciler.local
+    claim = local.time_out_n1(cluster)
     fail_dry_runs(aws, {"mode": "error", "code": "UnauthorizedOperation", "status": 403}, times=2)
     local.deliver(claim)
     local.deliver(cluster.stands_by("n1", claim=1))
@@ -92,7 +92,7 @@ def test_check_keeps_a_denial_and_completes_when_its_dry_run_is_inconclusive(
     write_address(local.arbiter.store, cluster.snapshot, denied)
     fail_dry_runs(aws, INCONCLUSIVE[fault], times=1)
 
-    assert watched.run_once(0.1)["clusters"] == 1
+    assert local_reconciler.run_once(0.1)["clusters"] == 1
 
     assert cluster.address.replies[cluster.instance("n1")].reason == EC2_DENIED
 

@@ -12,13 +12,12 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
 from eip_contract.report import ResourceState
 
-from tests.integration.conftest import NewCluster
+from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, refused
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
-
-ROOT = Path(__file__).parents[3]
 
 SAMPLES = sorted((ROOT / "events" / "invoke").glob("*.json"))
 ACTIONS = (
@@ -91,13 +90,13 @@ def test_failover_with_invalid_node_resource_or_cluster_is_refused(
 
 
 @pytest.fixture
-def web(cluster: Cluster, local: Local) -> Cluster:
+def web(cluster: Cluster, local: LocalArbiter) -> Cluster:
     local.settle_on_n1(cluster)
     return cluster
 
 
 @pytest.fixture
-def group(new_cluster: NewCluster, local: Local) -> Cluster:
+def group(new_cluster: NewCluster, local: LocalArbiter) -> Cluster:
     """Return a cluster in which n1 is active with two addresses in one resource group."""
     cluster = new_cluster(resources=("eip", "vip"))
     for node, state in (("n1", "started"), ("n2", "stopped")):
@@ -109,7 +108,9 @@ def build_group_states(eip: str, vip: str) -> dict[str, ResourceState]:
     return {"eip": ResourceState(eip, 0, group="g"), "vip": ResourceState(vip, 0, group="g")}
 
 
-def test_address_moves_after_pacemaker_moves_the_resource(web: Cluster, local: Local) -> None:
+def test_address_moves_after_pacemaker_moves_the_resource(
+    web: Cluster, local: LocalArbiter
+) -> None:
     local.switch_over(web)
     assert (web.world.holder(), web.address.rule, web.address.term) == ("n2", "R020", 2)
     assert web.address.request is None
@@ -117,7 +118,7 @@ def test_address_moves_after_pacemaker_moves_the_resource(web: Cluster, local: L
 
 @pytest.mark.parametrize("dry_run", [False, True])
 def test_force_overrides_standby_mode_but_not_maintenance_mode(
-    web: Cluster, local: Local, dry_run: bool
+    web: Cluster, local: LocalArbiter, dry_run: bool
 ) -> None:
     online = web.stands_by("n2").pacemaker
     local.deliver(web.stands_by("n2", pacemaker=replace(online, state="maintenance")))
@@ -131,7 +132,7 @@ def test_force_overrides_standby_mode_but_not_maintenance_mode(
 
 
 def test_forced_failover_is_refused_when_the_target_was_lost_and_has_not_reported_since(
-    web: Cluster, local: Local
+    web: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(web.runs("n1", lost=("n2",)), after_seconds=5)
     with pytest.raises(RefusedError, match="n2 has not reported since n1 lost contact with it"):
@@ -153,7 +154,7 @@ def test_nothing_changes_on_a_dry_run_or_when_ec2_refuses(web: Cluster, action: 
 
 class TestRequestIds:
     def test_request_with_a_recently_used_id_is_not_run_again(
-        self, web: Cluster, local: Local
+        self, web: Cluster, local: LocalArbiter
     ) -> None:
         requests = [(f"n{2 - n % 2}", f"ops-{n}") for n in range(MAX_ENDED_REQUESTS + 1)]
         for target, request_id in requests:
@@ -168,10 +169,12 @@ class TestRequestIds:
         )
 
     @pytest.mark.parametrize(
-        "send_first_request", [Local.request_failover, Local.switch_over], ids=["pending", "ended"]
+        "send_first_request",
+        [LocalArbiter.request_failover, LocalArbiter.switch_over],
+        ids=["pending", "ended"],
     )
     def test_id_can_be_reused_only_for_the_same_request(
-        self, web: Cluster, local: Local, send_first_request: Any
+        self, web: Cluster, local: LocalArbiter, send_first_request: Any
     ) -> None:
         send_first_request(local, web)
         before = web.item()
@@ -183,7 +186,7 @@ class TestRequestIds:
         assert web.item() == before
 
 
-def test_cancel_ends_only_the_specified_request(web: Cluster, local: Local) -> None:
+def test_cancel_ends_only_the_specified_request(web: Cluster, local: LocalArbiter) -> None:
     local.request_failover(web)
     assert "is ops-1, not ops-2" in refused(web.call_api("cancel", request="ops-2"))
     assert web.call_api("cancel", request="ops-1")["outcome"] == "canceled"
@@ -200,7 +203,7 @@ class TestResourceGroup:
         return [a.request.id for a in group.snapshot.addresses.values() if a.request]
 
     def test_group_has_one_request_regardless_of_the_address_specified(
-        self, group: Cluster, local: Local
+        self, group: Cluster, local: LocalArbiter
     ) -> None:
         local.request_failover(group, resource="eip")
         local.request_failover(group, resource="vip", request_id="ops-2")
@@ -211,7 +214,7 @@ class TestResourceGroup:
 
     @pytest.mark.parametrize("resource", ["eip", "vip"])
     def test_request_is_pending_until_every_resource_has_started(
-        self, group: Cluster, local: Local, resource: str
+        self, group: Cluster, local: LocalArbiter, resource: str
     ) -> None:
         local.request_failover(group, resource=resource)
         for states in (("starting", "stopped"), ("started", "starting"), ("started", "started")):
@@ -220,18 +223,20 @@ class TestResourceGroup:
         assert self.list_pending_ids(group) == []
         assert {a.holder for a in group.snapshot.addresses.values()} == {group.instance("n2")}
 
-    def test_move_ip_moves_all_addresses_of_the_group(self, group: Cluster, local: Local) -> None:
+    def test_move_ip_moves_all_addresses_of_the_group(
+        self, group: Cluster, local: LocalArbiter
+    ) -> None:
         local.deliver(group.report("n1", resources=build_group_states("stopped", "stopped")))
         assert move_ip(group, local)["message"].count("is on n2") == 2
 
 
-def move_ip(cluster: Cluster, local: Local, **fields: Any) -> dict[str, Any]:
+def move_ip(cluster: Cluster, local: LocalArbiter, **fields: Any) -> dict[str, Any]:
     return local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", **fields})
 
 
 class TestMoveIp:
     def test_move_ip_writes_one_history_entry_and_does_not_pin_the_address(
-        self, web: Cluster, local: Local
+        self, web: Cluster, local: LocalArbiter
     ) -> None:
         local.wait(60)  # `move-ip` does not require recent reports.
         assert (move_ip(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
@@ -246,12 +251,12 @@ class TestMoveIp:
         assert web.world.holder() == "n1"
 
     def test_move_ip_is_refused_during_a_claim_a_move_or_a_pending_request(
-        self, web: Cluster, local: Local
+        self, web: Cluster, local: LocalArbiter
     ) -> None:
         with pytest.raises(RefusedError, match="n1 runs the service and would take"):
             move_ip(web, local, force=True)
         local.deliver(web.stands_by("n1"))
-        local.crashes(3, lambda: move_ip(web, local))
+        local.run_and_crash(3, lambda: move_ip(web, local))
         with pytest.raises(RefusedError, match="is being moved"):
             move_ip(web, local, force=True)
         local.request_failover(web)

@@ -13,7 +13,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fleet import Item, build_recording_store, fleet
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 NAMES = [f"c{number:03d}" for number in range(300)]
@@ -55,7 +55,9 @@ def list_clusters(cluster: Cluster, **request: Any) -> dict[str, Any]:
     return invocation.result
 
 
-def test_listing_300_clusters_takes_seven_dynamodb_calls(cluster: Cluster, local: Local) -> None:
+def test_listing_300_clusters_takes_seven_dynamodb_calls(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     # The local clock is stopped, so `list` cannot reach its time limit and no report goes stale.
     local.settle_on_n1(cluster)
     store, calls = build_recording_store(cluster)
@@ -111,7 +113,7 @@ class ThrottledTable:
 
 
 def test_unprocessed_keys_are_retried_a_limited_number_of_times(
-    settled: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+    settled: Cluster, local: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(fleet_store, "BACKOFF_BASE_SECONDS", 0)
     throttled: Any = ThrottledTable(local.dynamodb, times=1)

@@ -8,7 +8,7 @@ from eip_arbiter.text import format_timestamp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, rules
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 
 def test_pause_blocks_a_move_and_resume_runs_it_immediately(cluster: Cluster) -> None:
@@ -32,7 +32,7 @@ def test_failover_request_runs_while_paused(cluster: Cluster) -> None:
     assert cluster.world.holder() == "n2"
 
 
-def test_pause_expires_after_its_duration(cluster: Cluster, local: Local) -> None:
+def test_pause_expires_after_its_duration(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
     local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
     local.deliver(cluster.report("n1", cause="release"))
@@ -42,7 +42,7 @@ def test_pause_expires_after_its_duration(cluster: Cluster, local: Local) -> Non
     assert cluster.world.holder() == "n2"
 
 
-def test_pause_can_be_extended_but_not_shortened(cluster: Cluster, local: Local) -> None:
+def test_pause_can_be_extended_but_not_shortened(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}
     first = local.call_api({**pause, "minutes": 120})
@@ -74,7 +74,7 @@ def test_resume_reports_that_the_cluster_was_not_paused(cluster: Cluster) -> Non
 
 
 def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id}

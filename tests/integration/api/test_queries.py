@@ -12,7 +12,7 @@ from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import format_time, format_timestamp
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import writable
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -49,13 +49,13 @@ class TestHistory:
         operations = [call.operation for call in cluster.calls(since, "Api")]
         assert operations == ["GetItem", "Query"]
 
-    def test_history_of_an_unknown_cluster_is_refused(self, local: Local) -> None:
+    def test_history_of_an_unknown_cluster_is_refused(self, local: LocalArbiter) -> None:
         with pytest.raises(RefusedError, match="unknown cluster 'nowhere'"):
             local.dispatch({"action": "history", "cluster": "nowhere"})
 
 
 class TestPlan:
-    def plan(self, local: Local, cluster: Cluster, node: str = "n1") -> dict[str, Any]:
+    def plan(self, local: LocalArbiter, cluster: Cluster, node: str = "n1") -> dict[str, Any]:
         response = local.query("plan", cluster, node=node)
         assert (response["outcome"], response["node"]) == ("ok", node)
         (address,) = response["addresses"]
@@ -78,14 +78,16 @@ class TestPlan:
         assert cluster.table() == before
         assert cluster.moves(since) == []
 
-    def test_plan_matches_the_actual_failover(self, cluster: Cluster, local: Local) -> None:
+    def test_plan_matches_the_actual_failover(self, cluster: Cluster, local: LocalArbiter) -> None:
         local.settle_on_n1(cluster)
         planned = self.plan(local, cluster)
-        local.deliver(local.n1_dies(cluster))
+        local.deliver(local.time_out_n1(cluster))
         assert (planned["to"], planned["rule"]) == (cluster.holder, cluster.address.rule)
         assert cluster.holder == "n2"
 
-    def test_plan_for_a_standby_node_predicts_no_move(self, cluster: Cluster, local: Local) -> None:
+    def test_plan_for_a_standby_node_predicts_no_move(
+        self, cluster: Cluster, local: LocalArbiter
+    ) -> None:
         local.settle_on_n1(cluster)
         address = self.plan(local, cluster, "n2")
         assert (address["to"], address["rule"]) == (None, None)
@@ -95,7 +97,7 @@ class TestPlan:
         )
 
     def test_plan_gives_the_reason_when_no_node_can_take_over(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.stands_by("n2", failing=("disk full",)))
@@ -104,7 +106,7 @@ class TestPlan:
         assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]
 
     def test_plan_for_a_paused_cluster_predicts_that_no_node_would_serve(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 60})
@@ -115,7 +117,7 @@ class TestPlan:
         assert address["reasons"] == [f"{cluster.id} is paused"]
 
     def test_plan_excludes_a_standby_node_that_a_peer_just_lost(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1", lost=("n2",)), after_seconds=3)  # n1 lost contact 2 s ago.
@@ -124,7 +126,7 @@ class TestPlan:
         assert (address["to"], address["reasons"]) == (None, [lost])
 
     def test_plan_warns_when_the_last_ec2_dry_run_failed(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.stands_by("n2"))
@@ -138,14 +140,16 @@ class TestPlan:
         assert f"moves to n2, but {reason}; " in address["message"]
 
     def test_plan_chooses_the_standby_node_with_the_higher_priority(
-        self, new_cluster: Callable[..., Cluster], local: Local
+        self, new_cluster: Callable[..., Cluster], local: LocalArbiter
     ) -> None:
         tags = {"n3": {"eip-arbiter:priority": "5"}}
         cluster = new_cluster(3, instance_tags=tags)
         local.settle_on_n1(cluster)
         assert self.plan(local, cluster)["to"] == "n3"
 
-    def test_plan_for_an_unknown_node_is_refused(self, cluster: Cluster, local: Local) -> None:
+    def test_plan_for_an_unknown_node_is_refused(
+        self, cluster: Cluster, local: LocalArbiter
+    ) -> None:
         local.settle_on_n1(cluster)
         with pytest.raises(RefusedError, match=f"{cluster.id} has no node 'n9'"):
             local.query("plan", cluster, node="n9")

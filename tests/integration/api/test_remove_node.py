@@ -10,12 +10,12 @@ from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import NodeReport, ReportRejected
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 MAX_SAFE_INTEGER = 2**53 - 1
 
 
-def remove_node(local: Local, cluster: Cluster, node: str, **fields: Any) -> dict[str, Any]:
+def remove_node(local: LocalArbiter, cluster: Cluster, node: str, **fields: Any) -> dict[str, Any]:
     return local.call_api({"action": "remove-node", "cluster": cluster.id, "node": node, **fields})
 
 
@@ -26,7 +26,7 @@ def as_n2(report: NodeReport) -> NodeReport:
 class TestRemoveNode:
     @pytest.mark.parametrize("by_name", [True, False], ids=["name", "instance id"])
     def test_node_whose_reports_were_rejected_registers_again_after_removal(
-        self, cluster: Cluster, local: Local, by_name: bool
+        self, cluster: Cluster, local: LocalArbiter, by_name: bool
     ) -> None:
         local.settle_on_n1(cluster)
         local.arbiter.store.record_report(
@@ -50,7 +50,7 @@ class TestRemoveNode:
         assert report.incarnation == 2
 
     def test_doctor_is_ok_after_a_departed_node_is_removed(
-        self, cluster: Cluster, local: Local, new_cluster: Any
+        self, cluster: Cluster, local: LocalArbiter, new_cluster: Any
     ) -> None:
         three_nodes = new_cluster(nodes=3)
         local.settle_on_n1(three_nodes)
@@ -63,7 +63,7 @@ class TestRemoveNode:
         assert cluster.id != three_nodes.id
 
     def test_removal_of_the_active_node_a_failover_target_or_an_unknown_node_is_refused(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         with pytest.raises(RefusedError, match=r"n1 has .* \(eip\): use `failover` or `move-ip`"):
@@ -85,7 +85,7 @@ class TestRemoveNode:
 
 class TestDuplicateNodeName:
     @pytest.fixture
-    def cluster(self, new_cluster: Any, local: Local) -> Any:
+    def cluster(self, new_cluster: Any, local: LocalArbiter) -> Any:
         """Return a three-node cluster in which n3 also reports the node name n2."""
         created = new_cluster(nodes=3)
         local.settle_on_n1(created)
@@ -102,7 +102,7 @@ class TestDuplicateNodeName:
         ids=["failover", "move-ip", "remove-node"],
     )
     def test_action_on_the_name_is_refused_with_both_instance_ids(
-        self, cluster: Cluster, local: Local, request_: dict[str, str]
+        self, cluster: Cluster, local: LocalArbiter, request_: dict[str, str]
     ) -> None:
         before = cluster.table()
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
@@ -110,17 +110,17 @@ class TestDuplicateNodeName:
             local.call_api({"cluster": cluster.id, **request_})
         assert cluster.table() == before
 
-    def test_plan_for_the_name_is_refused(self, cluster: Cluster, local: Local) -> None:
+    def test_plan_for_the_name_is_refused(self, cluster: Cluster, local: LocalArbiter) -> None:
         with pytest.raises(RefusedError, match="report the same node name"):
             local.query("plan", cluster, node="n2")
 
-    def test_failover_by_instance_id_succeeds(self, cluster: Cluster, local: Local) -> None:
+    def test_failover_by_instance_id_succeeds(self, cluster: Cluster, local: LocalArbiter) -> None:
         local.request_failover(cluster, cluster.instance("n2"))
         local.deliver(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
 
     def test_doctor_shows_the_duplicate_only_while_both_instances_report(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         ids = " and ".join(sorted((cluster.instance("n2"), cluster.instance("n3"))))
         expected = f"{ids} both report as n2"
@@ -131,7 +131,9 @@ class TestDuplicateNodeName:
         local.deliver(cluster.stands_by("n2"))
         assert expected not in local.query("doctor", cluster)["message"]
 
-    def test_history_evidence_includes_every_instance(self, cluster: Cluster, local: Local) -> None:
+    def test_history_evidence_includes_every_instance(
+        self, cluster: Cluster, local: LocalArbiter
+    ) -> None:
         local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 1})
         evidence = cluster.history("update")[-1]["evidence"]["S"]
         for node in cluster.world.nodes.values():

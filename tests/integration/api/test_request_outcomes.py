@@ -10,13 +10,13 @@ import pytest
 from eip_contract.report import NodeReport, RequestProgress
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 SendRequest = Callable[..., str]
 
 
 @pytest.fixture
-def send_request(cluster: Cluster, local: Local) -> SendRequest:
+def send_request(cluster: Cluster, local: LocalArbiter) -> SendRequest:
     """Return a function that sends failover request ops-1 and returns its outcome and message.
 
     Each time the API function sleeps, one of the given reports arrives.
@@ -64,7 +64,7 @@ def test_response_shows_the_progress_that_the_target_reports(
 
 
 def test_request_is_accepted_and_then_ends_when_no_node_reports(
-    send_request: SendRequest, local: Local
+    send_request: SendRequest, local: LocalArbiter
 ) -> None:
     started_ms = local.now_ms
     assert send_request().startswith("accepted: n2 has not seen the request yet")
@@ -80,7 +80,11 @@ def test_request_is_accepted_and_then_ends_when_no_node_reports(
     ],
 )
 def test_response_names_the_operator_who_canceled_or_replaced_the_request(
-    cluster: Cluster, local: Local, send_request: SendRequest, request_: dict[str, Any], reason: str
+    cluster: Cluster,
+    local: LocalArbiter,
+    send_request: SendRequest,
+    request_: dict[str, Any],
+    reason: str,
 ) -> None:
     local.request_failover(cluster)
     local.call_api({"cluster": cluster.id, "by": "bob", **request_}, "o")
@@ -88,7 +92,7 @@ def test_response_names_the_operator_who_canceled_or_replaced_the_request(
 
 
 def test_outcome_is_unknown_when_the_history_cannot_be_read(
-    cluster: Cluster, local: Local, send_request: SendRequest
+    cluster: Cluster, local: LocalArbiter, send_request: SendRequest
 ) -> None:
     local.switch_over(cluster)
     cluster.aws.faults.set("throttle", service="dynamodb", operation="Query")
@@ -97,7 +101,10 @@ def test_outcome_is_unknown_when_the_history_cannot_be_read(
 
 
 def test_request_reports_an_address_that_was_removed_concurrently(
-    cluster: Cluster, local: Local, send_request: SendRequest, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster,
+    local: LocalArbiter,
+    send_request: SendRequest,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     removed = replace(cluster.snapshot, addresses={})
     monkeypatch.setattr(type(local.arbiter), "reconcile_after_command", lambda *_: removed)

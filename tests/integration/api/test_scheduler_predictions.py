@@ -10,7 +10,7 @@ from eip_arbiter.api.requests import RefusedError
 from eip_contract.report import ReasonCode
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 BAN = "constraint cli-ban-eip-on-n2 keeps eip off"
 BANNED = {
@@ -23,19 +23,21 @@ NO_PREDICTION = {"could_run": None, "next_node": None}
 CANNOT_RUN = f"n2 cannot run eip: Pacemaker reports “{BAN}”"
 
 
-def report_prediction(cluster: Cluster, local: Local, **prediction: Any) -> None:
+def report_prediction(cluster: Cluster, local: LocalArbiter, **prediction: Any) -> None:
     """Make n1 the active node and n2 a standby node that reports the given prediction."""
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1", for_ms=0))
     local.deliver(cluster.stands_by("n2", **prediction))
 
 
-def plan(local: Local, cluster: Cluster) -> dict[str, Any]:
+def plan(local: LocalArbiter, cluster: Cluster) -> dict[str, Any]:
     (address,) = local.query("plan", cluster, node="n1")["addresses"]
     return dict(address)
 
 
-def test_doctor_reports_a_problem_until_the_ban_is_cleared(cluster: Cluster, local: Local) -> None:
+def test_doctor_reports_a_problem_until_the_ban_is_cleared(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     report_prediction(cluster, local, **BANNED)
     response = local.query("doctor", cluster)
     assert (response["outcome"], CANNOT_RUN in response["message"]) == ("problems", True)
@@ -44,7 +46,7 @@ def test_doctor_reports_a_problem_until_the_ban_is_cleared(cluster: Cluster, loc
 
 
 def test_plan_predicts_that_no_node_would_serve_when_the_standby_node_is_banned(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     report_prediction(cluster, local, **BANNED)
     address = plan(local, cluster)
@@ -54,7 +56,9 @@ def test_plan_predicts_that_no_node_would_serve_when_the_standby_node_is_banned(
     assert address["message"] == f"if n1 fails now, {expected}; Pacemaker starts eip nowhere"
 
 
-def test_plan_notes_when_no_node_has_reported_a_prediction(cluster: Cluster, local: Local) -> None:
+def test_plan_notes_when_no_node_has_reported_a_prediction(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     report_prediction(cluster, local, **NO_PREDICTION)
     address = plan(local, cluster)
     assert (address["to"], address["rule"], address["pacemaker"]) == ("n2", "R070", {})
@@ -63,7 +67,7 @@ def test_plan_notes_when_no_node_has_reported_a_prediction(cluster: Cluster, loc
 
 
 def test_plan_follows_pacemaker_when_the_rules_prefer_another_node(
-    new_cluster: Callable[..., Cluster], local: Local
+    new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:priority": "5"}})
     report_prediction(cluster, local)
@@ -73,7 +77,7 @@ def test_plan_follows_pacemaker_when_the_rules_prefer_another_node(
 
 
 def test_plan_does_not_follow_pacemaker_to_a_nofailover_node(
-    new_cluster: Callable[..., Cluster], local: Local
+    new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(3, instance_tags={"n3": {"eip-arbiter:nofailover": "true"}})
     report_prediction(cluster, local, next_node="n3")
@@ -88,7 +92,7 @@ def test_plan_does_not_follow_pacemaker_to_a_nofailover_node(
 
 
 def test_plan_notes_when_the_predictions_of_the_nodes_differ(
-    new_cluster: Callable[..., Cluster], local: Local
+    new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(3)
     report_prediction(cluster, local)
@@ -99,24 +103,26 @@ def test_plan_notes_when_the_predictions_of_the_nodes_differ(
     )
 
 
-def test_failover_to_a_banned_node_requires_force(cluster: Cluster, local: Local) -> None:
+def test_failover_to_a_banned_node_requires_force(cluster: Cluster, local: LocalArbiter) -> None:
     report_prediction(cluster, local, **BANNED)
     with pytest.raises(RefusedError, match=CANNOT_RUN):
         local.request_failover(cluster)
     assert local.request_failover(cluster, force=True)["outcome"] == "accepted"
 
 
-def test_claim_is_granted_regardless_of_the_prediction(cluster: Cluster, local: Local) -> None:
+def test_claim_is_granted_regardless_of_the_prediction(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     report_prediction(cluster, local, **BANNED)
     local.deliver(cluster.report("n1", cause="release", for_ms=0))
     local.deliver(cluster.claims("n2", lost=(), **BANNED))
     assert (cluster.holder, cluster.address.rule) == ("n2", "R061")
 
 
-def test_plan_excludes_a_node_that_just_failed(cluster: Cluster, local: Local) -> None:
+def test_plan_excludes_a_node_that_just_failed(cluster: Cluster, local: LocalArbiter) -> None:
     """The last report of n1 is only seconds old and shows the service as running."""
     report_prediction(cluster, local)
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     local.deliver(cluster.runs("n2", lost=("n1",), for_ms=0))
     (address,) = local.query("plan", cluster, node="n2")["addresses"]
     assert (address["from"], address["to"], address["pacemaker"]) == ("n2", None, {})

@@ -8,7 +8,7 @@ from eip_arbiter.api.failover import REQUEST_TIMEOUT_MS
 from eip_arbiter.text import format_timestamp
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -40,7 +40,7 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     assert cluster.table() == before
 
 
-def test_status_shows_when_the_pause_ends(cluster: Cluster, local: Local) -> None:
+def test_status_shows_when_the_pause_ends(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
     paused = local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
     status = local.call_api({"action": "status", "cluster": cluster.id})
@@ -53,7 +53,7 @@ def test_status_shows_when_the_pause_ends(cluster: Cluster, local: Local) -> Non
 
 
 def test_status_shows_the_pending_request_and_when_it_expires(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     request = {"cluster": cluster.id, "active_node": "n1", "target": "n2", "request_id": "ops-1"}
@@ -71,7 +71,7 @@ def test_status_shows_the_pending_request_and_when_it_expires(
 
 
 def test_status_shows_the_address_as_moving_when_ec2_refuses_the_move(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
@@ -83,7 +83,7 @@ def test_status_shows_the_address_as_moving_when_ec2_refuses_the_move(
 
 
 def test_status_starts_with_the_problems_and_shows_when_they_began(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1"))
@@ -103,7 +103,7 @@ def test_status_starts_with_the_problems_and_shows_when_they_began(
 
 
 def test_node_lost_by_a_peer_is_silent_before_its_report_deadline(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(

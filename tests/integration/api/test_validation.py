@@ -13,7 +13,7 @@ from eip_contract.validation import format_untrusted
 from tests.support.builders import address, snapshot
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import refused
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 ACTIONS = (
@@ -178,7 +178,7 @@ def test_unknown_action_is_refused_with_the_list_of_valid_actions(
 
 class TestPauseUntil:
     def test_pause_accepts_an_end_time_instead_of_minutes(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         until = datetime.fromtimestamp((local.now_ms + 90_100) / 1000, UTC)
@@ -206,7 +206,7 @@ class TestPauseUntil:
         ids=["now", "past", "too far", "no zone", "no time", "a number", "null"],
     )
     def test_invalid_end_time_is_refused_with_a_specific_reason(
-        self, cluster: Cluster, local: Local, until: Any, suffix: str
+        self, cluster: Cluster, local: LocalArbiter, until: Any, suffix: str
     ) -> None:
         local.settle_on_n1(cluster)
         local.now_ms = 1_795_352_400_000

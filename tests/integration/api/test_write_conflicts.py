@@ -10,13 +10,13 @@ import pytest
 from eip_arbiter.api.requests import MAX_ATTEMPTS, RefusedError
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 
 class ConflictingStore:
     """Wraps the real store and runs a concurrent write before each of the next few writes."""
 
-    def __init__(self, local: Local, cluster: Cluster, conflicts: int) -> None:
+    def __init__(self, local: LocalArbiter, cluster: Cluster, conflicts: int) -> None:
         self._store, self._cluster, self.conflicts = local.arbiter.store, cluster.id, conflicts
         self.concurrent_write: Callable[[], object] = self._report
 
@@ -40,7 +40,7 @@ class ConflictingStore:
 
 
 def dispatch_with_conflicts(
-    local: Local, cluster: Cluster, conflicts: int, request: dict[str, Any]
+    local: LocalArbiter, cluster: Cluster, conflicts: int, request: dict[str, Any]
 ) -> dict[str, Any]:
     local.settle_on_n1(cluster)
     local.wait(1)
@@ -59,7 +59,7 @@ def dispatch_with_conflicts(
     ids=lambda value: value["action"] if isinstance(value, dict) else "",
 )
 def test_action_is_applied_once_despite_write_conflicts(
-    cluster: Cluster, local: Local, request_: dict[str, Any], outcome: str
+    cluster: Cluster, local: LocalArbiter, request_: dict[str, Any], outcome: str
 ) -> None:
     assert dispatch_with_conflicts(local, cluster, 3, request_)["outcome"] == outcome
     messages = [entry["message"]["S"] for entry in cluster.history("update")]
@@ -67,7 +67,7 @@ def test_action_is_applied_once_despite_write_conflicts(
 
 
 def test_resume_ends_the_existing_pause_but_not_a_concurrent_one(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
     resume = {"action": "resume"}
@@ -85,7 +85,9 @@ def test_resume_ends_the_existing_pause_but_not_a_concurrent_one(
     assert cluster.snapshot.paused_until_ms > local.now_ms
 
 
-def test_action_is_refused_when_every_attempt_conflicts(cluster: Cluster, local: Local) -> None:
+def test_action_is_refused_when_every_attempt_conflicts(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     with pytest.raises(RefusedError, match="the state changed concurrently and nothing was done"):
         dispatch_with_conflicts(
             local, cluster, MAX_ATTEMPTS, {"action": "failover", "target": "n2"}
@@ -94,7 +96,7 @@ def test_action_is_refused_when_every_attempt_conflicts(cluster: Cluster, local:
 
 
 def test_tombstone_covers_a_report_that_arrives_while_its_node_is_removed(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     late_report = cluster.stands_by("n2")

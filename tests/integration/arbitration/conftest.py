@@ -13,7 +13,7 @@ from tools.lab.emulator.faults import Fault, Mode
 
 
 @pytest.fixture
-def at_ec2(aws: AwsEmulator) -> Callable[..., Fault]:
+def inject_associate_fault(aws: AwsEmulator) -> Callable[..., Fault]:
     """Return a function that injects a fault into AssociateAddress calls.
 
     By default, the fault affects the in-process arbiter. Pass `principal` to affect a Lambda

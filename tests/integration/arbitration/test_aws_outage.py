@@ -11,7 +11,7 @@ from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import dead_letters, refused, rules
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Mode
 
@@ -40,7 +40,7 @@ def test_report_fails_and_becomes_a_dead_letter_if_the_table_is_unavailable(
 
 
 def test_node_is_registered_after_the_backoff_if_its_lookup_failed(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     client_attempts = 1
     throttled = aws.faults.set(

@@ -15,7 +15,7 @@ from eip_arbiter.decision.models import Phase
 from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 Step = Callable[[], object]
@@ -45,37 +45,37 @@ class Scenario:
 
     name: str
     calls: tuple[str, ...]
-    prepare: Callable[[Cluster, Local], Step]
+    prepare: Callable[[Cluster, LocalArbiter], Step]
     then: Callable[[Cluster], Iterator[TimedReport]]
     holder: str
     unless_crashed_before: int = 0
 
 
-def first_claim(cluster: Cluster, local: Local) -> Step:
+def first_claim(cluster: Cluster, local: LocalArbiter) -> Step:
     claim = cluster.claims("n2", lost=())
     return lambda: local.deliver(claim)
 
 
-def dead_holder(cluster: Cluster, local: Local) -> Step:
+def dead_holder(cluster: Cluster, local: LocalArbiter) -> Step:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     return lambda: local.deliver(claim)
 
 
-def unfinished_move(cluster: Cluster, local: Local) -> Step:
-    local.crashes(after=2, what=dead_holder(cluster, local))
+def unfinished_move(cluster: Cluster, local: LocalArbiter) -> Step:
+    local.run_and_crash(after=2, what=dead_holder(cluster, local))
     claim = cluster.claims("n2")
     return lambda: local.deliver(claim, after_seconds=11)
 
 
-def drifted_address(cluster: Cluster, local: Local) -> Step:
+def drifted_address(cluster: Cluster, local: LocalArbiter) -> Step:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")
     report = cluster.runs("n1", public_ips=())
     return lambda: local.deliver(report, after_seconds=65)
 
 
-def split_brain(cluster: Cluster, local: Local) -> Step:
+def split_brain(cluster: Cluster, local: LocalArbiter) -> Step:
     local.settle_on_n1(cluster)
     local.deliver(cluster.claims("n2"))
     local.clear_records()
@@ -83,12 +83,12 @@ def split_brain(cluster: Cluster, local: Local) -> Step:
     return lambda: local.deliver(holder_report)
 
 
-def failover_requested(cluster: Cluster, local: Local) -> Step:
+def failover_requested(cluster: Cluster, local: LocalArbiter) -> Step:
     local.settle_on_n1(cluster)
     return lambda: local.request_failover(cluster)
 
 
-def failover_completed(cluster: Cluster, local: Local) -> Step:
+def failover_completed(cluster: Cluster, local: LocalArbiter) -> Step:
     failover_requested(cluster, local)()
     local.deliver(cluster.claims("n2", lost=()))
     claim = cluster.runs("n2")
@@ -194,13 +194,13 @@ CRASH_POINTS = [
 
 @pytest.mark.parametrize(("scenario", "after"), CRASH_POINTS)
 def test_later_reports_recover_from_a_crash_after_any_call(
-    aws: AwsEmulator, cluster: Cluster, local: Local, scenario: Scenario, after: int
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, scenario: Scenario, after: int
 ) -> None:
     step = scenario.prepare(cluster, local)
     since = aws.journal.now()
     local.clear_records()
     if after < len(scenario.calls):
-        local.crashes(after, step)
+        local.run_and_crash(after, step)
     else:  # No call follows the last one, so this case checks the run without a crash.
         step()
         assert tuple(local.calls.made) == scenario.calls

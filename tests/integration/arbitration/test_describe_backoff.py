@@ -18,7 +18,7 @@ from eip_contract.report import NodeReport, ReportRejected
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import metrics
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.writes import remove_nodes
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
@@ -27,11 +27,11 @@ REGISTRATION_CALLS = ["DescribeInstances", "DescribeAddresses"]
 FLOOD_SIZE = 20
 
 
-def describe_calls(local: Local) -> list[str]:
+def describe_calls(local: LocalArbiter) -> list[str]:
     return [call for call in local.calls.made if call.startswith("Describe")]
 
 
-def flood(local: Local, build_report: Callable[[int], NodeReport]) -> None:
+def flood(local: LocalArbiter, build_report: Callable[[int], NodeReport]) -> None:
     for number in range(FLOOD_SIZE):
         try:
             local.deliver(build_report(number), after_seconds=0.2)
@@ -54,7 +54,7 @@ FLOODS: dict[str, Callable[[Cluster, int], NodeReport]] = {
 
 @pytest.mark.parametrize("kind", FLOODS)
 def test_report_flood_causes_no_more_ec2_calls_than_one_registration(
-    cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local, kind: str
+    cluster: Cluster, new_cluster: Callable[..., Cluster], local: LocalArbiter, kind: str
 ) -> None:
     local.settle_on_n1(cluster)
     flood(local, lambda number: FLOODS[kind](cluster, number))
@@ -67,7 +67,7 @@ def test_report_flood_causes_no_more_ec2_calls_than_one_registration(
 
 
 def test_report_flood_causes_one_ec2_call_while_ec2_fails(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     fault = aws.faults.set("error", principal="local", operation="DescribeInstances", status=400)
@@ -87,7 +87,7 @@ def test_backoff_doubles_up_to_five_minutes() -> None:
 
 
 def test_node_that_corrects_its_cluster_id_is_looked_up_after_the_minimum_backoff(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     instance_id = cluster.instance("n2")
@@ -112,7 +112,7 @@ def test_backoff_evicts_the_oldest_instance_when_it_is_full() -> None:
 
 
 def test_tag_that_is_added_late_is_found_after_the_backoff(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     ec2: Any = aws.client("ec2", "inspector")
     instance = cluster.instance("n1")
@@ -128,7 +128,7 @@ def test_tag_that_is_added_late_is_found_after_the_backoff(
 
 class TestIncarnation:
     def test_incarnation_far_ahead_of_the_clock_is_rejected_without_a_write(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         table = cluster.table()
@@ -141,7 +141,7 @@ class TestIncarnation:
         local.deliver(cluster.runs("n1"))  # Valid reports of the node are still accepted.
 
     def test_incarnation_slightly_ahead_of_the_clock_is_accepted(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         incarnation = local.now_ms // 1000 + 299

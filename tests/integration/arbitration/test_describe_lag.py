@@ -9,7 +9,7 @@ from typing import Any
 from eip_arbiter.decision.models import ELASTIC_IP, Phase
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import after_the_deadline
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
@@ -18,7 +18,7 @@ from tools.lab.emulator.faults import Fault
 class StaleOnceProvider:
     """An Elastic IP provider whose first lookup returns EC2's state as of an earlier time."""
 
-    def __init__(self, local: Local, aws: AwsEmulator, as_of: float) -> None:
+    def __init__(self, local: LocalArbiter, aws: AwsEmulator, as_of: float) -> None:
         self._ips, self._faults = local.arbiter.providers[ELASTIC_IP], aws.faults
         self._faults.describe_as_of = as_of
 
@@ -35,15 +35,17 @@ class TestStaleDescriptions:
     """For a few seconds after an association, EC2 may still describe the previous one."""
 
     @staticmethod
-    def back_to_n1(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> float:
+    def back_to_n1(
+        cluster: Cluster, local: LocalArbiter, inject_associate_fault: Callable[..., Fault]
+    ) -> float:
         """Leave a move to n2 unconfirmed, and request a failover back to n1.
 
         Return the journal time before the move to n2.
         """
         local.settle_on_n1(cluster)
-        claim = local.n1_dies(cluster)
+        claim = local.time_out_n1(cluster)
         since = cluster.aws.journal.now()
-        fault = at_ec2("lost_reply")
+        fault = inject_associate_fault("lost_reply")
         local.deliver(claim)
         fault.clear()
         local.deliver(cluster.runs("n1"))
@@ -53,17 +55,25 @@ class TestStaleDescriptions:
         return since
 
     def test_grant_that_supersedes_a_move_calls_ec2_despite_a_stale_description(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+        self,
+        aws: AwsEmulator,
+        cluster: Cluster,
+        local: LocalArbiter,
+        inject_associate_fault: Callable[..., Fault],
     ) -> None:
-        aws.faults.describe_as_of = self.back_to_n1(cluster, local, at_ec2)
+        aws.faults.describe_as_of = self.back_to_n1(cluster, local, inject_associate_fault)
         local.deliver(cluster.runs("n1"))
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_resumed_move_is_not_confirmed_by_the_previous_association(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+        self,
+        aws: AwsEmulator,
+        cluster: Cluster,
+        local: LocalArbiter,
+        inject_associate_fault: Callable[..., Fault],
     ) -> None:
-        since = self.back_to_n1(cluster, local, at_ec2)
-        fault = at_ec2("refuse")
+        since = self.back_to_n1(cluster, local, inject_associate_fault)
+        fault = inject_associate_fault("refuse")
         local.deliver(cluster.runs("n1"))
         fault.clear()
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n2")
@@ -75,12 +85,16 @@ class TestStaleDescriptions:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_resumed_move_is_not_confirmed_by_an_association_older_than_the_last_move(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+        self,
+        aws: AwsEmulator,
+        cluster: Cluster,
+        local: LocalArbiter,
+        inject_associate_fault: Callable[..., Fault],
     ) -> None:
         local.settle_on_n1(cluster)
-        since, claim = aws.journal.now(), local.n1_dies(cluster)
+        since, claim = aws.journal.now(), local.time_out_n1(cluster)
         local.deliver(claim)
-        fault = at_ec2("error", code="InvalidNetworkInterfaceID.NotFound")
+        fault = inject_associate_fault("error", code="InvalidNetworkInterfaceID.NotFound")
         local.deliver(cluster.stands_by("n2"))
         local.deliver(cluster.claims("n1", lost=()))
         fault.clear()
@@ -92,7 +106,7 @@ class TestStaleDescriptions:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_drift_is_checked_twice_before_the_address_is_associated_again(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         since = aws.journal.now()
@@ -108,7 +122,7 @@ class TestStaleDescriptions:
         assert local.telemetry.of("count") == [], "No move may be counted, because nothing moved"
 
     def test_second_drift_check_leaves_time_for_the_association(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         """If the check used up the time before the Lambda timeout, the call would never start."""
         local.settle_on_n1(cluster)

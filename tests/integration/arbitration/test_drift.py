@@ -5,14 +5,14 @@ from __future__ import annotations
 from eip_arbiter.decision.models import Phase
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import moved_once_to
 from tools.lab.emulator.cloud import AwsEmulator
 
 
 class TestR080Drift:
     def test_address_is_restored_when_the_holder_reports_that_it_is_missing(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.wait(65)
@@ -25,7 +25,9 @@ class TestR080Drift:
         local.deliver(cluster.runs("n1"), after_seconds=10)
         assert cluster.address.term == 2
 
-    def test_metadata_lag_after_a_move_is_not_drift(self, cluster: Cluster, local: Local) -> None:
+    def test_metadata_lag_after_a_move_is_not_drift(
+        self, cluster: Cluster, local: LocalArbiter
+    ) -> None:
         local.settle_on_n1(cluster)
         delay_seconds = local.arbiter.policy.drift_grace_ms / 1000 - 1
         local.deliver(cluster.runs("n1", public_ips=()), after_seconds=delay_seconds)
@@ -33,14 +35,14 @@ class TestR080Drift:
         assert cluster.address.term == 1
 
     def test_unavailable_metadata_service_is_not_drift(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.runs("n1", public_ips=None), after_seconds=60)
         assert local.calls.made == ["UpdateItem"]
 
     def test_address_is_not_associated_again_if_ec2_shows_it_on_the_holder(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         since = aws.journal.now()
@@ -50,11 +52,11 @@ class TestR080Drift:
         assert cluster.address.phase is Phase.SETTLED
 
     def test_address_is_restored_after_a_stalled_call_takes_effect_late(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         """EC2 has no conditional association, so an old term's call can overwrite a newer one."""
         local.settle_on_n1(cluster)
-        local.deliver(local.n1_dies(cluster))
+        local.deliver(local.time_out_n1(cluster))
         assert cluster.world.holder() == "n2"
         cluster.world.associate("n1")  # The call of term 1 takes effect minutes late.
         local.deliver(cluster.runs("n2", public_ips=()), after_seconds=65)

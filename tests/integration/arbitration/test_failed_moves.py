@@ -13,18 +13,21 @@ from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, messages, metrics, rules
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import ASSOCIATE, after_the_deadline, changes_of_place, moved_once_to
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Fault
 
 
 def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
-    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator,
+    cluster: Cluster,
+    local: LocalArbiter,
+    inject_associate_fault: Callable[..., Fault],
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
-    since, throttled = aws.journal.now(), at_ec2("throttle", times=1)
+    claim = local.time_out_n1(cluster)
+    since, throttled = aws.journal.now(), inject_associate_fault("throttle", times=1)
     local.deliver(claim)
     assert throttled.hits == 1
     assert local.telemetry.of("count") == ["Moves", "MoveTime"]
@@ -33,10 +36,10 @@ def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
 
 
 def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_time(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     aws.faults.set(
         "throttle", principal="local", operation="AssociateAddress", retry_after_ms=20_000
     )
@@ -48,10 +51,10 @@ def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_tim
 
 
 def test_move_waits_for_a_response_that_takes_four_seconds(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim, since = local.n1_dies(cluster), aws.journal.now()
+    claim, since = local.time_out_n1(cluster), aws.journal.now()
     aws.faults.set("slow", principal="local", operation="AssociateAddress", seconds=4)
     local.deliver(claim)
     assert local.telemetry.of("count") == ["Moves", "MoveTime"]
@@ -72,10 +75,10 @@ def test_function_logs_the_failed_move_before_its_timeout_if_ec2_does_not_respon
 
 
 def test_ec2_call_is_skipped_and_logged_if_the_function_would_time_out_first(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     policy = local.arbiter.policy
     local.arbiter.for_invocation(policy.ec2_call_ms + 499).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
@@ -84,24 +87,27 @@ def test_ec2_call_is_skipped_and_logged_if_the_function_would_time_out_first(
 
 
 def test_interrupted_call_keeps_the_full_deadline_even_if_its_retry_is_throttled(
-    cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    cluster: Cluster, local: LocalArbiter, inject_associate_fault: Callable[..., Fault]
 ) -> None:
     """The first call may still be in progress in EC2, whatever the result of the retry is."""
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
-    at_ec2("refuse", times=1)
-    at_ec2("throttle", times=1)
+    claim = local.time_out_n1(cluster)
+    inject_associate_fault("refuse", times=1)
+    inject_associate_fault("throttle", times=1)
     local.deliver(claim)
     remaining_ms = cluster.address.deadline_ms - local.now_ms
     assert remaining_ms == local.arbiter.policy.move_timeout_ms
 
 
 def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
-    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator,
+    cluster: Cluster,
+    local: LocalArbiter,
+    inject_associate_fault: Callable[..., Fault],
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
-    since, throttled = aws.journal.now(), at_ec2("throttle", times=2)
+    claim = local.time_out_n1(cluster)
+    since, throttled = aws.journal.now(), inject_associate_fault("throttle", times=2)
     local.deliver(claim)
     assert throttled.hits == 2
     assert local.telemetry.of("count") == ["MoveFailed"]
@@ -123,11 +129,16 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
 
 
 def test_denied_move_is_logged_counted_and_resumed_later(
-    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator,
+    cluster: Cluster,
+    local: LocalArbiter,
+    inject_associate_fault: Callable[..., Fault],
 ) -> None:
     cluster.settle_on_n1()
     since = aws.journal.now()
-    fault = at_ec2("error", principal="Arbitration", code="UnauthorizedOperation", status=403)
+    fault = inject_associate_fault(
+        "error", principal="Arbitration", code="UnauthorizedOperation", status=403
+    )
     cluster.send(cluster.report("n1", cause="release"))
     granted = cluster.send(cluster.claims("n2", lost=()))
     assert granted.error is None
@@ -151,11 +162,14 @@ def test_denied_move_is_logged_counted_and_resumed_later(
 
 
 def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
-    aws: AwsEmulator, cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    aws: AwsEmulator,
+    cluster: Cluster,
+    local: LocalArbiter,
+    inject_associate_fault: Callable[..., Fault],
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
-    since, fault = aws.journal.now(), at_ec2("lost_reply")
+    claim = local.time_out_n1(cluster)
+    since, fault = aws.journal.now(), inject_associate_fault("lost_reply")
     local.deliver(claim)
     assert fault.hits == 2, "The client retries once if a call gets no response"
     assert cluster.address.deadline_ms == local.now_ms + local.arbiter.policy.move_timeout_ms
@@ -171,7 +185,7 @@ def test_move_is_repeated_after_a_lost_response_and_the_address_moves_once(
 
 
 def test_two_addresses_move_together_to_separate_private_ips(
-    aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: Local
+    aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
 
@@ -217,12 +231,12 @@ class ConflictingStore:
 
 
 def test_throttled_move_gets_a_short_deadline_despite_a_concurrent_commit(
-    at_ec2: Callable[..., Fault], cluster: Cluster, local: Local
+    inject_associate_fault: Callable[..., Fault], cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    at_ec2("throttle", times=2)
+    inject_associate_fault("throttle", times=2)
     store = ConflictingStore(local.arbiter.store)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     replace(local.arbiter, store=store).on_report(claim, local.now_ms)
     assert store.overtaken
     remaining_ms = cluster.address.deadline_ms - local.now_ms

@@ -18,11 +18,11 @@ from eip_contract.state import read_status
 from eip_contract.vote import REFUSED, Ballot
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 
 @contextlib.contextmanager
-def client_hook(local: Local, event: str, handler: Callable[..., None]) -> Iterator[None]:
+def client_hook(local: LocalArbiter, event: str, handler: Callable[..., None]) -> Iterator[None]:
     """Register a botocore event handler on the arbiter's DynamoDB client."""
     local.dynamodb.meta.events.register(event, handler)
     try:
@@ -32,7 +32,7 @@ def client_hook(local: Local, event: str, handler: Callable[..., None]) -> Itera
 
 
 @contextlib.contextmanager
-def after_next_write(local: Local, action: Callable[[], object]) -> Iterator[None]:
+def after_next_write(local: LocalArbiter, action: Callable[[], object]) -> Iterator[None]:
     """Run an action once, immediately after the arbiter's next update of the state.
 
     An invocation for a report first stores the report, and then decides. So the action runs after
@@ -50,7 +50,7 @@ def after_next_write(local: Local, action: Callable[[], object]) -> Iterator[Non
 
 
 @contextlib.contextmanager
-def lagging_replica(cluster: Cluster, local: Local) -> Iterator[None]:
+def lagging_replica(cluster: Cluster, local: LocalArbiter) -> Iterator[None]:
     """Serve eventually consistent GetItem, Query and Scan calls from a frozen copy of the table.
 
     DynamoDB may do this for any read without ConsistentRead. The emulator always has current data.
@@ -77,23 +77,25 @@ def lagging_replica(cluster: Cluster, local: Local) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def n1_is_active(cluster: Cluster, local: Local) -> None:
+def n1_is_active(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
 
 
-def test_failover_takes_the_ip_from_an_unreachable_node(cluster: Cluster, local: Local) -> None:
-    local.deliver(local.n1_dies(cluster))
+def test_failover_takes_the_ip_from_an_unreachable_node(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    local.deliver(local.time_out_n1(cluster))
     assert cluster.world.holder() == "n2"
 
 
 def test_failover_is_abandoned_if_the_active_node_reports_before_the_commit(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """The other invocation only stores the report, so the version of the state stays the same."""
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
 
     def store_report_of_n1() -> None:
-        local.crashes(after=1, what=lambda: local.deliver(cluster.runs("n1", lost=("n2",))))
+        local.run_and_crash(after=1, what=lambda: local.deliver(cluster.runs("n1", lost=("n2",))))
 
     with after_next_write(local, store_report_of_n1):
         local.deliver(claim)
@@ -101,9 +103,9 @@ def test_failover_is_abandoned_if_the_active_node_reports_before_the_commit(
 
 
 def test_failover_is_abandoned_if_the_cluster_is_paused_before_the_commit(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     pause = {"action": "pause", "cluster": cluster.id, "minutes": 5}
     with after_next_write(local, lambda: local.call_api(pause)):
         local.deliver(claim)
@@ -111,10 +113,10 @@ def test_failover_is_abandoned_if_the_cluster_is_paused_before_the_commit(
 
 
 def test_failover_completes_if_the_response_to_the_commit_is_lost(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """The client sends the commit again, and finds the result of its own first attempt."""
-    claim, faults = local.n1_dies(cluster), []
+    claim, faults = local.time_out_n1(cluster), []
 
     def lose_next_response() -> None:
         switch = cluster.aws.faults
@@ -127,7 +129,7 @@ def test_failover_completes_if_the_response_to_the_commit_is_lost(
 
 
 def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """Another invocation may take over a move after 10 s, and a call to EC2 may take 7 s.
 
@@ -153,7 +155,7 @@ def test_stalled_invocation_does_not_call_ec2_close_to_the_move_deadline(
 
 
 def test_claim_that_arrives_after_a_newer_report_does_not_move_the_ip(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n1", cause="release"))
     older_claim = cluster.claims("n2", lost=())
@@ -181,28 +183,28 @@ def test_claim_that_eventbridge_delayed_does_not_move_the_ip(
 
 
 def test_status_shows_a_failover_that_a_replica_has_not_received(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     with lagging_replica(cluster, local):
-        local.deliver(local.n1_dies(cluster))
+        local.deliver(local.time_out_n1(cluster))
         status = local.call_api({"action": "status", "cluster": cluster.id})
     assert cluster.world.holder() == "n2"
     assert status["addresses"][0]["active_node"] == "n2"
 
 
 def test_history_shows_a_failover_that_a_replica_has_not_received(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     request = {"action": "history", "cluster": cluster.id}
     with lagging_replica(cluster, local):
         before = local.call_api(request)["entries"]
-        local.deliver(local.n1_dies(cluster))
+        local.deliver(local.time_out_n1(cluster))
         after = local.call_api(request)["entries"]
     assert len(after) > len(before)
 
 
 def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """The node casts the vote for 20 s after its last report, and Corosync counts it 10 s more."""
     partitioned = Ballot(ring=12, last_full_ring=8)

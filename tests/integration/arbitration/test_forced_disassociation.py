@@ -22,7 +22,7 @@ from eip_arbiter.ports import (
 
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 NODE = replace(builders.node(2, None), private_ips=("10.0.0.2",))
@@ -126,7 +126,7 @@ def test_address_is_not_disassociated_unless_all_conditions_are_met(
 
 
 def test_associated_address_is_not_taken_without_reassociation(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """This test runs the real provider against the AWS emulator.
 
@@ -148,11 +148,11 @@ def test_associated_address_is_not_taken_without_reassociation(
 
 @pytest.mark.parametrize("code", ["Unavailable", ""], ids=["from EC2", "from a front end"])
 def test_server_error_is_not_a_denial(
-    aws: AwsEmulator, cluster: Cluster, local: Local, code: str
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, code: str
 ) -> None:
     local.settle_on_n1(cluster)
     aws.faults.set("error", service="ec2", operation="AssociateAddress", code=code, status=503)
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     address = cluster.address
     assert (address.phase, cluster.holder) == (Phase.MOVING, "n2")
     assert address.denied_term != address.term, "EC2 did not deny the call"
@@ -211,11 +211,11 @@ class OutageProvider:
 
 @pytest.mark.parametrize("first", ["RequestLimitExceeded", "UnauthorizedOperation"])
 def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
-    cluster: Cluster, local: Local, first: str
+    cluster: Cluster, local: LocalArbiter, first: str
 ) -> None:
     """When an Availability Zone fails, many addresses move at once, so throttling is likely."""
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     ec2 = OutageProvider(local.arbiter.providers[ELASTIC_IP], first)
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
     local.deliver(claim)
@@ -229,10 +229,10 @@ def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
 
 
 def test_throttled_move_is_retried_soon_and_never_forces_a_disassociation(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim, original_arbiter = local.n1_dies(cluster), local.arbiter
+    claim, original_arbiter = local.time_out_n1(cluster), local.arbiter
     ec2 = OutageProvider(original_arbiter.providers[ELASTIC_IP], "RequestLimitExceeded")
     local.arbiter = replace(original_arbiter, providers={ELASTIC_IP: ec2})
     local.deliver(claim)
@@ -250,7 +250,7 @@ def test_throttled_move_is_retried_soon_and_never_forces_a_disassociation(
 
 
 def test_forced_disassociation_completes_a_move_whose_response_was_lost(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """The call without a response may have moved the address.
 
@@ -259,7 +259,7 @@ def test_forced_disassociation_completes_a_move_whose_response_was_lost(
     local.settle_on_n1(cluster)
     ec2 = LostResponseProvider(local.arbiter.providers[ELASTIC_IP])
     local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     ec2.loses_responses = False
     local.deliver(
         cluster.claims("n2", state="started"), after_seconds=FORCE_DISASSOCIATE_AFTER_MS // 1000

@@ -12,13 +12,13 @@ from eip_arbiter.aws.tags import TAG_CLUSTER, TAG_STACK
 from eip_contract.reply import IN_USE_ELSEWHERE, UNBLOCKED
 from eip_contract.report import ReportRejected, ResourceState
 
-from tests.integration.conftest import NewCluster, moving_routes
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
+from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
 
 
-def tag(local: Local, resource: str, key: str, value: str) -> None:
+def tag(local: LocalArbiter, resource: str, key: str, value: str) -> None:
     local.ec2.create_tags(Resources=[resource], Tags=[{"Key": key, "Value": value}])
 
 
@@ -45,7 +45,7 @@ class TestAddressDiscoveredOnNode:
         report_start(cluster)
 
     def test_address_stays_if_that_node_runs_the_resource(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         report_start(cluster, seconds=11)
         local.deliver(cluster.runs("n1", for_ms=0))
@@ -53,13 +53,13 @@ class TestAddressDiscoveredOnNode:
         assert not cluster.address.discovered_at_ms
 
     def test_address_moves_immediately_if_that_node_is_a_standby_node(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.deliver(cluster.stands_by("n1"))
         assert cluster.world.holder() == "n2"
 
     def test_address_moves_after_12_seconds_if_that_node_does_not_report(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         LocalReconciler(local, cluster).run_once(after_seconds=6)
         report_start(cluster, seconds=6)
@@ -67,7 +67,7 @@ class TestAddressDiscoveredOnNode:
 
 
 def test_new_address_that_two_nodes_claim_stays_on_the_node_that_has_it(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     cluster.world.associate("n2")
     local.deliver(cluster.stands_by("n1"))
@@ -82,7 +82,7 @@ class TestAttackerWithTagPermissions:
     """An attacker can only set tags. The cluster is n2 alone, and n1 is an unrelated server."""
 
     @pytest.fixture
-    def blocked_cluster(self, cluster: Cluster, local: Local) -> Cluster:
+    def blocked_cluster(self, cluster: Cluster, local: LocalArbiter) -> Cluster:
         """Return a cluster in which the claim of n2 was refused because n1 has the address."""
         cluster.world.associate("n1")
         tag(local, cluster.instance("n1"), TAG_CLUSTER, "theirs")
@@ -93,7 +93,7 @@ class TestAttackerWithTagPermissions:
         return cluster
 
     @pytest.fixture
-    def _own_profiles(self, local: Local) -> Iterator[None]:
+    def _own_profiles(self, local: LocalArbiter) -> Iterator[None]:
         def describe(parsed: Any, **_kwargs: Any) -> None:
             for instance in (
                 i for reservation in parsed["Reservations"] for i in reservation["Instances"]
@@ -105,7 +105,7 @@ class TestAttackerWithTagPermissions:
         local.ec2.meta.events.unregister("after-call.ec2.DescribeInstances", describe)
 
     def test_claim_is_still_refused_after_an_hour(
-        self, blocked_cluster: Cluster, local: Local
+        self, blocked_cluster: Cluster, local: LocalArbiter
     ) -> None:
         assert report_start(blocked_cluster, "failed", 3_600) == IN_USE_ELSEWHERE
         assert report_start(blocked_cluster, seconds=12) == IN_USE_ELSEWHERE
@@ -122,19 +122,19 @@ class TestAttackerWithTagPermissions:
         assert cluster.world.holder() == "n1"
 
     def test_swapping_address_tags_does_not_take_an_address_that_is_in_use(
-        self, watched: LocalReconciler, new_cluster: NewCluster
+        self, local_reconciler: LocalReconciler, new_cluster: NewCluster
     ) -> None:
-        mine, theirs, local = watched.cluster, new_cluster(), watched.local
+        mine, theirs, local = local_reconciler.cluster, new_cluster(), local_reconciler.local
         theirs.world.associate("n1")
         local.ec2.delete_tags(Resources=[allocation_id(mine)], Tags=[{"Key": TAG_CLUSTER}])
         tag(local, allocation_id(theirs), TAG_CLUSTER, mine.id)
         for _ in range(2):
-            watched.run_once()
+            local_reconciler.run_once()
             local.deliver(mine.runs("n1"), after_seconds=20)
         assert (mine.address.allocation_id, len(theirs.moves())) == (allocation_id(mine), 1)
 
     def test_claim_is_granted_after_the_address_is_disassociated(
-        self, blocked_cluster: Cluster, local: Local
+        self, blocked_cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.ec2.disassociate_address(AssociationId=blocked_cluster.address.association_id)
         LocalReconciler(local, blocked_cluster).run_once()
@@ -143,7 +143,7 @@ class TestAttackerWithTagPermissions:
         assert blocked_cluster.world.holder() == "n2"
 
     def test_claim_is_granted_after_a_forced_failover_request(
-        self, blocked_cluster: Cluster, local: Local
+        self, blocked_cluster: Cluster, local: LocalArbiter
     ) -> None:
         report_start(blocked_cluster, "failed")
         with pytest.raises(RefusedError, match="outside this cluster; use `force`"):
@@ -158,7 +158,7 @@ class TestTwoStacks:
     """For Elastic IPs, IAM also blocks the previous stack. See test_least_privilege.py."""
 
     def test_address_of_another_stack_is_never_registered(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         cluster.world.associate("n1")
         tag(local, allocation_id(cluster), TAG_STACK, "team-b")
@@ -168,7 +168,7 @@ class TestTwoStacks:
         assert len(cluster.moves()) == 1
 
     def test_doctor_suggests_the_stack_tag_until_it_is_set(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         stack = cluster.aws.context.name
@@ -179,13 +179,15 @@ class TestTwoStacks:
         assert (command in str(before), command in str(after)) == (True, False)
         assert before["outcome"] == after["outcome"] == "ok"
 
-    def test_typo_in_the_stack_tag_is_reported_as_a_problem(self, watched: LocalReconciler) -> None:
-        tag(watched.local, allocation_id(watched.cluster), TAG_STACK, "typo")
-        watched.run_once()
-        assert "typo" in watched.problems
+    def test_typo_in_the_stack_tag_is_reported_as_a_problem(
+        self, local_reconciler: LocalReconciler
+    ) -> None:
+        tag(local_reconciler.local, allocation_id(local_reconciler.cluster), TAG_STACK, "typo")
+        local_reconciler.run_once()
+        assert "typo" in local_reconciler.problems
 
     def test_previous_stack_does_not_change_routes(
-        self, new_cluster: NewCluster, routing: Local
+        self, new_cluster: NewCluster, routing: LocalArbiter
     ) -> None:
         cluster = new_cluster(resources=(), overlays={"eip": "10.99.0.10"})
         routing.deliver(cluster.stands_by("n2"))
@@ -195,6 +197,6 @@ class TestTwoStacks:
         routing.deliver(cluster.stands_by("n1"))
         report_start(cluster)
         assert set(cluster.world.route_targets("eip").values()) == {"n1"}
-        moving_routes(cluster.aws, routing, STACK_NAME="new")
+        enable_overlay_ips(cluster.aws, routing, STACK_NAME="new")
         report_start(cluster, seconds=11)
         assert set(cluster.world.route_targets("eip").values()) == {"n2"}

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import dead_letters, rules
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.runtime import Invocation
 
@@ -68,7 +68,7 @@ def test_state_event_is_retried_after_dynamodb_errors(aws: AwsEmulator, cluster:
 
 @pytest.mark.parametrize("minutes", [1, 3])
 def test_delayed_state_event_applies_if_the_node_has_not_reported_since(
-    cluster: Cluster, local: Local, minutes: int
+    cluster: Cluster, local: LocalArbiter, minutes: int
 ) -> None:
     local.settle_on_n1(cluster)
     event_at_ms = local.now_ms
@@ -79,7 +79,7 @@ def test_delayed_state_event_applies_if_the_node_has_not_reported_since(
 
 
 def test_delayed_state_event_is_ignored_if_the_node_kept_reporting(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     event_at_ms = local.now_ms
@@ -114,7 +114,7 @@ def test_state_event_of_an_unknown_instance_costs_one_read_and_changes_nothing(
     assert cluster.table() == before
 
 
-def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: Local) -> None:
+def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopped", local.now_ms)
     local.deliver(cluster.runs("n1", incarnation=2))
@@ -124,7 +124,7 @@ def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: Local)
 
 
 def test_state_event_from_long_before_the_last_report_is_ignored(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     # The event may predate the instance's last start, after which the new agent already reported.
     local.settle_on_n1(cluster)
@@ -134,7 +134,9 @@ def test_state_event_from_long_before_the_last_report_is_ignored(
     assert cluster.holder == "n1"
 
 
-def test_older_state_event_does_not_replace_a_newer_one(cluster: Cluster, local: Local) -> None:
+def test_older_state_event_does_not_replace_a_newer_one(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     local.settle_on_n1(cluster)
     store, instance = local.arbiter.store, cluster.instance("n1")
     store.record_instance_state(instance, "terminated", local.now_ms)
@@ -146,7 +148,7 @@ def test_older_state_event_does_not_replace_a_newer_one(cluster: Cluster, local:
         assert evidence.state == "terminated"
 
 
-def settle_without_n3(cluster: Cluster, local: Local) -> None:
+def settle_without_n3(cluster: Cluster, local: LocalArbiter) -> None:
     """Make n1 active and n2 a standby node. Later, n3 replaces one of them under the same name."""
     local.deliver(cluster.claims("n1", lost=()))
     local.deliver(cluster.stands_by("n2"))
@@ -156,7 +158,7 @@ def settle_without_n3(cluster: Cluster, local: Local) -> None:
 
 
 def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
-    new_cluster: Callable[[int], Cluster], local: Local
+    new_cluster: Callable[[int], Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(3)
     settle_without_n3(cluster, local)
@@ -171,7 +173,7 @@ def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
 
 
 def test_terminated_holder_is_not_removed_while_it_has_the_address(
-    new_cluster: Callable[[int], Cluster], local: Local
+    new_cluster: Callable[[int], Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(3)
     settle_without_n3(cluster, local)

@@ -13,7 +13,7 @@ from eip_contract.report import ReportRejected
 from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_status
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -68,7 +68,7 @@ def ec2(aws: AwsEmulator) -> Any:
 
 
 @pytest.fixture
-def watched(local: Local, cluster: Cluster) -> LocalReconciler:
+def local_reconciler(local: LocalArbiter, cluster: Cluster) -> LocalReconciler:
     local.settle_on_n1(cluster)
     return LocalReconciler(local, cluster)
 
@@ -85,7 +85,7 @@ def node(cluster: Cluster, name: str) -> Node:
     return cluster.snapshot.nodes[cluster.instance(name)]
 
 
-def doctor_problems(local: Local, cluster: Cluster) -> str:
+def doctor_problems(local: LocalArbiter, cluster: Cluster) -> str:
     """Return the doctor's message, or an empty string if the doctor finds no problem."""
     response = local.query("doctor", cluster)
     return "" if response["outcome"] == "ok" else str(response["message"])
@@ -94,46 +94,46 @@ def doctor_problems(local: Local, cluster: Cluster) -> str:
 class TestAddressTags:
     @pytest.mark.parametrize("value", ["one", "1.0", "-1"])
     def test_invalid_index_tag_is_reported_and_leaves_the_address_unchanged(
-        self, ec2: Any, watched: LocalReconciler, cluster: Cluster, value: str
+        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster, value: str
     ) -> None:
         before = cluster.address
         tag(ec2, allocation_id(cluster), "private-ip-index", value)
         for _ in range(2):
-            watched.local.wait(120)
-            watched.send_heartbeats()
-            watched.run_once(1)
+            local_reconciler.local.wait(120)
+            local_reconciler.send_heartbeats()
+            local_reconciler.run_once(1)
         assert cluster.address == before
-        assert f"tag eip-arbiter:private-ip-index is '{value}'" in watched.problems
-        assert [event.detail["kind"] for event in watched.notifier.records] == ["tags"], (
+        assert f"tag eip-arbiter:private-ip-index is '{value}'" in local_reconciler.problems
+        assert [event.detail["kind"] for event in local_reconciler.notifier.records] == ["tags"], (
             "Expected an alert"
         )
-        assert "not an integer from 0 to 999999" in doctor_problems(watched.local, cluster)
+        assert "not an integer from 0 to 999999" in doctor_problems(local_reconciler.local, cluster)
         tag(ec2, allocation_id(cluster), "private-ip-index", "0")
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.problems == ""
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.problems == ""
 
     def test_require_address_tag_is_stored(
-        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
+        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
         assert not cluster.address.require_address
         tag(ec2, allocation_id(cluster), "require-address", "true")
-        watched.send_heartbeats()
-        watched.run_once()
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once()
         assert cluster.address.require_address
 
     def test_invalid_require_address_tag_is_reported_and_keeps_the_stored_value(
-        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
+        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
         for value in ("true", "ture"):
             tag(ec2, allocation_id(cluster), "require-address", value)
-            watched.send_heartbeats()
-            watched.run_once(1)
+            local_reconciler.send_heartbeats()
+            local_reconciler.run_once(1)
             assert cluster.address.require_address
-        assert "eip-arbiter:require-address is 'ture'" in watched.problems
+        assert "eip-arbiter:require-address is 'ture'" in local_reconciler.problems
 
     def test_first_report_is_rejected_with_the_reason_if_the_index_tag_is_invalid(
-        self, ec2: Any, cluster: Cluster, local: Local
+        self, ec2: Any, cluster: Cluster, local: LocalArbiter
     ) -> None:
         tag(ec2, allocation_id(cluster), "private-ip-index", "one")
         with pytest.raises(
@@ -142,20 +142,20 @@ class TestAddressTags:
             local.deliver(cluster.claims("n1", lost=()))
 
     def test_additional_address_with_an_invalid_tag_is_not_registered(
-        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
+        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
         other = ec2.allocate_address(Domain="vpc")["AllocationId"]
         tag(ec2, other, "cluster", cluster.id)
         tag(ec2, other, "resource", "vip")
         tag(ec2, other, "private-ip-index", "second")
-        watched.send_heartbeats()
-        watched.run_once()
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once()
         assert set(cluster.snapshot.addresses) == {"eip"}
-        assert "private-ip-index is 'second'" in watched.problems
-        assert TAG_CLUSTER not in watched.problems
+        assert "private-ip-index is 'second'" in local_reconciler.problems
+        assert TAG_CLUSTER not in local_reconciler.problems
 
     def test_address_keeps_its_private_ip_if_agents_restart_after_the_index_tag_changes(
-        self, ec2: Any, watched: LocalReconciler, cluster: Cluster
+        self, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
         for name in ("n1", "n2"):
             interface = cluster.world.nodes[name].interface_id
@@ -164,8 +164,10 @@ class TestAddressTags:
             )
         tag(ec2, allocation_id(cluster), "private-ip-index", "1")
         for incarnation in (2, 3):
-            watched.local.deliver(cluster.runs("n1", incarnation=incarnation), after_seconds=10)
-            watched.local.deliver(cluster.stands_by("n2", incarnation=incarnation))
+            local_reconciler.local.deliver(
+                cluster.runs("n1", incarnation=incarnation), after_seconds=10
+            )
+            local_reconciler.local.deliver(cluster.stands_by("n2", incarnation=incarnation))
         assert cluster.address.private_ip_index == 0
         (description,) = ec2.describe_addresses(AllocationIds=[allocation_id(cluster)])["Addresses"]
         assert description["PrivateIpAddress"] == node(cluster, "n1").private_ips[0]
@@ -173,19 +175,19 @@ class TestAddressTags:
 
 class TestNodeTags:
     def test_invalid_interface_tag_is_reported_in_the_log_the_state_and_the_doctor(
-        self, aws: AwsEmulator, ec2: Any, watched: LocalReconciler, cluster: Cluster
+        self, aws: AwsEmulator, ec2: Any, local_reconciler: LocalReconciler, cluster: Cluster
     ) -> None:
         before = node(cluster, "n2")
         tag(ec2, before.instance_id, "interface", "eni-gone")
-        watched.send_heartbeats()
-        watched.run_once(1)
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
         expected = (
             f"'eni-gone', which is not attached to the instance (using {before.interface_id})"
         )
-        assert expected in str(watched.local.telemetry)
+        assert expected in str(local_reconciler.local.telemetry)
         assert expected in node(cluster, "n2").tag_errors
         prefix = "n2 has an invalid tag. Tag eip-arbiter:interface is"
-        assert f"{prefix} {expected}" in doctor_problems(watched.local, cluster)
+        assert f"{prefix} {expected}" in doctor_problems(local_reconciler.local, cluster)
         item = aws.client("dynamodb", "inspector").get_item(
             TableName=cluster.table_name,
             Key={"pk": {"S": cluster_partition_key(cluster.id)}, "sk": {"S": STATE_SORT_KEY}},
@@ -194,11 +196,11 @@ class TestNodeTags:
             "The agent must be able to read the error"
         )
         ec2.delete_tags(Resources=[before.instance_id], Tags=[{"Key": "eip-arbiter:interface"}])
-        watched.run_once(1)
+        local_reconciler.run_once(1)
         assert node(cluster, "n2").tag_errors == ""
 
     def test_claimant_without_the_private_ip_is_looked_up_again(
-        self, ec2: Any, local: Local, cluster: Cluster
+        self, ec2: Any, local: LocalArbiter, cluster: Cluster
     ) -> None:
         """The secondary private IP moves to a node just before the resource starts there."""
         n1, n2 = cluster.world.nodes["n1"], cluster.world.nodes["n2"]

@@ -15,12 +15,12 @@ from eip_contract.reply import UNVERIFIED
 from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 
 
 @pytest.fixture
-def cluster(new_cluster: Callable[..., Cluster], local: Local) -> Cluster:
+def cluster(new_cluster: Callable[..., Cluster], local: LocalArbiter) -> Cluster:
     created = new_cluster(nodes=3)
     local.deliver(created.claims("n1", lost=()))
     local.deliver(created.stands_by("n2"))
@@ -28,7 +28,7 @@ def cluster(new_cluster: Callable[..., Cluster], local: Local) -> Cluster:
     return created
 
 
-def n3_claims(cluster: Cluster, local: Local, seconds: int, **overrides: Any) -> None:
+def n3_claims(cluster: Cluster, local: LocalArbiter, seconds: int, **overrides: Any) -> None:
     """Send one claim per second from n3, which acts as a clone of n2 that cannot reach n1."""
     for second in range(seconds):
         resources = {"eip": ResourceState("starting", 1000 * second, claim=0)}
@@ -36,13 +36,13 @@ def n3_claims(cluster: Cluster, local: Local, seconds: int, **overrides: Any) ->
         local.deliver(replace(report, node_name="n2"), after_seconds=1)
 
 
-def terminate(cluster: Cluster, local: Local, node: str) -> None:
+def terminate(cluster: Cluster, local: LocalArbiter, node: str) -> None:
     local.arbiter.on_instance_state(cluster.instance(node), "terminated", local.now_ms)
 
 
 @pytest.mark.parametrize("n1", ["is silent", "stops", "is terminated"])
 def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
-    cluster: Cluster, local: Local, n1: str
+    cluster: Cluster, local: LocalArbiter, n1: str
 ) -> None:
     if n1 == "stops":
         local.deliver(cluster.stands_by("n1"))
@@ -57,15 +57,15 @@ def test_unverified_instance_is_refused_and_the_standby_node_gets_the_address(
 
 
 def test_unverified_instance_causes_one_alert_and_stays_in_the_doctor_output(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
-    watched = LocalReconciler(local, cluster)
+    local_reconciler = LocalReconciler(local, cluster)
     for _ in range(3):
         local.wait(120)
-        watched.send_heartbeats()
+        local_reconciler.send_heartbeats()
         n3_claims(cluster, local, 2)
-        watched.run_once(1)
-    (alert,) = [item.detail for item in watched.notifier.records]
+        local_reconciler.run_once(1)
+    (alert,) = [item.detail for item in local_reconciler.notifier.records]
     assert alert["key"] == f"{cluster.id}/{cluster.instance('n3')}/unverified"
     assert alert["details"].startswith("It is in the Corosync cluster drill")
     assert (
@@ -74,7 +74,7 @@ def test_unverified_instance_causes_one_alert_and_stays_in_the_doctor_output(
 
 
 def test_unconfirmed_node_gets_the_address_only_after_the_holder_misses_its_deadline(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.runs("n1", next_report_within_ms=10_000))
     n3_claims(cluster, local, 10, peers=(cluster.instance("n1"),))
@@ -84,7 +84,7 @@ def test_unconfirmed_node_gets_the_address_only_after_the_holder_misses_its_dead
 
 
 def test_replacement_that_only_the_standby_node_has_seen_is_a_member(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n3", corosync_cluster="web"))
     local.deliver(cluster.stands_by("n2", peers=(cluster.instance("n3"),)))
@@ -94,7 +94,7 @@ def test_replacement_that_only_the_standby_node_has_seen_is_a_member(
 
 
 def test_new_node_gets_the_address_after_all_members_are_terminated(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     n3_claims(cluster, local, 4)
     terminate(cluster, local, "n1")
@@ -104,7 +104,7 @@ def test_new_node_gets_the_address_after_all_members_are_terminated(
 
 
 def test_new_node_triggers_a_lookup_of_members_that_disappeared_without_an_event(
-    cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, local: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inventory, n3 = local.arbiter.inventory, cluster.instance("n3")
     remaining = {n3: inventory.describe_node(n3)}
@@ -117,7 +117,7 @@ def test_new_node_triggers_a_lookup_of_members_that_disappeared_without_an_event
 
 
 def test_unverified_instance_is_still_refused_after_members_lose_their_tags(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     instance_ids = [cluster.instance("n1"), cluster.instance("n2")]
     ec2 = cluster.aws.client("ec2", "lab")
@@ -128,7 +128,7 @@ def test_unverified_instance_is_still_refused_after_members_lose_their_tags(
 
 
 def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n2"))
     local.deliver(cluster.stands_by("n1"))
@@ -139,13 +139,13 @@ def test_unconfirmed_node_is_refused_while_a_standby_node_has_not_seen_it(
     assert (cluster.world.holder(), cluster.address.term) == ("n2", 2)
 
 
-def test_renamed_member_takes_over(cluster: Cluster, local: Local) -> None:
+def test_renamed_member_takes_over(cluster: Cluster, local: LocalArbiter) -> None:
     local.deliver(cluster.stands_by("n1"))
     local.deliver(replace(cluster.claims("n2", lost=()), node_name="web-2"))
     assert cluster.world.holder() == "n2"
 
 
-def tag_for_another_cluster(cluster: Cluster, local: Local, name: str = "other") -> None:
+def tag_for_another_cluster(cluster: Cluster, local: LocalArbiter, name: str = "other") -> None:
     instance_ids = [cluster.instance("n1"), cluster.instance("n2")]
     local.ec2.create_tags(
         Resources=instance_ids, Tags=[{"Key": "eip-arbiter:cluster", "Value": name}]
@@ -153,7 +153,7 @@ def tag_for_another_cluster(cluster: Cluster, local: Local, name: str = "other")
 
 
 def test_wrong_tag_does_not_take_the_address_from_a_member_that_reports(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     tag_for_another_cluster(cluster, local)
     LocalReconciler(local, cluster).run_once(1)
@@ -162,7 +162,7 @@ def test_wrong_tag_does_not_take_the_address_from_a_member_that_reports(
 
 
 def test_members_that_joined_another_cluster_do_not_block_a_new_node(
-    cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
+    cluster: Cluster, new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     other = new_cluster()
     tag_for_another_cluster(cluster, local, other.id)
@@ -178,14 +178,14 @@ def test_members_that_joined_another_cluster_do_not_block_a_new_node(
 
 
 def test_joining_node_without_known_peers_is_not_listed_as_unverified(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n3", corosync_cluster="web"))
     assert not cluster.snapshot.membership.unverified
 
 
 def test_forced_failover_request_makes_the_clone_the_only_member(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     n3_claims(cluster, local, 1)
     local.request_failover(cluster, cluster.instance("n3"), force=True)
@@ -198,14 +198,16 @@ def test_forced_failover_request_makes_the_clone_the_only_member(
     assert cluster.snapshot.membership.members == (cluster.instance("n3"),)
 
 
-def test_removed_node_does_not_block_a_new_node(cluster: Cluster, local: Local) -> None:
+def test_removed_node_does_not_block_a_new_node(cluster: Cluster, local: LocalArbiter) -> None:
     local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n2"})
     terminate(cluster, local, "n1")
     n3_claims(cluster, local, 1)
     assert cluster.world.holder() == "n3"
 
 
-def test_node_without_pacemaker_is_listed_as_unverified(cluster: Cluster, local: Local) -> None:
+def test_node_without_pacemaker_is_listed_as_unverified(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     local.deliver(cluster.stands_by("n3"))
     problems = local.call_api({"action": "status", "cluster": cluster.id})["problems"]
     assert [item["subject"] for item in problems if item["kind"] == "unverified"] == [

@@ -14,7 +14,7 @@ from eip_contract.report import DETAIL_TYPE, ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 EVENTS = Path(__file__).parents[3] / "events"
@@ -22,7 +22,7 @@ Event = dict[str, Any]
 
 
 @pytest.fixture(scope="module")
-def bus(running: AwsEmulator) -> list[Event]:
+def bus(module_aws: AwsEmulator) -> list[Event]:
     """Collect every event from the control plane that the event bus accepts."""
     events: list[Event] = []
 
@@ -30,7 +30,7 @@ def bus(running: AwsEmulator) -> list[Event]:
         if event["detail-type"] != DETAIL_TYPE and event["source"] == SOURCE:
             events.append(event)
 
-    running.events.subscribe(listen)
+    module_aws.events.subscribe(listen)
     return events
 
 
@@ -44,7 +44,7 @@ def published_details(bus: list[Event], cluster: Cluster, kind: str = "") -> lis
 
 
 @pytest.fixture
-def publishing(aws: AwsEmulator, local: Local) -> Local:
+def publishing(aws: AwsEmulator, local: LocalArbiter) -> LocalArbiter:
     """Return the in-process arbiter, configured to publish events."""
     local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     return local
@@ -75,7 +75,7 @@ def test_move_is_published_once_after_it_settles(
 
 
 def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
-    cluster: Cluster, publishing: Local, bus: list[Event]
+    cluster: Cluster, publishing: LocalArbiter, bus: list[Event]
 ) -> None:
     publishing.settle_on_n1(cluster)
     for _ in range(4):
@@ -86,7 +86,7 @@ def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
 
 
 def test_move_is_published_even_if_the_ec2_response_was_lost(
-    aws: AwsEmulator, cluster: Cluster, publishing: Local, bus: list[Event]
+    aws: AwsEmulator, cluster: Cluster, publishing: LocalArbiter, bus: list[Event]
 ) -> None:
     publishing.settle_on_n1(cluster)
     aws.faults.set("lost_reply", principal="local", operation="AssociateAddress", times=2)
@@ -129,7 +129,11 @@ class TestEventBusUnavailable:
         assert (granted.error, cluster.world.holder()) == (None, "n2")
 
     def test_entry_that_eventbridge_rejects_is_counted_as_lost(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local, monkeypatch: pytest.MonkeyPatch
+        self,
+        aws: AwsEmulator,
+        cluster: Cluster,
+        local: LocalArbiter,
+        monkeypatch: pytest.MonkeyPatch,
     ) -> None:
         local.settle_on_n1(cluster)
         local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
@@ -142,7 +146,7 @@ class TestEventBusUnavailable:
 
 
 def test_simultaneous_moves_are_published_after_both_have_settled(
-    aws: AwsEmulator, new_cluster: Any, publishing: Local, bus: list[Event]
+    aws: AwsEmulator, new_cluster: Any, publishing: LocalArbiter, bus: list[Event]
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
     overrides = {

@@ -8,7 +8,7 @@ from eip_contract.state import BALLOT, REPORTS, VOTES, read_status
 from eip_contract.vote import KEPT, LENT, REFUSED, Ballot
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 PARTITIONED = Ballot(12, 8)
 
@@ -19,17 +19,17 @@ def vote_state(cluster: Cluster, node: str) -> str:
 
 
 def test_state_has_no_vote_attributes_without_a_quorum_device(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     item = cluster.item()
     assert cluster.holder == "n2"
     assert VOTES not in item
     assert not any(BALLOT in report["M"] for report in item[REPORTS]["M"].values())
 
 
-def test_node_that_has_the_vote_cannot_be_removed(cluster: Cluster, local: Local) -> None:
+def test_node_that_has_the_vote_cannot_be_removed(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED))
     with pytest.raises(RefusedError, match="n1 has the quorum device's vote"):
@@ -37,7 +37,7 @@ def test_node_that_has_the_vote_cannot_be_removed(cluster: Cluster, local: Local
 
 
 def test_forced_failover_request_takes_a_kept_vote_from_an_unreachable_node(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     def request_vote_for_n2() -> None:
         local.deliver(cluster.stands_by("n2", lost=("n1",), ballot=PARTITIONED))

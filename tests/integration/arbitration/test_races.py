@@ -18,7 +18,7 @@ from eip_arbiter.ports import Committed
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.invocations import rules
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
 
@@ -38,7 +38,7 @@ class BarrierStore:
 
 
 def run_concurrently(
-    local: Local, method: str, tasks: list[Callable[[Arbiter], object]]
+    local: LocalArbiter, method: str, tasks: list[Callable[[Arbiter], object]]
 ) -> list[FakeTelemetry]:
     """Run the tasks concurrently, each with its own arbiter, and return the telemetry of each."""
     barrier, telemetries = threading.Barrier(len(tasks)), [FakeTelemetry() for _ in tasks]
@@ -69,7 +69,7 @@ def assert_one_grant(cluster: Cluster, telemetries: list[FakeTelemetry], since: 
     assert cluster.world.holder() == cluster.holder
 
 
-def record_report(local: Local, report: Any) -> ClusterState:
+def record_report(local: LocalArbiter, report: Any) -> ClusterState:
     outcome = local.arbiter.store.record_report(report, local.now_ms)
     assert isinstance(outcome, Committed)
     return outcome.state
@@ -77,10 +77,10 @@ def record_report(local: Local, report: Any) -> ClusterState:
 
 @pytest.mark.parametrize("arbiters", [2, 10])
 def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
-    aws: AwsEmulator, cluster: Cluster, local: Local, arbiters: int
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, arbiters: int
 ) -> None:
     local.settle_on_n1(cluster)
-    state = record_report(local, local.n1_dies(cluster))
+    state = record_report(local, local.time_out_n1(cluster))
     since = aws.journal.now()
     tasks = [lambda arbiter: arbiter.reconcile(state)] * arbiters
     telemetries = run_concurrently(local, "write", tasks)
@@ -89,7 +89,7 @@ def test_concurrent_arbiters_with_the_same_claim_make_one_grant(
 
 @pytest.mark.parametrize("claimants", [2, 10])
 def test_concurrent_claims_of_different_nodes_result_in_one_grant(
-    aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: Local, claimants: int
+    aws: AwsEmulator, new_cluster: Callable[..., Cluster], local: LocalArbiter, claimants: int
 ) -> None:
     cluster = new_cluster(nodes=1 + claimants)
     local.settle_on_n1(cluster)
@@ -109,11 +109,11 @@ def test_concurrent_claims_of_different_nodes_result_in_one_grant(
 
 
 def test_unfinished_move_is_resumed_by_only_one_arbiter(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
-    local.crashes(after=2, what=lambda: local.deliver(claim))
+    claim = local.time_out_n1(cluster)
+    local.run_and_crash(after=2, what=lambda: local.deliver(claim))
     local.wait(local.arbiter.policy.move_timeout_ms / 1000)
     state = record_report(local, cluster.claims("n2"))
     since = aws.journal.now()
@@ -145,10 +145,10 @@ def test_concurrent_lambda_invocations_with_claims_make_one_move(
 
 
 def test_grant_is_superseded_by_a_newer_report_of_the_holder(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    stale_state = record_report(local, local.n1_dies(cluster))
+    stale_state = record_report(local, local.time_out_n1(cluster))
     record_report(local, cluster.runs("n1", lost=("n2",)))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
@@ -159,10 +159,10 @@ def test_grant_is_superseded_by_a_newer_report_of_the_holder(
 
 
 def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    stale_state = record_report(local, local.n1_dies(cluster))
+    stale_state = record_report(local, local.time_out_n1(cluster))
     record_report(local, cluster.stands_by("n2"))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
@@ -171,7 +171,7 @@ def test_grant_is_superseded_by_a_newer_report_of_the_claimant(
 
 
 def test_nodes_that_register_concurrently_are_all_registered(
-    new_cluster: Callable[..., Cluster], local: Local
+    new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     cluster = new_cluster(nodes=5)
 
@@ -196,7 +196,9 @@ class Meanwhile:
     The callback runs immediately after the EC2 call or, if `slow` is set, before the call.
     """
 
-    def __init__(self, local: Local, callback: Callable[[], object], *, slow: bool = False) -> None:
+    def __init__(
+        self, local: LocalArbiter, callback: Callable[[], object], *, slow: bool = False
+    ) -> None:
         self._local, self._callbacks, self._slow = local, [callback], slow
 
     def associate(
@@ -218,7 +220,7 @@ class Meanwhile:
 
 class TestRequestBetweenGrantAndConfirmation:
     def fail_over_with_command(
-        self, local: Local, cluster: Cluster, action: str, target: str
+        self, local: LocalArbiter, cluster: Cluster, action: str, target: str
     ) -> dict[str, Any]:
         """Fail over from n1 to n2, and run an operator command for `target` during the move.
 
@@ -227,7 +229,7 @@ class TestRequestBetweenGrantAndConfirmation:
         responses = []
         request = {"action": action, "cluster": cluster.id, "target": target}
         local.settle_on_n1(cluster)
-        claim = local.n1_dies(cluster)
+        claim = local.time_out_n1(cluster)
 
         def run_command() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000 if target != "n2" else 0)
@@ -240,7 +242,7 @@ class TestRequestBetweenGrantAndConfirmation:
         return response
 
     def test_request_for_the_same_node_survives_the_confirmation(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         assert (
             self.fail_over_with_command(local, cluster, "failover", "n2")["outcome"] == "accepted"
@@ -253,7 +255,7 @@ class TestRequestBetweenGrantAndConfirmation:
         assert cluster.address.request is None
 
     def test_move_to_another_node_is_not_undone_by_the_older_confirmation(
-        self, cluster: Cluster, local: Local
+        self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         assert self.fail_over_with_command(local, cluster, "move-ip", "n1")["outcome"] == "moved"
         assert "Move superseded" in str(local.telemetry)
@@ -264,11 +266,11 @@ class TestRequestBetweenGrantAndConfirmation:
 
 
 def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     """Otherwise, the pending EC2 call could take effect after another node got the address."""
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     holders = []
 
     def retag_n2() -> None:
@@ -286,19 +288,19 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
     assert cluster.instance("n2") not in cluster.snapshot.nodes
 
 
-def long_running(local: Local) -> Arbiter:
+def long_running(local: LocalArbiter) -> Arbiter:
     """Return an arbiter that, like that of the per-minute check, can outlast a move's deadline."""
     return local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
 
 
 class TestLateCallAfterNewerMove:
     def fail_over_with_late_call(
-        self, local: Local, cluster: Cluster, *, then: Callable[[], object]
+        self, local: LocalArbiter, cluster: Cluster, *, then: Callable[[], object]
     ) -> None:
         """Fail over from n1 to n2, and move the IP back to n1 while the EC2 call is delayed."""
         request = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
         local.settle_on_n1(cluster)
-        claim = local.n1_dies(cluster)
+        claim = local.time_out_n1(cluster)
 
         def move_back() -> None:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000)
@@ -310,7 +312,7 @@ class TestLateCallAfterNewerMove:
         arbiter.on_report(claim, local.now_ms)
 
     def test_invocation_that_made_the_late_call_moves_the_address_back(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         since = aws.journal.now()
         self.fail_over_with_late_call(local, cluster, then=local.clear_records)
@@ -328,7 +330,7 @@ class TestLateCallAfterNewerMove:
         assert cluster.snapshot.outbox == ()
 
     def test_holder_report_restores_the_address_if_the_lookup_fails(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         def break_address_lookup() -> None:
             aws.faults.set("lost_reply", principal="local", operation="DescribeAddresses")
@@ -344,7 +346,7 @@ class TestLateCallAfterNewerMove:
 
 class TestLateCallDuringNewerMove:
     def test_newer_move_is_repeated_by_its_own_invocation_only(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         """A failover's slow call for n2 takes effect after an operator moved the IP back to n1.
 
@@ -352,7 +354,7 @@ class TestLateCallDuringNewerMove:
         after a subsequent term has settled.
         """
         local.settle_on_n1(cluster)
-        claim = local.n1_dies(cluster)
+        claim = local.time_out_n1(cluster)
         called, late_call_done = threading.Event(), threading.Event()
         request = {"action": "move-ip", "cluster": cluster.id, "target": "n1"}
         responses: list[dict[str, Any]] = []

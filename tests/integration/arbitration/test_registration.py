@@ -22,7 +22,7 @@ from eip_contract.state import STATE_SORT_KEY, cluster_partition_key, read_statu
 
 from tests.support import builders
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import CLUSTER_TAG
 
@@ -34,7 +34,7 @@ def tag(aws: AwsEmulator, resource: str, name: str, value: str) -> None:
 
 
 def test_agent_restart_refreshes_the_node_from_ec2(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
@@ -52,7 +52,7 @@ def test_agent_restart_refreshes_the_node_from_ec2(
 
 
 def test_agent_restart_adds_a_newly_tagged_address(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     ec2 = aws.client("ec2", "inspector")
@@ -80,7 +80,7 @@ class TestNodeWithItsOwnElasticIp:
         return str(own["PublicIp"])
 
     def test_is_reported_when_the_agent_starts(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster)
@@ -100,7 +100,7 @@ class TestNodeWithItsOwnElasticIp:
         assert own_entry[1] == own
 
     def test_is_refused_as_a_target_unless_forced(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         own = self.associate_own_ip(aws, cluster)
@@ -113,7 +113,7 @@ class TestNodeWithItsOwnElasticIp:
             assert local.call_api({**request, "force": True})["outcome"] == "would-move"
 
     def test_is_a_valid_target_when_the_ip_is_on_another_private_ip(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         node = cluster.world.nodes["n2"]
         ec2 = aws.client("ec2", "inspector")
@@ -130,7 +130,7 @@ class TestNodeWithItsOwnElasticIp:
         assert local.request_failover(cluster)["outcome"] == "accepted"
 
     def test_auto_assigned_ip_and_floating_ip_do_not_count_as_own_ips(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         ec2 = aws.client("ec2", "inspector")
         local.settle_on_n1(cluster)
@@ -160,7 +160,7 @@ def retag_to_new_elastic_ip(aws: AwsEmulator, cluster: Cluster) -> str:
 
 
 def test_agent_restart_does_not_replace_a_granted_elastic_ip(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     before = cluster.address
@@ -170,7 +170,7 @@ def test_agent_restart_does_not_replace_a_granted_elastic_ip(
 
 
 def test_tag_sync_that_loses_its_race_is_repeated_at_the_next_agent_start(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(cluster.stands_by("n2"))  # Before the first grant, the IP can still be replaced.
     old_ip, new_ip = cluster.public_ip, retag_to_new_elastic_ip(aws, cluster)
@@ -200,7 +200,7 @@ def untag(aws: AwsEmulator, resource: str) -> None:
 
 
 def test_untagged_node_is_removed_when_its_agent_restarts(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     instance = cluster.instance("n2")
@@ -215,7 +215,7 @@ def test_untagged_node_is_removed_when_its_agent_restarts(
 
 
 def test_untagged_holder_keeps_its_address(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     untag(aws, cluster.instance("n1"))
@@ -225,7 +225,7 @@ def test_untagged_holder_keeps_its_address(
 
 
 def test_retagged_node_leaves_its_old_cluster_on_its_first_report_to_the_new_one(
-    aws: AwsEmulator, cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
+    aws: AwsEmulator, cluster: Cluster, new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     other, instance = new_cluster(), cluster.instance("n2")
@@ -237,7 +237,7 @@ def test_retagged_node_leaves_its_old_cluster_on_its_first_report_to_the_new_one
 
 
 def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
-    cluster: Cluster, new_cluster: Callable[..., Cluster], local: Local
+    cluster: Cluster, new_cluster: Callable[..., Cluster], local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     other = new_cluster()
@@ -248,7 +248,7 @@ def test_report_for_the_wrong_cluster_does_not_remove_the_node_from_its_own(
 
 @pytest.mark.parametrize("mode", ["throttle", "error", "refuse"])
 def test_registration_is_kept_when_describe_instances_fails(
-    aws: AwsEmulator, cluster: Cluster, local: Local, mode: Any
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter, mode: Any
 ) -> None:
     local.settle_on_n1(cluster)
     before = cluster.snapshot.nodes[cluster.instance("n2")]
@@ -326,7 +326,7 @@ def test_ipv6_only_interface_has_no_private_ips() -> None:
 
 
 def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     refused = aws.faults.set("error", principal="local", operation="AssociateAddress", status=500)
@@ -344,7 +344,7 @@ def test_another_node_can_claim_the_address_after_a_failed_move_times_out(
 
 
 def test_wrongly_tagged_second_address_does_not_block_node_registration(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     """Otherwise an address that the service does not use would leave it without a standby node."""
     local.settle_on_n1(cluster)
@@ -355,6 +355,6 @@ def test_wrongly_tagged_second_address_does_not_block_node_registration(
     local.deliver(cluster.stands_by("n2"))
     assert cluster.instance("n2") in cluster.snapshot.nodes
     assert "have the same eip-arbiter:resource" in str(local.telemetry)
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     assert cluster.world.holder() == "n2"
     ec2.release_address(AllocationId=second)

@@ -10,14 +10,13 @@ from typing import Any, Self
 
 import pytest
 
+from tests import ROOT
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import Invocations, dead_letters, lines, metrics
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.runtime import Invocation
 from tools.lab.emulator.world import CLUSTER_TAG, World
-
-ROOT = Path(__file__).parents[3]
 
 REJECTED = sorted((ROOT / "events" / "rejected").glob("*.json"))
 ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
@@ -25,12 +24,15 @@ ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
 
 @pytest.fixture(scope="module")
 def shared_cluster(
-    running: AwsEmulator, invocations: Invocations, local_parts: Local, tmp_path_factory: Any
+    module_aws: AwsEmulator,
+    invocations: Invocations,
+    module_arbiter: LocalArbiter,
+    tmp_path_factory: Any,
 ) -> Cluster:
     """Return a cluster that the tests in this module share and must not change."""
     directory: Path = tmp_path_factory.mktemp("metadata")
     cluster = Cluster(
-        running, World(running, directory, cluster_id="calm"), invocations, local_parts
+        module_aws, World(module_aws, directory, cluster_id="calm"), invocations, module_arbiter
     )
     cluster.settle_on_n1()
     return cluster

@@ -13,7 +13,7 @@ from eip_contract.report import NodeReport, ReportRejected
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.tampering import Tampering
 
@@ -68,7 +68,7 @@ def simulate_delivery(
 def test_address_moves_once_when_reports_are_delayed_by_up_to_20_seconds(
     aws: AwsEmulator,
     cluster: Cluster,
-    local: Local,
+    local: LocalArbiter,
     scenario: Callable[[Cluster], Iterator[SentReport]],
     seed: int,
 ) -> None:

@@ -10,14 +10,14 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.arbitration.ratelimit import DescribeBackoff
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import PRIVATE_IP_INDEX_TAG
 
 
 @pytest.fixture
-def second_ip_cluster(aws: AwsEmulator, new_cluster: Any, local: Local) -> Cluster:
+def second_ip_cluster(aws: AwsEmulator, new_cluster: Any, local: LocalArbiter) -> Cluster:
     """Return a cluster in which each node has two private IPs, and n1 has the Elastic IP."""
     cluster: Cluster = new_cluster(resources=("eip", "vip"))
     ec2 = aws.client("ec2", "lab")
@@ -39,7 +39,7 @@ def associated_private_ip(aws: AwsEmulator, cluster: Cluster) -> str:
 
 
 def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
-    aws: AwsEmulator, second_ip_cluster: Cluster, local: Local
+    aws: AwsEmulator, second_ip_cluster: Cluster, local: LocalArbiter
 ) -> None:
     """The node still has the Elastic IP, so its reports do not reveal the drift."""
     n1 = second_ip_cluster.world.nodes["n1"]
@@ -50,13 +50,13 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
         AllowReassociation=True,
     )
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0]
-    watched = LocalReconciler(local, second_ip_cluster)
-    watched.send_heartbeats()
-    watched.run_once(1)
+    local_reconciler = LocalReconciler(local, second_ip_cluster)
+    local_reconciler.send_heartbeats()
+    local_reconciler.run_once(1)
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
         "EC2's data may be stale"
     )
-    watched.run_once()
+    local_reconciler.run_once()
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[1]
     assert (second_ip_cluster.holder, second_ip_cluster.address.term) == ("n1", 1)
     assert second_ip_cluster.history("update")[0]["message"]["S"] == (
@@ -65,14 +65,16 @@ def test_reconciler_moves_the_elastic_ip_back_from_the_primary_private_ip(
     )
     local.call_api({"action": "pause", "cluster": second_ip_cluster.id, "minutes": 60})
     second_ip_cluster.world.associate("n1")
-    watched.run_once()
+    local_reconciler.run_once()
     assert associated_private_ip(aws, second_ip_cluster) == n1.private_ips[0], (
         "no repair during a pause"
     )
 
 
 @pytest.fixture
-def missing_ip_cluster(aws: AwsEmulator, second_ip_cluster: Cluster, local: Local) -> Cluster:
+def missing_ip_cluster(
+    aws: AwsEmulator, second_ip_cluster: Cluster, local: LocalArbiter
+) -> Cluster:
     """Return the cluster after n2 has lost its second private IP."""
     n2 = second_ip_cluster.world.nodes["n2"]
     aws.client("ec2", "lab").unassign_private_ip_addresses(
@@ -89,7 +91,7 @@ MISSING_IP_MESSAGE = "has no private address number 1"
 
 
 def test_forced_move_is_refused_when_the_target_lacks_the_private_ip(
-    missing_ip_cluster: Cluster, local: Local
+    missing_ip_cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(missing_ip_cluster.stands_by("n1"))
     with pytest.raises(RefusedError, match=MISSING_IP_MESSAGE):
@@ -99,7 +101,7 @@ def test_forced_move_is_refused_when_the_target_lacks_the_private_ip(
 
 
 def test_switchover_requires_force_when_the_target_lacks_the_private_ip(
-    missing_ip_cluster: Cluster, local: Local
+    missing_ip_cluster: Cluster, local: LocalArbiter
 ) -> None:
     """With `force`, the operator confirms that Pacemaker moves the private IP with the service."""
     request = {

@@ -8,16 +8,16 @@ import pytest
 from eip_arbiter.decision.models import Phase
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.moves import ASSOCIATE, StallsAfterTheGrant
 from tools.lab.emulator.cloud import AwsEmulator
 
 
 def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     policy = local.arbiter.policy
     stalling_store = StallsAfterTheGrant(
         local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000 + 0.001
@@ -34,10 +34,10 @@ def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
 
 
 def test_stalled_invocation_moves_the_ip_when_just_enough_time_is_left(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     policy = local.arbiter.policy
     stalling_store = StallsAfterTheGrant(
         local, (policy.move_timeout_ms - policy.ec2_call_ms) / 1000
@@ -48,7 +48,7 @@ def test_stalled_invocation_moves_the_ip_when_just_enough_time_is_left(
     assert cluster.world.holder() == "n2"
 
 
-def seconds_until_moved(cluster: Cluster, local: Local, delay_seconds: float = 0.0) -> float:
+def seconds_until_moved(cluster: Cluster, local: LocalArbiter, delay_seconds: float = 0.0) -> float:
     """Repeat the claim of n2 as its agent does; each invocation is delayed after its commit."""
     started_ms = local.now_ms
     while cluster.world.holder() != "n2" and local.now_ms - started_ms < 30_000:
@@ -60,24 +60,26 @@ def seconds_until_moved(cluster: Cluster, local: Local, delay_seconds: float = 0
 
 @pytest.mark.parametrize("delay_seconds", [1.6, 3.0, 5.0])
 def test_move_is_resumed_after_two_seconds_when_the_function_had_no_time_to_call_ec2(
-    cluster: Cluster, local: Local, delay_seconds: float
+    cluster: Cluster, local: LocalArbiter, delay_seconds: float
 ) -> None:
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
     stalling_store = StallsAfterTheGrant(local, delay_seconds)
     replace(local.arbiter, store=stalling_store).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
     assert seconds_until_moved(cluster, local) <= 2.25
 
 
-def test_move_completes_when_every_invocation_is_delayed(cluster: Cluster, local: Local) -> None:
+def test_move_completes_when_every_invocation_is_delayed(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
     local.settle_on_n1(cluster)
-    local.n1_dies(cluster)
+    local.time_out_n1(cluster)
     assert seconds_until_moved(cluster, local, delay_seconds=1.6) <= 6
 
 
 def test_repair_is_resumed_after_two_seconds_when_only_a_read_from_ec2_failed(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     cluster.world.associate("n2")

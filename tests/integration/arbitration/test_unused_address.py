@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 DAY_SECONDS = 86_400
 
 
 def test_unused_address_stays_for_a_day_and_moves_on_the_next_claim(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     before, since = cluster.address, aws.journal.now()

@@ -13,18 +13,20 @@ from eip_arbiter.health.models import CheckResult
 
 from tests.integration.arbitration.test_races import Meanwhile, long_running
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
 from tests.support.moves import ASSOCIATE, after_the_deadline
 from tools.lab.emulator.faults import Fault
 
 
 @pytest.fixture
-def unfinished(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> Cluster:
+def unfinished(
+    cluster: Cluster, local: LocalArbiter, inject_associate_fault: Callable[..., Fault]
+) -> Cluster:
     """Return a cluster in which n1 stopped reporting, and EC2 throttled the move to n2."""
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
-    throttling = at_ec2("throttle")
+    claim = local.time_out_n1(cluster)
+    throttling = inject_associate_fault("throttle")
     local.deliver(claim)
     throttling.clear()
     after_the_deadline(local)
@@ -34,7 +36,7 @@ def unfinished(cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]) -> 
 
 @pytest.mark.parametrize("state", ["stopped", "failed"])
 def test_move_waits_while_the_target_does_not_run_the_service(
-    unfinished: Cluster, local: Local, state: str
+    unfinished: Cluster, local: LocalArbiter, state: str
 ) -> None:
     local.deliver(unfinished.stands_by("n2", state=state))
     assert ASSOCIATE not in local.calls.made
@@ -42,7 +44,7 @@ def test_move_waits_while_the_target_does_not_run_the_service(
 
 
 def test_move_resumes_when_the_previous_node_reports_stopped(
-    unfinished: Cluster, local: Local
+    unfinished: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(unfinished.stands_by("n2"))
     local.deliver(unfinished.stands_by("n1"))
@@ -50,7 +52,7 @@ def test_move_resumes_when_the_previous_node_reports_stopped(
 
 
 def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
-    unfinished: Cluster, local: Local
+    unfinished: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(unfinished.stands_by("n2"))
     local.arbiter.on_instance_state(unfinished.instance("n1"), "stopped", local.now_ms)
@@ -58,7 +60,7 @@ def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
 
 
 def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
-    unfinished: Cluster, local: Local
+    unfinished: Cluster, local: LocalArbiter
 ) -> None:
     local.deliver(unfinished.stands_by("n2"))
     local.deliver(unfinished.stands_by("n2", state="unknown"))
@@ -68,13 +70,15 @@ def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
     assert unfinished.world.holder() == "n2"
 
 
-def test_move_waits_when_ec2_shows_the_target_as_stopped(unfinished: Cluster, local: Local) -> None:
+def test_move_waits_when_ec2_shows_the_target_as_stopped(
+    unfinished: Cluster, local: LocalArbiter
+) -> None:
     local.arbiter.on_instance_state(unfinished.instance("n2"), "stopped", local.now_ms)
     assert unfinished.world.holder() == "n1"
 
 
 def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
-    unfinished: Cluster, local: Local
+    unfinished: Cluster, local: LocalArbiter
 ) -> None:
     read_earlier = unfinished.snapshot
     local.deliver(unfinished.stands_by("n2"))
@@ -83,11 +87,11 @@ def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
 
 
 def test_manual_move_does_not_wait(
-    cluster: Cluster, local: Local, at_ec2: Callable[..., Fault]
+    cluster: Cluster, local: LocalArbiter, inject_associate_fault: Callable[..., Fault]
 ) -> None:
     local.settle_on_n1(cluster)
     local.wait(60)
-    throttling = at_ec2("throttle")
+    throttling = inject_associate_fault("throttle")
     local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n2", "force": True})
     throttling.clear()
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
@@ -97,7 +101,7 @@ def test_manual_move_does_not_wait(
 
 @pytest.mark.parametrize("action", ["status", "doctor"])
 def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
-    unfinished: Cluster, local: Local, action: str
+    unfinished: Cluster, local: LocalArbiter, action: str
 ) -> None:
     local.deliver(unfinished.stands_by("n2"), after_seconds=120)
     problems = local.call_api({"action": action, "cluster": unfinished.id})["problems"]
@@ -108,7 +112,7 @@ def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
 
 
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
-    unfinished: Cluster, local: Local, dashboard: Dashboard
+    unfinished: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
     local.deliver(unfinished.stands_by("n2"), after_seconds=120)
     state = unfinished.snapshot
@@ -119,28 +123,30 @@ def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
 
 @pytest.mark.parametrize("ip_in_metadata", [True, False])
 def test_cluster_is_down_when_the_ip_has_reached_the_stopped_target(
-    watched: LocalReconciler, at_ec2: Callable[..., Fault], ip_in_metadata: bool
+    local_reconciler: LocalReconciler,
+    inject_associate_fault: Callable[..., Fault],
+    ip_in_metadata: bool,
 ) -> None:
     """The EC2 call took effect, but its response was lost."""
-    cluster, local = watched.cluster, watched.local
-    claim = local.n1_dies(cluster)
-    lost_responses = at_ec2("lost_reply")
+    cluster, local = local_reconciler.cluster, local_reconciler.local
+    claim = local.time_out_n1(cluster)
+    lost_responses = inject_associate_fault("lost_reply")
     local.deliver(claim)
     lost_responses.clear()
     public_ips = (cluster.public_ip,) if ip_in_metadata else None
     local.deliver(cluster.stands_by("n2", public_ips=public_ips), after_seconds=70)
     if not ip_in_metadata:
-        watched.run_once(1)
+        local_reconciler.run_once(1)
     assert cluster.address.phase is Phase.MOVING
     assert local.call_api({"action": "status", "cluster": cluster.id})["severity"] == "critical"
 
 
 def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     """The slow call for n2 takes effect after n1 got the IP back and then stopped the service."""
     local.settle_on_n1(cluster)
-    claim = local.n1_dies(cluster)
+    claim = local.time_out_n1(cluster)
 
     def fail_back_and_stop() -> None:
         after_the_deadline(local)

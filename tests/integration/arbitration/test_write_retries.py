@@ -14,7 +14,7 @@ from eip_arbiter.decision.models import Phase
 from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
 AUTHOR = {"by": "alice", "reason": "kernel update"}
@@ -44,7 +44,7 @@ def history_messages(cluster: Cluster, kind: str = "update") -> list[str]:
 
 class TestOneLostResponse:
     def test_pause_and_resume_succeed(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses()
@@ -63,7 +63,7 @@ class TestOneLostResponse:
         assert resumed.startswith("resume: ")
 
     def test_failover_request_is_accepted(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses()
@@ -73,7 +73,7 @@ class TestOneLostResponse:
         assert accepted.endswith(" (by alice: “kernel update”)")
 
     def test_node_removal_succeeds(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses()
@@ -83,10 +83,14 @@ class TestOneLostResponse:
 
     @pytest.mark.parametrize("first_call", [1, 2, 3], ids=["report", "grant", "confirmation"])
     def test_failover_completes_whichever_write_is_affected(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None], first_call: int
+        self,
+        cluster: Cluster,
+        local: LocalArbiter,
+        drop_responses: Callable[..., None],
+        first_call: int,
     ) -> None:
         local.settle_on_n1(cluster)
-        claim = local.n1_dies(cluster)
+        claim = local.time_out_n1(cluster)
         drop_responses(first_call)
         local.deliver(claim)
         assert local.telemetry.of("decided") == ["R070", "R070"]
@@ -95,7 +99,7 @@ class TestOneLostResponse:
         assert cluster.snapshot.outbox == ()
 
     def test_release_is_applied_once(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         local.deliver(cluster.claims("n2", lost=()))
@@ -109,7 +113,7 @@ class TestOneLostResponse:
 
 class TestAllAttemptsFail:
     def test_pause_has_an_unknown_outcome(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         drop_responses(times=CLIENT_ATTEMPTS)
@@ -126,7 +130,7 @@ class TestAllAttemptsFail:
         assert cluster.snapshot.outbox == ()
 
     def test_failover_request_has_an_unknown_outcome_until_it_is_repeated(
-        self, cluster: Cluster, local: Local, drop_responses: Callable[..., None]
+        self, cluster: Cluster, local: LocalArbiter, drop_responses: Callable[..., None]
     ) -> None:
         local.settle_on_n1(cluster)
         request = {"action": "failover", "cluster": cluster.id, "target": "n2"}
@@ -142,11 +146,11 @@ class TestAllAttemptsFail:
         assert accepted.endswith(" (by alice: “kernel update”)")
 
     def test_resume_succeeds_when_only_the_later_writes_fail(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         local.call_api({"action": "pause", "cluster": cluster.id, "minutes": 5})
-        local.deliver(local.n1_dies(cluster))
+        local.deliver(local.time_out_n1(cluster))
         fault_filter: dict[str, Any] = {"service": "dynamodb", "principal": "local"}
         fault_filter["operation"] = "UpdateItem"
         aws.faults.set("slow", **fault_filter, seconds=0, times=1)
@@ -160,10 +164,10 @@ class TestAllAttemptsFail:
 
 class TestHistoryWriteFails:
     def test_move_completes_and_its_entry_is_written_later(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        claim = local.n1_dies(cluster)
+        claim = local.time_out_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
         local.deliver(claim)
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
@@ -182,7 +186,7 @@ class TestHistoryWriteFails:
         assert local.calls.made == ["UpdateItem"]
 
     def test_history_query_shows_the_author_of_an_accepted_request(
-        self, aws: AwsEmulator, cluster: Cluster, local: Local
+        self, aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
         aws.faults.set("throttle", service="dynamodb", principal="local", operation="PutItem")
@@ -195,7 +199,7 @@ class TestHistoryWriteFails:
 
 
 def test_two_commands_in_the_same_millisecond_keep_their_order_in_the_history(
-    cluster: Cluster, local: Local
+    cluster: Cluster, local: LocalArbiter
 ) -> None:
     local.settle_on_n1(cluster)
     local.wait(-0.1)  # `call_api` advances the clock by the same amount.

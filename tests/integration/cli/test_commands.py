@@ -11,9 +11,9 @@ import pytest
 from eip_arbiter_cli import output
 from eip_arbiter_cli.options import Context
 
-from tests.integration.cli.conftest import Run
-from tests.integration.conftest import NewCluster
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
+from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
 COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]

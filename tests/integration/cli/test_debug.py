@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 from eip_arbiter_cli.client import ExitCode
 from eip_arbiter_cli.debug import logger
 
-from tests.integration.cli.conftest import Run
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 
 TOKEN = "example-session-token"

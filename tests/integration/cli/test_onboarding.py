@@ -22,10 +22,10 @@ from eip_arbiter_cli import installer
 from eip_arbiter_cli.account import _has_internet_access
 from eip_arbiter_cli.client import ExitCode
 
-from tests.integration.cli.conftest import Run
-from tests.integration.conftest import NewCluster, moving_routes
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import HEALTHY_GAUGES, LocalReconciler
+from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.s3 import Bucket
 from tools.release import deploy
@@ -58,7 +58,7 @@ def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: AwsEmulator) -> None:
         installer, "build_installer", lambda s: script.format(sorted(s.items())).encode()
     )
     monkeypatch.setattr(installer, "POLL_INTERVAL_SECONDS", 0.01)
-    # The arbiter that moves routes runs in the test process. See `moving_routes`.
+    # The arbiter that moves routes runs in the test process. See `enable_overlay_ips`.
     monkeypatch.setitem(aws.stack.parameters, "EnableOverlayIps", "true")
     monkeypatch.setattr("botocore.session.create_loader", LOADER)
     aws.s3.buckets.clear()
@@ -156,7 +156,7 @@ def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Clus
     assert read_setup(mixed) == expected_setup(mixed)
     assert result.response["settings"]["resources"] == "eip vip"
     assert result.response["message"].endswith(f"Then run here: eip-arbiter doctor {mixed.id}")
-    moving_routes(mixed.aws, mixed.local)
+    enable_overlay_ips(mixed.aws, mixed.local)
     runs = mixed.runs("n1")
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
     mixed.local.deliver(replace(runs, resources=resources, awaiting=("eip", "vip")))
@@ -595,13 +595,16 @@ def test_leave_is_refused_until_each_node_has_left_or_is_declared_gone(
 def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     run: Run, web: Cluster
 ) -> None:
-    watched, since = LocalReconciler(join_and_settle(run, web).local, web), web.aws.journal.now()
+    local_reconciler, since = (
+        LocalReconciler(join_and_settle(run, web).local, web),
+        web.aws.journal.now(),
+    )
     web.aws.invoke("Reconciler", {})
     report_left(web, "n1", "n2")
     for _ in range(3):
-        watched.run_once(120)
-    opened, table_id = list(watched.notifier.records), web.snapshot.table_id
-    assert set(watched.notifier.kinds) == {PROBLEM_OPENED}
+        local_reconciler.run_once(120)
+    opened, table_id = list(local_reconciler.notifier.records), web.snapshot.table_id
+    assert set(local_reconciler.notifier.kinds) == {PROBLEM_OPENED}
     web.call_api("pause", minutes=60)
     assert web.id in run("list").out
     assert web.id in list_clusters_for_stack_removal(web.aws)
@@ -612,12 +615,15 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
     assert "why not" in run("history", web.id, "--json").out
     assert run("leave", web.id).out.startswith(f"Nothing to remove for {web.id}.")
     for _ in range(3):
-        watched.run_once(120)
-    later = watched.notifier.records[len(opened) :]
+        local_reconciler.run_once(120)
+    later = local_reconciler.notifier.records[len(opened) :]
     assert {(entry.detail_type, entry.detail["key"]) for entry in later} == {
         (PROBLEM_RESOLVED, entry.detail["key"]) for entry in opened
     }
-    assert (watched.gauges[-1], watched.reconciler.fleet_store.list_cluster_ids()) == (
+    assert (
+        local_reconciler.gauges[-1],
+        local_reconciler.reconciler.fleet_store.list_cluster_ids(),
+    ) == (
         HEALTHY_GAUGES,
         frozenset(),
     )

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 from eip_contract.report import ReasonCode
 
-from tests.integration.cli.conftest import Run
 from tests.support.alert_receivers import ROOT, delivered
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
 from tools.lab.demo.widget import sanitize_widget

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import json
 
-from tests.integration.cli.conftest import Run
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import messages
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 NOT_REPORTING = "n1 stopped reporting"
 
@@ -25,7 +25,7 @@ def assert_old_reports_are_rejected(cluster: Cluster) -> None:
 
 
 def test_pause_keeps_the_address_on_the_active_node_while_its_reports_are_rejected(
-    cluster: Cluster, local: Local, run: Run
+    cluster: Cluster, local: LocalArbiter, run: Run
 ) -> None:
     def run_step(command: str, *options: str) -> str:
         result = run(command, cluster.id, *options)
@@ -38,7 +38,7 @@ def test_pause_keeps_the_address_on_the_active_node_while_its_reports_are_reject
     assert_old_reports_are_rejected(cluster)
 
     # The standby node is upgraded first, and it claims the address.
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     assert "otherwise R070 would apply" in str(local.telemetry), "only the pause prevents the move"
     assert NOT_REPORTING in run_step("status")
 
@@ -49,5 +49,5 @@ def test_pause_keeps_the_address_on_the_active_node_while_its_reports_are_reject
     assert (cluster.world.holder(), cluster.address.term) == ("n1", 1)
 
     local.wait(600)
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     assert cluster.world.holder() == "n2"

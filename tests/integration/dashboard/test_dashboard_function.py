@@ -15,7 +15,7 @@ from eip_arbiter.health.models import WARNING, AlertState, CheckResult, Ec2Findi
 
 from tests.support.cluster_driver import Cluster
 from tests.support.fleet import build_recording_store, fleet
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.demo.widget import ACTION, sanitize_widget
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -69,7 +69,7 @@ def test_overview_of_300_clusters_makes_seven_calls(
 
 
 def test_page_shows_unknown_zones_while_ec2_fails(
-    aws: AwsEmulator, steady_cluster: Cluster, local: Local, dashboard: Dashboard
+    aws: AwsEmulator, steady_cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
     local.deliver(steady_cluster.runs("n1"))
     fault = aws.faults.set("error", service="ec2", operation="DescribeInstances")
@@ -112,7 +112,7 @@ def test_api_function_accepts_requests_of_buttons(
 
 
 def test_switchover_button_is_shown_only_for_eligible_node(
-    cluster: Cluster, local: Local, dashboard: Dashboard
+    cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1"))
@@ -159,12 +159,12 @@ def test_widget_without_cluster_parameter_shows_clusters_known_to_reconciler(
 
 
 def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
-    cluster: Cluster, local: Local, dashboard: Dashboard
+    cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1", for_ms=0))
     local.deliver(cluster.stands_by("n2"))
-    local.deliver(local.n1_dies(cluster))
+    local.deliver(local.time_out_n1(cluster))
     local.deliver(cluster.runs("n2", for_ms=0, lost=("n1",)))
     assert cluster.holder == "n2"
     page = render_page(dashboard, cluster)
@@ -174,7 +174,7 @@ def test_cluster_is_not_shown_as_down_once_standby_node_has_taken_over(
 
 
 def test_page_shows_reconcilers_ec2_findings_and_their_start_time(
-    cluster: Cluster, local: Local, dashboard: Dashboard
+    cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1"))

@@ -12,7 +12,7 @@ from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 
 PROBE = Path(__file__).parents[3] / "examples/probe/function/handler.py"
 REFUSED = "203.0.113.1:443: Connection refused"
@@ -28,7 +28,7 @@ def build_probe_update(monkeypatch: pytest.MonkeyPatch) -> Callable[..., dict[st
 
 @pytest.fixture
 def record_probe(
-    local: Local, cluster: Cluster, build_probe_update: Callable[..., dict[str, Any]]
+    local: LocalArbiter, cluster: Cluster, build_probe_update: Callable[..., dict[str, Any]]
 ) -> Callable[[str | None], None]:
     """Return a function that records a probe result for the cluster's address."""
 
@@ -45,7 +45,10 @@ def page(dashboard: Dashboard, cluster: Cluster) -> Callable[[], str]:
 
 
 def test_page_shows_outcome_and_age_of_probe_result(
-    local: Local, cluster: Cluster, record_probe: Callable[..., None], page: Callable[[], str]
+    local: LocalArbiter,
+    cluster: Cluster,
+    record_probe: Callable[..., None],
+    page: Callable[[], str],
 ) -> None:
     local.settle_on_n1(cluster)
     record_probe()
@@ -66,7 +69,7 @@ def test_page_shows_outcome_and_age_of_probe_result(
 
 @pytest.mark.parametrize("value", [{"N": "1.5"}, {"SS": ["a"]}, {"S": "soon"}])
 def test_malformed_probe_result_is_treated_as_no_probe(
-    local: Local, cluster: Cluster, value: Any, page: Callable[[], str]
+    local: LocalArbiter, cluster: Cluster, value: Any, page: Callable[[], str]
 ) -> None:
     local.settle_on_n1(cluster)
     item = {"pk": {"S": "outside"}, "sk": {"S": "words"}, f"{cluster.public_ip}:443 looked": value}
@@ -80,7 +83,7 @@ def test_malformed_probe_result_is_treated_as_no_probe(
 
 
 def test_result_for_port_that_is_no_longer_probed_is_ignored(
-    local: Local, cluster: Cluster, build_probe_update: Callable[..., dict[str, Any]]
+    local: LocalArbiter, cluster: Cluster, build_probe_update: Callable[..., dict[str, Any]]
 ) -> None:
     fleet_store = DynamoDbFleetStore(local.dynamodb, cluster.table_name)
     for port, error, delay_seconds in ((443, REFUSED, 0), (25, None, 0), (8443, None, 600)):

@@ -27,12 +27,14 @@ from tests.support.local_reconciler import LocalReconciler, SingleClusterEc2
 from tools.lab.emulator.cloud import AwsEmulator
 
 
-def test_cluster_of_another_stack_is_ignored(watched: LocalReconciler, new_cluster: Any) -> None:
+def test_cluster_of_another_stack_is_ignored(
+    local_reconciler: LocalReconciler, new_cluster: Any
+) -> None:
     other = new_cluster()
-    watched.reconciler = replace(
-        watched.reconciler, ec2=SingleClusterEc2(watched.local.ec2, other.id)
+    local_reconciler.reconciler = replace(
+        local_reconciler.reconciler, ec2=SingleClusterEc2(local_reconciler.local.ec2, other.id)
     )
-    assert watched.run_once(1) == {"clusters": 0, "not_ready": 0}
+    assert local_reconciler.run_once(1) == {"clusters": 0, "not_ready": 0}
 
 
 def test_dry_runs_rotate_through_all_clusters() -> None:
@@ -81,16 +83,19 @@ class FakeEc2:
 
 
 def test_throttling_stops_dry_runs_and_keeps_previous_findings(
-    watched: LocalReconciler,
+    local_reconciler: LocalReconciler,
 ) -> None:
-    watched.send_heartbeats()
-    state = watched.cluster.snapshot
-    policy, now = watched.local.arbiter.policy, watched.local.now_ms
+    local_reconciler.send_heartbeats()
+    state = local_reconciler.cluster.snapshot
+    policy, now = local_reconciler.local.arbiter.policy, local_reconciler.local.now_ms
     context = RuleContext(state, state.addresses["eip"], policy, now)
-    tag_scan, denied = watched.reconciler.ec2.scan_tags(), DryRunBudget(cast("Any", FakeEc2()))
+    tag_scan, denied = (
+        local_reconciler.reconciler.ec2.scan_tags(),
+        DryRunBudget(cast("Any", FakeEc2())),
+    )
     findings = denied.check_address(context, tag_scan, None)
     assert findings == Ec2Findings(
-        now, dry_run_errors={watched.cluster.instance("n2"): "UnauthorizedOperation"}
+        now, dry_run_errors={local_reconciler.cluster.instance("n2"): "UnauthorizedOperation"}
     )
     assert denied.remaining == DRY_RUNS_PER_MINUTE - 1
     throttled = DryRunBudget(cast("Any", FakeEc2("RequestLimitExceeded")))
@@ -100,58 +105,66 @@ def test_throttling_stops_dry_runs_and_keeps_previous_findings(
 
 
 def test_slow_reconciler_run_starts_no_dry_run(
-    watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
+    local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    watched.send_heartbeats()
-    ec2, describe_nodes = FakeEc2(), watched.reconciler.ec2.describe_tagged_nodes
+    local_reconciler.send_heartbeats()
+    ec2, describe_nodes = FakeEc2(), local_reconciler.reconciler.ec2.describe_tagged_nodes
 
     def describe_nodes_slowly() -> Any:
-        watched.local.now_ms += DRY_RUN_TIME_LIMIT_MS
-        watched.send_heartbeats()
+        local_reconciler.local.now_ms += DRY_RUN_TIME_LIMIT_MS
+        local_reconciler.send_heartbeats()
         return describe_nodes()
 
-    monkeypatch.setattr(watched.reconciler.ec2.providers[ELASTIC_IP], "dry_run", ec2.dry_run)
-    watched.run_once(1)
-    monkeypatch.setattr(watched.reconciler.ec2, "describe_tagged_nodes", describe_nodes_slowly)
-    assert (watched.run_once(1)["clusters"], ec2.call_count) == (1, 1)
+    monkeypatch.setattr(
+        local_reconciler.reconciler.ec2.providers[ELASTIC_IP], "dry_run", ec2.dry_run
+    )
+    local_reconciler.run_once(1)
+    monkeypatch.setattr(
+        local_reconciler.reconciler.ec2, "describe_tagged_nodes", describe_nodes_slowly
+    )
+    assert (local_reconciler.run_once(1)["clusters"], ec2.call_count) == (1, 1)
 
 
 def test_clusters_are_read_in_batch_and_id_list_spans_multiple_items(
-    watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
+    local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    table = watched.cluster.table_name
-    store = DynamoDbFleetStore(watched.local.dynamodb, table)
+    table = local_reconciler.cluster.table_name
+    store = DynamoDbFleetStore(local_reconciler.local.dynamodb, table)
     monkeypatch.setattr(fleet_store, "MAX_IDS_PER_ITEM", 20)
     ids = frozenset(f"c{number}" for number in range(49))
     store.save_cluster_ids(ids)
     assert store.list_cluster_ids() == ids
-    watched.reconciler.fleet_store.save_cluster_ids(ids)
-    watched.local.calls.made.clear()
-    assert watched.run_once(1)["clusters"] == 1
-    reads = [call for call in watched.local.calls.made if call.endswith("GetItem")]
+    local_reconciler.reconciler.fleet_store.save_cluster_ids(ids)
+    local_reconciler.local.calls.made.clear()
+    assert local_reconciler.run_once(1)["clusters"] == 1
+    reads = [call for call in local_reconciler.local.calls.made if call.endswith("GetItem")]
     assert reads == ["BatchGetItem"]
 
 
 def test_clusters_are_read_individually_when_batch_read_fails(
-    watched: LocalReconciler, aws: AwsEmulator
+    local_reconciler: LocalReconciler, aws: AwsEmulator
 ) -> None:
     fault = aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
     try:
-        assert watched.run_once(1)["clusters"] == 1
+        assert local_reconciler.run_once(1)["clusters"] == 1
     finally:
         fault.clear()
 
 
 def test_failed_check_of_one_cluster_does_not_block_other_clusters(
-    watched: LocalReconciler,
+    local_reconciler: LocalReconciler,
 ) -> None:
     broken: Any = {"pk": {"S": "cluster#0-broken"}, "sk": {"S": "state"}}
-    watched.local.dynamodb.put_item(TableName=watched.cluster.table_name, Item=broken)
-    watched.reconciler.fleet_store.save_cluster_ids(frozenset({"0-broken", watched.cluster.id}))
+    local_reconciler.local.dynamodb.put_item(
+        TableName=local_reconciler.cluster.table_name, Item=broken
+    )
+    local_reconciler.reconciler.fleet_store.save_cluster_ids(
+        frozenset({"0-broken", local_reconciler.cluster.id})
+    )
     with pytest.raises(KeyError):
-        watched.run_once()
-    assert watched.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
-    assert "Cluster check failed cluster=0-broken" in str(watched.local.telemetry)
-    assert watched.notifier.kinds == ["Problem Opened"], (
+        local_reconciler.run_once()
+    assert local_reconciler.gauges[-1] == {"Down": 1, "AtRisk": 0, "Unchecked": 1}
+    assert "Cluster check failed cluster=0-broken" in str(local_reconciler.local.telemetry)
+    assert local_reconciler.notifier.kinds == ["Problem Opened"], (
         "the other cluster must still raise its alert"
     )

@@ -12,7 +12,7 @@ from eip_arbiter.ports import Ec2Error
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import HEALTHY_GAUGES, IsolatedFleetStore, LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -81,40 +81,42 @@ class TestDeployedFunction:
 
 class TestReadiness:
     def test_healthy_cluster_is_ready_and_its_state_is_unchanged(
-        self, watched: LocalReconciler
+        self, local_reconciler: LocalReconciler
     ) -> None:
-        watched.send_heartbeats()
-        before = watched.cluster.item()
-        assert watched.run_once(1) == {"clusters": 1, "not_ready": 0}
-        assert watched.gauges == [HEALTHY_GAUGES]
-        assert watched.last_check == CheckResult()
-        assert watched.cluster.item() == before
-        assert watched.notifier.records == []
+        local_reconciler.send_heartbeats()
+        before = local_reconciler.cluster.item()
+        assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
+        assert local_reconciler.gauges == [HEALTHY_GAUGES]
+        assert local_reconciler.last_check == CheckResult()
+        assert local_reconciler.cluster.item() == before
+        assert local_reconciler.notifier.records == []
 
     def test_lasting_problem_is_notified_and_recorded_when_opened_and_resolved(
-        self, watched: LocalReconciler
+        self, local_reconciler: LocalReconciler
     ) -> None:
         for _ in range(4):
-            watched.local.wait(60)
-            watched.send_heartbeats(failing=("disk full",))
-            assert watched.run_once(0) == {"clusters": 1, "not_ready": 1}
-        assert watched.gauges[-1] == {**HEALTHY_GAUGES, "AtRisk": 1}
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.notifier.kinds == ["Problem Opened", "Problem Resolved"]
-        opened, resolved = (entry["message"]["S"] for entry in watched.cluster.history("update"))
-        message = f"{watched.cluster.id} is at risk: n2 cannot take over."
+            local_reconciler.local.wait(60)
+            local_reconciler.send_heartbeats(failing=("disk full",))
+            assert local_reconciler.run_once(0) == {"clusters": 1, "not_ready": 1}
+        assert local_reconciler.gauges[-1] == {**HEALTHY_GAUGES, "AtRisk": 1}
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.notifier.kinds == ["Problem Opened", "Problem Resolved"]
+        opened, resolved = (
+            entry["message"]["S"] for entry in local_reconciler.cluster.history("update")
+        )
+        message = f"{local_reconciler.cluster.id} is at risk: n2 cannot take over."
         assert opened.startswith(
             f"problem: {message} n2 is unhealthy: its agent reports “disk full”."
         )
         assert resolved.startswith(f"problem: Resolved: {message}")
-        watched.local.wait(3_600)
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.last_check == CheckResult()
+        local_reconciler.local.wait(3_600)
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.last_check == CheckResult()
 
     def test_dry_run_detects_missing_permission_before_failover(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
         aws.faults.set(
             "error",
@@ -123,175 +125,189 @@ class TestReadiness:
             code="UnauthorizedOperation",
             status=403,
         )
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.problems == (
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.problems == (
             "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
             "Run eip-agent doctor on n2 to see how to fix it."
         )
 
     def test_dry_run_error_is_kept_until_next_dry_run(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
         code, move = "UnauthorizedOperation", "AssociateAddress"
         fault = aws.faults.set("error", principal="local", operation=move, code=code, status=403)
-        watched.send_heartbeats()
-        watched.run_once(1)
-        first_findings = watched.last_check.ec2["eip"]
-        watched.send_heartbeats(failing=("disk full",))
-        watched.run_once(1)
-        later_findings = watched.last_check.ec2["eip"]
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        first_findings = local_reconciler.last_check.ec2["eip"]
+        local_reconciler.send_heartbeats(failing=("disk full",))
+        local_reconciler.run_once(1)
+        later_findings = local_reconciler.last_check.ec2["eip"]
         assert later_findings.dry_run_errors == first_findings.dry_run_errors
         fault.clear()
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.last_check.ec2 == {}
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.last_check.ec2 == {}
 
     def test_deleted_interface_is_replaced_with_interface_from_ec2(
-        self, watched: LocalReconciler
+        self, local_reconciler: LocalReconciler
     ) -> None:
         """A dry run checks permissions, so it may not detect that the interface was deleted."""
-        state = watched.cluster.snapshot
-        n2 = state.nodes[watched.cluster.instance("n2")]
+        state = local_reconciler.cluster.snapshot
+        n2 = state.nodes[local_reconciler.cluster.instance("n2")]
         stale_node = replace(n2, interface_id="eni-00000000000000bad")
-        watched.local.arbiter.store.register(watched.cluster.id, stale_node, ())
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.problems == ""
-        assert watched.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
+        local_reconciler.local.arbiter.store.register(local_reconciler.cluster.id, stale_node, ())
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.problems == ""
+        assert (
+            local_reconciler.cluster.snapshot.nodes[n2.instance_id].interface_id == n2.interface_id
+        )
 
     def test_unhealthy_standby_node_gets_no_dry_run(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
-        watched.send_heartbeats(failing=("disk full",))
+        local_reconciler.send_heartbeats(failing=("disk full",))
         since = aws.journal.now()
-        watched.run_once(1)
-        operations = [call.operation for call in watched.cluster.calls(since, "local")]
+        local_reconciler.run_once(1)
+        operations = [call.operation for call in local_reconciler.cluster.calls(since, "local")]
         assert "AssociateAddress" not in operations
 
     def test_stale_ec2_data_right_after_move_is_not_drift(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
         aws.faults.describe_lag_seconds = 600.0
         for _ in range(2):
-            watched.send_heartbeats()
-            assert watched.run_once(20)["not_ready"] == 0
-        watched.local.wait(60)
-        watched.send_heartbeats()
-        assert watched.run_once(1)["not_ready"] == 1
+            local_reconciler.send_heartbeats()
+            assert local_reconciler.run_once(20)["not_ready"] == 0
+        local_reconciler.local.wait(60)
+        local_reconciler.send_heartbeats()
+        assert local_reconciler.run_once(1)["not_ready"] == 1
 
-    def test_drift_is_reported_with_interface_from_ec2(self, watched: LocalReconciler) -> None:
-        watched.local.wait(60)
-        watched.send_heartbeats()
-        watched.cluster.world.associate("n2")
-        watched.run_once(1)
-        interface = watched.cluster.world.nodes["n2"].interface_id
-        assert watched.problems == (
-            f"{watched.cluster.public_ip} was moved away from n1 outside the arbiter: "
+    def test_drift_is_reported_with_interface_from_ec2(
+        self, local_reconciler: LocalReconciler
+    ) -> None:
+        local_reconciler.local.wait(60)
+        local_reconciler.send_heartbeats()
+        local_reconciler.cluster.world.associate("n2")
+        local_reconciler.run_once(1)
+        interface = local_reconciler.cluster.world.nodes["n2"].interface_id
+        assert local_reconciler.problems == (
+            f"{local_reconciler.cluster.public_ip} was moved away from n1 outside the arbiter: "
             f"EC2 showed it on {interface} 0 s ago."
         )
 
     def test_address_that_lost_its_tag_is_still_checked(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
-        watched.send_heartbeats()
-        watched.run_once(1)
-        allocation_id = watched.cluster.world.addresses["eip"].allocation_id
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        allocation_id = local_reconciler.cluster.world.addresses["eip"].allocation_id
         aws.client("ec2", "inspector").delete_tags(
             Resources=[allocation_id], Tags=[{"Key": "eip-arbiter:cluster"}]
         )
-        watched.send_heartbeats()
-        watched.run_once(1)
-        assert watched.problems.startswith(
-            f"{watched.cluster.public_ip} has lost its eip-arbiter:cluster tag"
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
+        assert local_reconciler.problems.startswith(
+            f"{local_reconciler.cluster.public_ip} has lost its eip-arbiter:cluster tag"
         )
 
 
 class TestAwsFailures:
     def test_alert_is_retried_after_eventbridge_error_and_counts_as_sent_despite_sns_error(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
-        arbiter = replace(watched.local.arbiter, notifier=watched.local.build_notifier(aws))
-        watched.reconciler = replace(watched.reconciler, arbiter=arbiter)
+        arbiter = replace(
+            local_reconciler.local.arbiter, notifier=local_reconciler.local.build_notifier(aws)
+        )
+        local_reconciler.reconciler = replace(local_reconciler.reconciler, arbiter=arbiter)
         aws.faults.set("error", principal="local", operation="PutEvents", status=400)
-        watched.run_once()
-        assert not any(alert.notified_severity for alert in watched.last_check.alerts.values())
+        local_reconciler.run_once()
+        assert not any(
+            alert.notified_severity for alert in local_reconciler.last_check.alerts.values()
+        )
         aws.faults.clear()
         aws.faults.set("error", principal="local", operation="Publish", status=400)
-        watched.run_once()
+        local_reconciler.run_once()
         assert (
-            watched.last_check.alerts[f"{watched.cluster.id}/eip/down"].notified_severity
+            local_reconciler.last_check.alerts[
+                f"{local_reconciler.cluster.id}/eip/down"
+            ].notified_severity
             == "critical"
         )
 
     def test_outage_alert_is_sent_while_ec2_fails(
-        self, aws: AwsEmulator, watched: LocalReconciler
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
-        watched.send_heartbeats()
-        watched.run_once(1)
+        local_reconciler.send_heartbeats()
+        local_reconciler.run_once(1)
         aws.faults.set("error", principal="local", service="ec2", status=400)
         with pytest.raises(Ec2Error):
-            watched.run_once()
-        assert [notification.detail["severity"] for notification in watched.notifier.records] == [
-            "critical"
-        ]
-        assert watched.gauges[-1] == {**HEALTHY_GAUGES, "Down": 1, "Unchecked": 1}
+            local_reconciler.run_once()
+        assert [
+            notification.detail["severity"] for notification in local_reconciler.notifier.records
+        ] == ["critical"]
+        assert local_reconciler.gauges[-1] == {**HEALTHY_GAUGES, "Down": 1, "Unchecked": 1}
 
     def test_control_plane_outage_is_recorded_and_raises_no_alert_on_first_run(
-        self, watched: LocalReconciler, monkeypatch: pytest.MonkeyPatch
+        self, local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(IsolatedFleetStore, "record_run", DynamoDbFleetStore.record_run)
-        watched.reconciler.fleet_store.record_run(watched.local.now_ms)
-        watched.run_once(240)
-        assert watched.notifier.records == []
-        (entry,) = watched.cluster.history("update")
+        local_reconciler.reconciler.fleet_store.record_run(local_reconciler.local.now_ms)
+        local_reconciler.run_once(240)
+        assert local_reconciler.notifier.records == []
+        (entry,) = local_reconciler.cluster.history("update")
         assert (
             entry["message"]["S"] == "problem: The control plane was unavailable for up to 4 min."
         )
-        watched.run_once()
-        assert watched.notifier.kinds == ["Problem Opened"]
+        local_reconciler.run_once()
+        assert local_reconciler.notifier.kinds == ["Problem Opened"]
 
 
 class TestWithoutReports:
     def test_interrupted_move_is_resumed(
-        self, watched: LocalReconciler, cluster: Cluster, local: Local
+        self, local_reconciler: LocalReconciler, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.deliver(cluster.report("n1", cause="release"))
         # The invocation crashes after two writes: storing the claim and committing the grant.
-        local.crashes(2, lambda: local.deliver(cluster.claims("n2", lost=())))
+        local.run_and_crash(2, lambda: local.deliver(cluster.claims("n2", lost=())))
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
-        watched.run_once()
+        local_reconciler.run_once()
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
-        assert "Address Moved" in watched.notifier.kinds
+        assert "Address Moved" in local_reconciler.notifier.kinds
 
     def test_move_that_ec2_keeps_rejecting_raises_critical_alert(
-        self, aws: AwsEmulator, watched: LocalReconciler, cluster: Cluster, local: Local
+        self,
+        aws: AwsEmulator,
+        local_reconciler: LocalReconciler,
+        cluster: Cluster,
+        local: LocalArbiter,
     ) -> None:
         aws.faults.set("error", principal="local", operation="AssociateAddress", status=400)
         local.deliver(cluster.report("n1", cause="release"))
         local.deliver(cluster.claims("n2", lost=()))
-        watched.run_once()
-        watched.run_once()
-        (notification,) = watched.notifier.records
+        local_reconciler.run_once()
+        local_reconciler.run_once()
+        (notification,) = local_reconciler.notifier.records
         assert notification.detail["severity"] == "critical"
         assert cluster.address.phase is Phase.MOVING
 
 
 def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
-    watched: LocalReconciler,
+    local_reconciler: LocalReconciler,
 ) -> None:
     findings = Ec2Findings(3, "c", dry_run_errors={"i-0aaaaaaaaaaaaaaa1": "d"})
     problem = Problem("web", "eip", "down", "critical", "“a”", remediation={"action": "resume"})
     result = CheckResult(
         {"eip": findings}, ("b",), {problem.key: AlertState(problem, 1, "critical", 2, 3)}
     )
-    store = DynamoDbFleetStore(watched.local.dynamodb, watched.cluster.table_name)
-    store.save_check(watched.cluster.id, result)
-    assert store.read_last_check(watched.cluster.id) == result
-    store.save_silences(watched.cluster.id, {"a": 5, "b": 6})
-    store.save_silences(watched.cluster.id, {"a": 0})
-    store.save_check(watched.cluster.id, result)
-    assert store.read_last_check(watched.cluster.id) == replace(result, silences={"b": 6})
+    store = DynamoDbFleetStore(local_reconciler.local.dynamodb, local_reconciler.cluster.table_name)
+    store.save_check(local_reconciler.cluster.id, result)
+    assert store.read_last_check(local_reconciler.cluster.id) == result
+    store.save_silences(local_reconciler.cluster.id, {"a": 5, "b": 6})
+    store.save_silences(local_reconciler.cluster.id, {"a": 0})
+    store.save_check(local_reconciler.cluster.id, result)
+    assert store.read_last_check(local_reconciler.cluster.id) == replace(result, silences={"b": 6})
     assert store.read_last_check("nobody") == CheckResult()
     original_ids = store.list_cluster_ids()
     store.save_cluster_ids(original_ids | {"a", "b"})

@@ -14,30 +14,30 @@ HOUR_SECONDS = 3600
 
 
 @pytest.fixture
-def untagged(aws: AwsEmulator, watched: LocalReconciler) -> LocalReconciler:
+def untagged(aws: AwsEmulator, local_reconciler: LocalReconciler) -> LocalReconciler:
     """Return a cluster whose address lost its tag after the reconciler had checked it."""
-    watched.send_heartbeats()
-    watched.run_once(1)
-    set_tag(aws, watched, present=False)
-    return watched
+    local_reconciler.send_heartbeats()
+    local_reconciler.run_once(1)
+    set_tag(aws, local_reconciler, present=False)
+    return local_reconciler
 
 
-def set_tag(aws: AwsEmulator, watched: LocalReconciler, *, present: bool) -> None:
+def set_tag(aws: AwsEmulator, local_reconciler: LocalReconciler, *, present: bool) -> None:
     ec2, tag = aws.client("ec2", "inspector"), {"Key": CLUSTER_TAG}
-    allocation_id = watched.cluster.world.addresses["eip"].allocation_id
+    allocation_id = local_reconciler.cluster.world.addresses["eip"].allocation_id
     if present:
-        tagged = {**tag, "Value": watched.cluster.id}
+        tagged = {**tag, "Value": local_reconciler.cluster.id}
         ec2.create_tags(Resources=[allocation_id], Tags=[tagged])
     else:
         ec2.delete_tags(Resources=[allocation_id], Tags=[tag])
 
 
-def report_without_resource(watched: LocalReconciler, pacemaker: str = "online") -> None:
+def report_without_resource(local_reconciler: LocalReconciler, pacemaker: str = "online") -> None:
     """Send reports from both nodes in which Pacemaker no longer has the resource."""
     for name in ("n1", "n2"):
-        report = watched.cluster.stands_by(name)
+        report = local_reconciler.cluster.stands_by(name)
         pacemaker_status = replace(report.pacemaker, state=pacemaker)
-        watched.local.deliver(replace(report, pacemaker=pacemaker_status, resources={}))
+        local_reconciler.local.deliver(replace(report, pacemaker=pacemaker_status, resources={}))
 
 
 def test_untagged_cluster_without_reports_alerts_for_an_hour_and_is_then_retired(
@@ -88,8 +88,10 @@ def test_untagged_address_is_not_retired_on_reports_from_offline_pacemaker(
     assert untagged.run_once(1)["not_ready"] == 1
 
 
-def test_tagged_address_is_never_retired(watched: LocalReconciler) -> None:
-    watched.send_heartbeats()
-    report_without_resource(watched)
-    assert watched.run_once(2 * HOUR_SECONDS)["not_ready"] == 1
-    assert watched.reconciler.fleet_store.list_cluster_ids() == {watched.cluster.id}
+def test_tagged_address_is_never_retired(local_reconciler: LocalReconciler) -> None:
+    local_reconciler.send_heartbeats()
+    report_without_resource(local_reconciler)
+    assert local_reconciler.run_once(2 * HOUR_SECONDS)["not_ready"] == 1
+    assert local_reconciler.reconciler.fleet_store.list_cluster_ids() == {
+        local_reconciler.cluster.id
+    }

@@ -8,9 +8,9 @@ import pytest
 from botocore.exceptions import ClientError
 from eip_arbiter.decision.models import Phase
 
-from tests.integration.conftest import NewCluster
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
+from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
 VIP = "10.99.0.10"
@@ -21,7 +21,9 @@ def cluster(new_cluster: NewCluster) -> Cluster:
     return new_cluster(resources=(), overlays={"eip": VIP})
 
 
-def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: Local) -> None:
+def test_all_route_tables_point_to_the_claiming_node(
+    cluster: Cluster, routing: LocalArbiter
+) -> None:
     routing.deliver(cluster.stands_by("n1"))
     routing.deliver(cluster.claims("n2", lost=()))
     address = cluster.address
@@ -31,7 +33,7 @@ def test_all_route_tables_point_to_the_claiming_node(cluster: Cluster, routing: 
 
 
 def test_stale_describe_results_neither_delay_nor_skip_a_move(
-    aws: AwsEmulator, cluster: Cluster, routing: Local
+    aws: AwsEmulator, cluster: Cluster, routing: LocalArbiter
 ) -> None:
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))
@@ -44,7 +46,7 @@ def test_stale_describe_results_neither_delay_nor_skip_a_move(
 
 
 def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
-    aws: AwsEmulator, cluster: Cluster, routing: Local
+    aws: AwsEmulator, cluster: Cluster, routing: LocalArbiter
 ) -> None:
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))
@@ -63,7 +65,7 @@ def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     assert cluster.address.phase is Phase.SETTLED
 
 
-def refuse(local: Local, table: str) -> list[str]:
+def refuse(local: LocalArbiter, table: str) -> list[str]:
     """Make EC2 deny changes to this table, and return a list that records each table called."""
     called_tables: list[str] = []
 
@@ -81,7 +83,7 @@ def refuse(local: Local, table: str) -> list[str]:
 
 
 def test_only_the_failed_table_is_retried_once_describe_results_are_current(
-    cluster: Cluster, routing: Local
+    cluster: Cluster, routing: LocalArbiter
 ) -> None:
     tables = cluster.world.overlays["eip"].tables
     routing.deliver(cluster.stands_by("n1"))

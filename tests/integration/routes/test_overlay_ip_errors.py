@@ -15,16 +15,16 @@ from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 
-from tests.integration.conftest import NewCluster, moving_routes
 from tests.integration.routes.test_overlay_ip import refuse
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local, client
+from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import (
     IsolatedFleetStore,
     RecordingNotifier,
     SingleClusterEc2,
     writable,
 )
+from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
 from tools.lab.emulator.cloud import AwsEmulator
 
 VIP = "10.99.0.10"
@@ -41,7 +41,7 @@ def ec2(aws: AwsEmulator) -> Any:
     return aws.client("ec2", "inspector")
 
 
-def settle(routing: Local, cluster: Cluster) -> tuple[str, ...]:
+def settle(routing: LocalArbiter, cluster: Cluster) -> tuple[str, ...]:
     """Move the overlay IP to n1, and return the IDs of its route tables."""
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))
@@ -49,12 +49,12 @@ def settle(routing: Local, cluster: Cluster) -> tuple[str, ...]:
     return cluster.world.overlays["eip"].tables
 
 
-def fail_over(routing: Local, cluster: Cluster, after_seconds: float = 5) -> None:
+def fail_over(routing: LocalArbiter, cluster: Cluster, after_seconds: float = 5) -> None:
     routing.deliver(cluster.stands_by("n1"), after_seconds=after_seconds)
     routing.deliver(cluster.claims("n2", lost=()))
 
 
-def build_reconciler(cluster: Cluster, routing: Local) -> Reconciler:
+def build_reconciler(cluster: Cluster, routing: LocalArbiter) -> Reconciler:
     routing.arbiter = replace(routing.arbiter, notifier=RecordingNotifier())
     providers = routing.arbiter.providers
     assert isinstance(providers, Providers)
@@ -83,7 +83,7 @@ def denied_role(aws: AwsEmulator) -> Callable[[Config], Any]:
 
 
 def test_route_is_not_created_when_the_tags_cannot_be_read(
-    aws: AwsEmulator, ec2: Any, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
     untagged_table, *others = settle(routing, overlay_cluster)
     ec2.delete_tags(Resources=[untagged_table], Tags=[{"Key": ROUTE_TAG}])
@@ -97,7 +97,7 @@ def test_route_is_not_created_when_the_tags_cannot_be_read(
 
 
 def test_throttled_describe_does_not_block_a_move(
-    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
     settle(routing, overlay_cluster)
     aws.faults.set("throttle", service="ec2", operation="DescribeRouteTables")
@@ -120,7 +120,7 @@ def move_routes_as_old_agent(ec2: Any, cluster: Cluster, node: str) -> None:
 def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
     ec2: Any,
     overlay_cluster: Cluster,
-    routing: Local,
+    routing: LocalArbiter,
     report_changes: dict[str, Any],
     expected_node: str,
 ) -> None:
@@ -136,7 +136,7 @@ def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
 
 
 def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
-    ec2: Any, overlay_cluster: Cluster, routing: Local
+    ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
     refuse(routing, settle(routing, overlay_cluster)[0])
     fail_over(routing, overlay_cluster)
@@ -152,7 +152,7 @@ def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
 
 
 def test_overlay_ip_is_removed_when_it_is_tagged_for_another_cluster(
-    ec2: Any, overlay_cluster: Cluster, routing: Local, monkeypatch: pytest.MonkeyPatch
+    ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tables = settle(routing, overlay_cluster)
     reconciler = build_reconciler(overlay_cluster, routing)
@@ -166,7 +166,7 @@ def test_overlay_ip_is_removed_when_it_is_tagged_for_another_cluster(
 
 
 def test_denial_by_all_tables_is_not_attributed_to_the_target_node(
-    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
     settle(routing, overlay_cluster)
     denied: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
@@ -182,7 +182,7 @@ def test_denial_by_all_tables_is_not_attributed_to_the_target_node(
 
 
 def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
-    aws: AwsEmulator, new_cluster: NewCluster, routing: Local
+    aws: AwsEmulator, new_cluster: NewCluster, routing: LocalArbiter
 ) -> None:
     cluster = new_cluster(resources=("eip",), overlays={"vip": VIP})
 
@@ -194,7 +194,7 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
     routing.deliver(with_both_resources(cluster.stands_by("n2")))
     routing.deliver(with_both_resources(cluster.claims("n1", lost=())))
     assert set(cluster.world.route_targets("vip").values()) == {"n1"}
-    moving_routes(aws, routing, ROUTES="false")
+    enable_overlay_ips(aws, routing, ROUTES="false")
     routing.deliver(with_both_resources(cluster.stands_by("n1")), after_seconds=20)
     routing.deliver(with_both_resources(cluster.claims("n2", lost=())))
     assert cluster.world.holder("eip") == "n2"
@@ -202,9 +202,9 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
 
 
 def test_route_role_that_cannot_be_assumed_does_not_block_elastic_ips(
-    aws: AwsEmulator, cluster: Cluster, local: Local
+    aws: AwsEmulator, cluster: Cluster, local: LocalArbiter
 ) -> None:
-    moving_routes(aws, local, denied_role(aws))
+    enable_overlay_ips(aws, local, denied_role(aws))
     local.deliver(cluster.claims("n1", lost=()))
     assert cluster.holder == "n1"
     reconciler = build_reconciler(cluster, local)
@@ -216,10 +216,10 @@ def test_route_role_that_cannot_be_assumed_does_not_block_elastic_ips(
 
 
 def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
-    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
     settle(routing, overlay_cluster)
-    moving_routes(aws, routing, denied_role(aws))
+    enable_overlay_ips(aws, routing, denied_role(aws))
     reconciler = build_reconciler(overlay_cluster, routing)
     writable(reconciler.fleet_store).save_cluster_ids(frozenset({overlay_cluster.id}))
     routing.wait(90)
@@ -237,7 +237,7 @@ def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
 
 
 def test_deleted_routes_are_restored_by_one_reconciler_run(
-    ec2: Any, new_cluster: NewCluster, routing: Local
+    ec2: Any, new_cluster: NewCluster, routing: LocalArbiter
 ) -> None:
     vips = {f"vip{number}": f"10.99.0.{10 + number}" for number in range(3)}
     cluster = new_cluster(resources=(), overlays=vips)
@@ -261,7 +261,7 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
 
 
 def test_dry_run_covers_each_table_and_raises_on_throttling(
-    aws: AwsEmulator, overlay_cluster: Cluster, routing: Local
+    aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
     tables = settle(routing, overlay_cluster)
     address = overlay_cluster.address
@@ -277,7 +277,7 @@ def test_dry_run_covers_each_table_and_raises_on_throttling(
 
 
 def test_deleted_route_is_not_created_when_no_time_is_left(
-    ec2: Any, overlay_cluster: Cluster, routing: Local, monkeypatch: pytest.MonkeyPatch
+    ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table_without_route, *others = settle(routing, overlay_cluster)
     ec2.delete_route(RouteTableId=table_without_route, DestinationCidrBlock=f"{VIP}/32")

@@ -11,9 +11,9 @@ from eip_arbiter.aws.routes import RouteProvider
 from eip_arbiter.decision.models import Address
 from eip_arbiter.ports import Ec2Error
 
-from tests.integration.conftest import NewCluster
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import client
+from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
 VIP = "10.99.0.10"

@@ -44,14 +44,14 @@ NEWER_DOCUMENTS: dict[str, Callable[[Document], object]] = {
 
 @pytest.mark.parametrize("change", NEWER_DOCUMENTS)
 def test_check_still_alerts_when_its_item_is_from_a_newer_version(
-    watched: LocalReconciler, change: str
+    local_reconciler: LocalReconciler, change: str
 ) -> None:
-    cluster, dynamodb = watched.cluster, watched.local.dynamodb
+    cluster, dynamodb = local_reconciler.cluster, local_reconciler.local.dynamodb
     for _ in range(3):
-        watched.local.wait(55)
-        watched.local.deliver(cluster.runs("n1"))  # n2 has stopped reporting
-        watched.run_once(5)
-    assert watched.notifier.kinds == ["Problem Opened"]
+        local_reconciler.local.wait(55)
+        local_reconciler.local.deliver(cluster.runs("n1"))  # n2 has stopped reporting
+        local_reconciler.run_once(5)
+    assert local_reconciler.notifier.kinds == ["Problem Opened"]
     item = cluster.table()[f"cluster#{cluster.id}", "watch"]
     document = json.loads(item["found"]["S"])
     NEWER_DOCUMENTS[change](document)
@@ -59,13 +59,15 @@ def test_check_still_alerts_when_its_item_is_from_a_newer_version(
         TableName=cluster.table_name, Item={**item, "found": {"S": json.dumps(document)}}
     )
 
-    watched.local.deliver(cluster.runs("n1"))
-    assert watched.run_once(1) == {"clusters": 1, "not_ready": 1}
-    watched.send_heartbeats()
-    assert watched.run_once(1) == {"clusters": 1, "not_ready": 0}
-    assert watched.notifier.kinds[-1] == "Problem Resolved"
+    local_reconciler.local.deliver(cluster.runs("n1"))
+    assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 1}
+    local_reconciler.send_heartbeats()
+    assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
+    assert local_reconciler.notifier.kinds[-1] == "Problem Resolved"
     if change.startswith(("new key", "new top-level key")):
-        assert watched.notifier.kinds.count("Problem Opened") == 1, "the open alert was remembered"
+        assert local_reconciler.notifier.kinds.count("Problem Opened") == 1, (
+            "the open alert was remembered"
+        )
 
 
 def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() -> None:

@@ -7,9 +7,8 @@ from typing import Any
 
 import pytest
 
+from tests import ROOT
 from tools.lab.emulator.translate import Translation, translate
-
-ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture(scope="session")

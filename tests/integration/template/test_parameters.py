@@ -10,11 +10,11 @@ import pytest
 from eip_arbiter.config import read_settings
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
+from tests import ROOT
 from tests.support import timing_rule
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 
-ROOT = Path(__file__).parents[3]
 PARAMETERS: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())["Parameters"]
 BOUNDS = {
     name: (declaration["MinValue"], declaration["MaxValue"])

@@ -13,14 +13,13 @@ from pathlib import Path
 import pytest
 from eip_arbiter_cli import installer
 
-from tests.integration.cli.conftest import Run
-from tests.integration.cli.test_commands import healthy
+from tests import ROOT
+from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tools.interpreters import interpreter
 
 pytestmark = pytest.mark.timeout(300)
 
-ROOT = Path(__file__).parents[3]
 PRINT_INSTALLER_HASH = """
 import hashlib, importlib, pkgutil, eip_arbiter_cli as cli
 for module in pkgutil.walk_packages(cli.__path__, "eip_arbiter_cli."):
@@ -56,7 +55,7 @@ def python39_bin(source: Path, tmp_path: Path) -> Path:
     if python is None:
         # CI also skips this test, because it installs only Debian packages and Debian ships one
         # Python version. The test summary lists the skip.
-        pytest.skip("Python 3.9 is missing: tested where the machine has it")
+        pytest.skip("Python 3.9 is not installed")
     check_output(python, "-m", "venv", "venv", cwd=tmp_path)
     pip = ("env", "PATH=/nowhere", tmp_path / "venv/bin/pip")
     check_output(*pip, "install", "--quiet", "--no-compile", "./cli", cwd=source)
@@ -69,7 +68,8 @@ def test_cli_on_python_39_includes_the_agent_and_prints_the_same_output(
 ) -> None:
     digest = check_output(python39_bin / "python", "-I", "-c", PRINT_INSTALLER_HASH, cwd=tmp_path)
     assert digest.strip() == hashlib.sha256(installer.build_installer({"bus": "b"})).hexdigest()
-    web = healthy(cluster).id
+    cluster.settle_on_n1()
+    web = cluster.id
     # `status` is not used, because on a busy machine the nodes' reports are overdue by now.
     history = check_output(python39_bin / "eip-arbiter", "history", web, cwd=tmp_path)
     assert re.search(r"\d\d:\d\d:\d\d", history), "the CLI must parse the arbiter's timestamps"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.example_cluster.stacks import ROOT, claim, deployed, say
+from tests.integration.examples.example_cluster import ROOT, claim, deployed, say
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.example_cluster.stacks import (
+from tests.integration.examples.example_cluster import (
     PARAMETERS,
     ROOT,
     TEMPLATE,

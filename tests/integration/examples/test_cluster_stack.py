@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.example_cluster.stacks import (
+from tests.integration.examples.example_cluster import (
     PARAMETERS,
     ROOT,
     TEMPLATE,
@@ -203,7 +203,11 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     package = "https://s3.eu-central-1.amazonaws.com/amazon-ssm-eu-central-1/latest/debian_"
     assert package in text
     installed = text.index("dpkg --install /var/cache/eip-agent/ssm-agent.deb")
-    assert text.index("apt-get install -y curl") < installed < text.index("example-cluster-bootstrap all")
+    assert (
+        text.index("apt-get install -y curl")
+        < installed
+        < text.index("example-cluster-bootstrap all")
+    )
     (settings,) = re.findall(
         "echo '(.*)' > /etc/amazon/ssm/amazon-ssm-agent.json", text[:installed]
     )

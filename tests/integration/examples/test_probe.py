@@ -7,18 +7,17 @@ import json
 import socket
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 
+from tests import ROOT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.runtime import Invocation
 from tools.lab.emulator.translate import translate
 
-ROOT = Path(__file__).parents[3]
 TEMPLATE = ROOT / "examples/probe/template.yaml"
 TOPIC = "arn:aws:sns:eu-central-1:123456789012:notices"
 TABLE = "eip-arbiter-state"

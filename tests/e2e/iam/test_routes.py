@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import functools
-import shutil
-from pathlib import Path
 from typing import Any
 
-import pytest
 from eip_arbiter.aws.routes import TAG_ROUTES
 
-from tests.support.iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
-from tests.support.prerequisites import require
+from tests import ROOT
+from tests.support.iam.evaluator import ACCOUNT, Request, evaluate
 from tools.lab.emulator.intrinsics import NO_VALUE, Resolver
 from tools.lab.emulator.translate import Translation, translate
 
-ROOT = Path(__file__).parents[3]
 CHANGE_ACTIONS = ("ec2:ReplaceRoute", "ec2:CreateRoute")
 TABLE = f"arn:aws:ec2:eu-central-1:{ACCOUNT}:route-table/rtb-0123456789abcdef0"
 TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
@@ -27,12 +23,6 @@ PSEUDO_PARAMETERS = {
     "AWS::StackId": f"arn:aws:cloudformation:eu-central-1:{ACCOUNT}:stack/eip-arbiter/1",
     "AWS::NoValue": NO_VALUE,
 }
-
-
-@pytest.fixture(autouse=True)
-def _evaluator() -> None:
-    require("node", available=shutil.which("node") is not None)
-    require("what npm installs in tests/support/iam", available=(FOLDER / "node_modules").is_dir())
 
 
 @functools.cache

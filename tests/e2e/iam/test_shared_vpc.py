@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
-from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_arbiter.aws.routes import TAG_ROUTES
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
-from tests.support.iam.evaluator import FOLDER, Request, evaluate
-from tests.support.prerequisites import require
+from tests import ROOT
+from tests.support.iam.evaluator import Request, evaluate
 from tools.lab.emulator.intrinsics import Resolver
+from tools.lab.emulator.translate import translate
 
-ROOT = Path(__file__).parents[3]
 OWNER_ACCOUNT, ARBITER_ACCOUNT = "444455556666", "111122223333"
 VALUES = {
     "AWS::Partition": "aws",
@@ -36,8 +34,6 @@ TAGGED = {f"aws:ResourceTag/{TAG_ROUTES}": "yes"}
 
 @pytest.fixture(scope="module")
 def role() -> Any:
-    require("node", available=shutil.which("node") is not None)
-    require("what npm installs in tests/support/iam", available=(FOLDER / "node_modules").is_dir())
     template = yaml_parse((ROOT / "examples/shared-vpc/template.yaml").read_text())
     resolver = Resolver(VALUES.__getitem__, lambda *_: "", {}, {})
     return resolver.resolve(template["Resources"]["Role"]["Properties"])
@@ -93,10 +89,9 @@ def test_role_may_only_describe_routes_and_change_them_in_tagged_tables(role: An
     assert [decision == "Allowed" for decision in decisions] == [True] * 3 + [False] * 6
 
 
-def test_role_allows_same_route_actions_as_arbitration_role(
-    role: Any, resources: dict[str, Any]
-) -> None:
+def test_role_allows_same_route_actions_as_arbitration_role(role: Any) -> None:
     """The arbiter uses either role for the same calls, so both need the same route actions."""
+    resources = translate(ROOT / "template.yaml").template["Resources"]
     arbitration_policies = resources["ArbitrationRole"]["Properties"]["Policies"]
     assert actions_on_routes(role["Policies"]) == actions_on_routes(arbitration_policies)
 

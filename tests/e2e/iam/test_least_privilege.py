@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -12,8 +11,7 @@ from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 
 from tests.support.cluster_driver import Cluster
-from tests.support.iam.evaluator import ACCOUNT, FOLDER, Request, evaluate
-from tests.support.prerequisites import require
+from tests.support.iam.evaluator import ACCOUNT, Request, evaluate
 from tools.lab.emulator.cloud import AwsEmulator
 
 TAGGED = {"aws:ResourceTag/eip-arbiter:cluster": "web"}
@@ -31,13 +29,6 @@ CALLED_BY_LAMBDA = {
     "sqs:SendMessage": "Lambda sends what failed to the dead-letter queue",
 }
 FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Reconciler", "Api", "Dashboard")
-
-
-@pytest.fixture(autouse=True)
-def _evaluator() -> None:
-    """Skip the tests if Node.js or the policy evaluator is missing. In CI, fail instead."""
-    require("node", available=shutil.which("node") is not None)
-    require("what npm installs in tests/support/iam", available=(FOLDER / "node_modules").is_dir())
 
 
 def policies(aws: AwsEmulator, function: str) -> list[Any]:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.example_cluster.stacks import PARAMETERS, ROOT, TEMPLATE
+from tests.integration.examples.example_cluster import PARAMETERS, ROOT, TEMPLATE
 from tools.lab.emulator import custom_resources
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError

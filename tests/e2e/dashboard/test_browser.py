@@ -1,6 +1,6 @@
 """Tests for the dashboard in a real browser, including buttons that move the floating IP.
 
-`make screenshots` saves screenshots of the dashboard.
+`python -m tests.support.screenshots` saves screenshots of the dashboard.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -25,18 +26,29 @@ from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
+from tests import ROOT
 from tests.support.builders import node_report
+from tests.support.chromium import chromium
 from tests.support.fake_fleet import fleet, ill, well
+from tests.support.prerequisites import require
 from tests.support.screenshots import show
 from tools.lab.demo.server import WidgetServer
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
-ROOT = Path(__file__).parents[3]
 PHONE, DESKTOP = (390, 844), (1400, 900)
 XSS_PAYLOAD = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
 
-pytestmark = [pytest.mark.browser, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Chrome]:
+    for name in ("chromium", "chromedriver"):
+        require(name, available=shutil.which(name) is not None)
+    driver = chromium(tmp_path_factory.mktemp("profile"))
+    yield driver
+    driver.quit()
 
 
 def eventually(condition: Callable[[], Any], seconds: float = 40) -> Any:

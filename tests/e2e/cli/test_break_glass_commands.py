@@ -10,7 +10,7 @@ import subprocess
 from eip_agent.tools.break_glass import build_move_command
 
 from tests.support.cluster_driver import Cluster
-from tests.support.local_arbiter import Local
+from tests.support.local_arbiter import LocalArbiter
 from tests.support.prerequisites import require
 
 
@@ -23,19 +23,14 @@ def build_command(cluster: Cluster, target: str) -> str:
     )
 
 
-def test_ec2_command_moves_an_associated_ip_to_the_target(cluster: Cluster, local: Local) -> None:
+def test_manually_moved_ip_stays_on_the_target_and_is_recorded_in_the_history(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    """Node n1 failed while the arbiter was unavailable, so the arbiter learns of it from n2."""
     local.settle_on_n1(cluster)
     assert cluster.world.holder() == "n1"
     run_aws_cli(cluster, build_command(cluster, "n2"))
     assert cluster.world.holder() == "n2"
-
-
-def test_manually_moved_ip_stays_on_the_target_and_is_recorded_in_the_history(
-    cluster: Cluster, local: Local
-) -> None:
-    """Node n1 failed while the arbiter was unavailable, so the arbiter learns of it from n2."""
-    local.settle_on_n1(cluster)
-    run_aws_cli(cluster, build_command(cluster, "n2"))
     move_count = len(cluster.moves())
     for for_ms in (0, 4_000):
         local.deliver(

@@ -1,0 +1,158 @@
+"""Fixtures that deploy the real template on the AWS emulator and give each test its own cluster.
+
+The template is deployed once for each module. A process can run only one emulator at a time, so the
+emulator must not outlive its module.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+from botocore.config import Config
+from eip_arbiter.app import build_arbiter
+from eip_arbiter.aws.clients import EC2_CONFIG, EC2_DASHBOARD_CONFIG, EVENTS_CONFIG
+from eip_arbiter.aws.ec2 import ZoneCache
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.routes import Ec2ClientFactory
+from eip_arbiter.config import read_settings
+from eip_arbiter.dashboard.pages import Dashboard
+from eip_arbiter.health.problems import HealthChecker
+
+from tests import ROOT
+from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import Silent
+from tests.support.invocations import Invocations
+from tests.support.local_arbiter import LocalArbiter, client
+from tests.support.local_reconciler import LocalReconciler
+from tools.lab.emulator.assumptions import INSTANT
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.world import World
+
+if TYPE_CHECKING:
+    from mypy_boto3_ec2 import EC2Client
+
+_numbers = itertools.count(1)
+NewCluster = Callable[..., Cluster]
+
+
+@pytest.fixture(scope="module")
+def module_aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AwsEmulator]:
+    """Start the AWS emulator, and deploy the template."""
+    work_dir = tmp_path_factory.mktemp("aws")
+    # Retry asynchronous invocations without Lambda's one-minute delay.
+    with AwsEmulator(
+        ROOT / "template.yaml",
+        work_dir=work_dir,
+        async_retry_seconds=(0.05, 0.05),
+        latencies=INSTANT,
+        minute_seconds=0,  # The reconciler runs only when a test invokes it.
+    ) as aws:
+        yield aws
+
+
+@pytest.fixture(scope="module")
+def invocations(module_aws: AwsEmulator) -> Invocations:
+    return Invocations(module_aws)
+
+
+@pytest.fixture
+def aws(module_aws: AwsEmulator) -> Iterator[AwsEmulator]:
+    """Provide the AWS emulator, and clear the injected faults after the test."""
+    yield module_aws
+    module_aws.faults.clear()
+
+
+@pytest.fixture(scope="module")
+def module_arbiter(module_aws: AwsEmulator) -> LocalArbiter:
+    return LocalArbiter(module_aws)
+
+
+@pytest.fixture
+def local(module_arbiter: LocalArbiter) -> Iterator[LocalArbiter]:
+    """Provide the arbiter in this process, and restore it after the test."""
+    arbiter = module_arbiter.arbiter
+    module_arbiter.clear_records()
+    yield module_arbiter
+    module_arbiter.arbiter = arbiter
+
+
+@pytest.fixture
+def new_cluster(
+    aws: AwsEmulator, invocations: Invocations, local: LocalArbiter, tmp_path: Path
+) -> NewCluster:
+    """Return a factory for clusters of `nodes` nodes. Other arguments are passed to `World`."""
+
+    def make(nodes: int = 2, **more: object) -> Cluster:
+        cluster_id = f"web-{next(_numbers)}"
+        names = [f"n{number}" for number in range(1, nodes + 1)]
+        folder = tmp_path / cluster_id
+        world = World(aws, folder, cluster_id=cluster_id, node_names=names, **more)  # type: ignore[arg-type]
+        return Cluster(aws, world, invocations, local)
+
+    return make
+
+
+@pytest.fixture
+def cluster(new_cluster: NewCluster) -> Cluster:
+    return new_cluster()
+
+
+@pytest.fixture
+def dashboard(aws: AwsEmulator, local: LocalArbiter) -> Dashboard:
+    """Build the dashboard in this process."""
+    environment = aws.functions.get("Dashboard").spec.environment
+    return Dashboard(
+        reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
+        zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
+        checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
+        telemetry=local.telemetry,
+        api_arn=environment["API_FUNCTION_ARN"],
+    )
+
+
+@pytest.fixture
+def local_reconciler(cluster: Cluster, local: LocalArbiter) -> LocalReconciler:
+    """Build a reconciler in this process for a healthy cluster."""
+    local.settle_on_n1(cluster)
+    return LocalReconciler(local, cluster)
+
+
+def enable_overlay_ips(
+    aws: AwsEmulator,
+    local: LocalArbiter,
+    for_routes: Ec2ClientFactory | None = None,
+    **environment: str,
+) -> None:
+    """Replace the local arbiter with that of a stack that has overlay IPs enabled.
+
+    `for_routes` creates the EC2 clients for route calls. `environment` is added to the function's
+    environment variables.
+    """
+    deployed = aws.functions.get("Arbitration").spec.environment
+    ec2 = local.ec2 = client(aws, "ec2", EC2_CONFIG)
+
+    def make(config: Config) -> EC2Client:
+        route_client: EC2Client = ec2 if config is EC2_CONFIG else client(aws, "ec2", config)
+        return route_client
+
+    arbiter = build_arbiter(
+        read_settings({**deployed, "ROUTES": "true", **environment}),
+        dynamodb=local.dynamodb,
+        ec2=ec2,
+        events=client(aws, "events", EVENTS_CONFIG),
+        telemetry=local.telemetry,
+        for_routes=for_routes or make,
+    )
+    local.arbiter = replace(arbiter, notifier=Silent(), clock=lambda: local.now_ms)
+
+
+@pytest.fixture
+def routing(aws: AwsEmulator, local: LocalArbiter) -> LocalArbiter:
+    """Provide the arbiter in this process with overlay IPs enabled."""
+    enable_overlay_ips(aws, local)
+    return local
