@@ -16,8 +16,8 @@ Metadata:
     Labels: [elastic-ip, floating-ip, failover, high-availability, pacemaker, corosync, multi-az]
 
 Parameters:
-  # Every value within these bounds satisfies the timing rule in docs/how-it-works.md. CloudFormation rejects other
-  # values before it changes anything.
+  # Every value within these bounds satisfies the timing rule in docs/internals/architecture.md. CloudFormation rejects
+  # other values before it changes anything.
   DriftSeconds:
     Type: Number
     Default: 15

@@ -1,4 +1,4 @@
-"""The constraints from docs/how-it-works.md between the timeouts, none of which is configurable."""
+"""The timing rule from docs/internals/architecture.md. None of its timeouts is configurable."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Each check yields one message per violation. The checks rely on evidence from outside the product:
 the EC2 call journal and Pacemaker's log. They read the arbiter's history only to match each move to
-a grant. Labels such as I1 are the IDs of the invariants in docs/internals/. All limits and
+a grant. Labels such as I1 are defined in docs/internals/architecture.md. All limits and
 allowances are defined in `tools.lab.limits`.
 """
 

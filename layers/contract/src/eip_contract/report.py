@@ -33,7 +33,7 @@ from eip_contract.validation import (
 from eip_contract.vote import Ballot
 
 SCHEMA_VERSION = 3
-"""The version of the format. Adding a property does not raise it; see docs/internals/architecture.md."""
+"""The format version. Adding a property does not raise it; see docs/internals/architecture.md."""
 
 DETAIL_TYPE = "Node Report"
 """The `detail-type` of an EventBridge event that carries a report."""

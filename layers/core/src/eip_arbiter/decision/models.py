@@ -66,7 +66,7 @@ FINGERPRINT_PREFIX_LENGTH = 10
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """The timeouts that decisions use. docs/how-it-works.md explains how they relate.
+    """The timeouts that decisions use. See the timing rule in docs/internals/architecture.md.
 
     Attributes:
         challenge_timeout_ms: How long a challenged holder is allowed to be silent.

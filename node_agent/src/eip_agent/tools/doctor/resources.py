@@ -46,7 +46,7 @@ ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
 START_TIMEOUT_SECONDS = 60.0
 """The recommended timeout of the resource agent's start operation."""
 MIN_START_TIMEOUT_SECONDS = 20.0
-"""The shortest start timeout in which the arbiter can decide. See docs/how-it-works.md."""
+"""The shortest start timeout that satisfies the timing rule in docs/internals/architecture.md."""
 _MAX_MONITOR_INTERVAL_SECONDS = 60.0
 
 STOP_UNEXPECTED_MIN_VERSION = (2, 1, 3)
