@@ -1,4 +1,4 @@
-"""Builds a version from the last commit: `make release`. CONTRIBUTING.md says what comes out."""
+"""Build the release files from the last commit. See CONTRIBUTING.md for the release process."""
 
 from __future__ import annotations
 
@@ -16,34 +16,36 @@ from pathlib import Path
 from tools.release import sbom, stack
 
 ROOT = Path(__file__).parents[2]
-_VERSIONS = ("node_agent/src/eip_agent/__init__.py", "cli/src/eip_arbiter_cli/__init__.py")
-"""The agent and the command are installed apart, so each one knows its version by itself."""
+_VERSION_FILES = ("node_agent/src/eip_agent/__init__.py", "cli/src/eip_arbiter_cli/__init__.py")
+"""The agent and the CLI are installed separately, so each declares its own version."""
 _VERSION = re.compile(r'^__version__ = "(.+)"$', re.MULTILINE)
 
 
 class ReleaseError(Exception):
-    """The commit cannot be released; the message says why."""
+    """The commit cannot be released."""
 
 
 def main() -> int:
-    """Runs the command line and returns its exit status."""
+    """Build the release and return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m tools.release", description=__doc__)
-    parser.add_argument("folder", type=Path, help="is made anew, such as dist/release")
+    parser.add_argument("folder", type=Path, help="output folder, which is replaced if it exists")
     parser.add_argument("--sam", type=Path, default=ROOT / ".venv-sam/bin/sam", metavar="FILE")
-    parser.add_argument("--sign", metavar="KEY", help="of GnuPG: signs packages and checksums")
+    parser.add_argument(
+        "--sign", metavar="KEY", help="sign the packages and checksums with this GnuPG key"
+    )
     arguments = parser.parse_args()
-    os.umask(0o022)  # it shows in the wheel
+    os.umask(0o022)  # The umask affects the file modes in the wheel.
     folder = arguments.folder.resolve()
     folder.parent.mkdir(parents=True, exist_ok=True)
     try:
-        key = signing_key(arguments.sign) if arguments.sign else None
-        # Next to the previous release, which stays until the new one is complete.
+        key = check_signing_key(arguments.sign) if arguments.sign else None
+        # Build in a sibling folder, to keep the previous release until the new one is complete.
         with tempfile.TemporaryDirectory(prefix=".release-", dir=folder.parent) as work:
-            source, made = export(Path(work)), Path(work) / "made"
-            version = make(source, made, arguments.sam.absolute(), key)
+            source, staging = export_commit(Path(work)), Path(work) / "made"
+            version = build_release(source, staging, arguments.sam.absolute(), key)
             if folder.exists():
                 folder.rename(Path(work) / "previous")
-            made.rename(folder)
+            staging.rename(folder)
     except ReleaseError as error:
         sys.stderr.write(f"make release: {error}\n")
         return 1
@@ -54,112 +56,116 @@ def main() -> int:
     return 0
 
 
-def signing_key(name: str) -> str:
-    """The fingerprint of the key that GnuPG signs with for this name.
-
-    Only a trial shows whether it can: the key may be missing, expired or locked.
+def check_signing_key(name: str) -> str:
+    """Make a test signature with the named GnuPG key, and return the key's fingerprint.
 
     Raises:
-        ReleaseError: It cannot.
+        ReleaseError: The key is missing, expired or locked.
     """
     try:
-        told = _output("gpg", "--batch", "--status-fd=1", "--output=/dev/null",
-                       f"--local-user={name}", "--detach-sign")  # fmt: skip
+        status = _run(
+            "gpg",
+            "--batch",
+            "--status-fd=1",
+            "--output=/dev/null",
+            f"--local-user={name}",
+            "--detach-sign",
+        )
     except ReleaseError as error:
         reason = str(error).rpartition(": ")[2]
         raise ReleaseError(f"GnuPG cannot sign with the key {name}: {reason}") from None
-    return told.decode().partition("SIG_CREATED ")[2].split()[5]
+    return status.decode().partition("SIG_CREATED ")[2].split()[5]
 
 
-def export(work: Path) -> Path:
-    """The files of the last commit, without anything that lies beside them here.
+def export_commit(work: Path) -> Path:
+    """Export the last commit into the folder `work`, and return the root of the exported tree.
 
     Raises:
-        ReleaseError: Something is not committed, and would be missing in the release.
+        ReleaseError: There are uncommitted changes, which the release would not include.
     """
-    changed = _output("git", "-C", ROOT, "status", "--porcelain")
+    changed = _run("git", "-C", ROOT, "status", "--porcelain")
     if changed:
-        raise ReleaseError(f"commit these first, or take them away:\n{changed.decode()}")
+        raise ReleaseError(f"commit or discard these changes first:\n{changed.decode()}")
     source = work / "source"
     source.mkdir()
-    _output("tar", "-x", "-C", source, given=_output("git", "-C", ROOT, "archive", "HEAD"))
-    committed_at = _output("git", "-C", ROOT, "log", "-1", "--format=%ct").decode().strip()
+    _run("tar", "-x", "-C", source, stdin=_run("git", "-C", ROOT, "archive", "HEAD"))
+    committed_at = _run("git", "-C", ROOT, "log", "-1", "--format=%ct").decode().strip()
     os.environ.setdefault("SOURCE_DATE_EPOCH", committed_at)
-    number(source, int(committed_at))
+    set_development_version(source, int(committed_at))
     return source
 
 
-def number(source: Path, committed_at: int) -> None:
-    """Gives a commit between two releases a version of its own, below the next release.
+def set_development_version(source: Path, committed_at: int) -> None:
+    """Give an unreleased commit a unique version that sorts before the next release.
 
-    apt, dnf, Ansible and Terraform skip a version that they already have. The number is the
-    commit's time: a count of commits stays the same if one is amended, and is wrong in a shallow
+    apt, dnf, Ansible and Terraform skip a version that is already installed. The suffix is the
+    commit time, because a commit count is unchanged by an amended commit and wrong in a shallow
     clone.
     """
-    version = version_of(source)
-    if "(unreleased)" not in changes(source, version).partition("\n")[0]:
+    version = read_version(source)
+    if "(unreleased)" not in read_changelog_section(source, version).partition("\n")[0]:
         return
-    moment = time.strftime("%Y%m%d%H%M%S", time.gmtime(committed_at))
-    for name in _VERSIONS:
+    timestamp = time.strftime("%Y%m%d%H%M%S", time.gmtime(committed_at))
+    for name in _VERSION_FILES:
         text = (source / name).read_text()
-        (source / name).write_text(_VERSION.sub(f'__version__ = "{version}.dev{moment}"', text))
+        (source / name).write_text(_VERSION.sub(f'__version__ = "{version}.dev{timestamp}"', text))
 
 
-def make(source: Path, folder: Path, sam: Path, key: str | None) -> str:
-    """Fills a new folder, and returns the version."""
+def build_release(source: Path, folder: Path, sam: Path, key: str | None) -> str:
+    """Build all release files in a new folder, and return the version."""
     folder.mkdir()
-    version = version_of(source)
-    (folder / "CHANGES.md").write_text(changes(source, version))
+    version = read_version(source)
+    (folder / "CHANGES.md").write_text(read_changelog_section(source, version))
     sign = ["--sign", key] if key else []
-    _output(sys.executable, source / "node_agent/packaging/build.py", folder, *sign)
-    # With the .deb and the .rpm in it; the wheel would make one without them.
+    _run(sys.executable, source / "node_agent/packaging/build.py", folder, *sign)
+    # This installer embeds the .deb and the .rpm, unlike the one that the wheel build would create.
     shutil.copy(folder / "eip-agent.sh", source / "cli/src/eip_arbiter_cli")
     pip = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation")
-    _output(*pip, "--wheel-dir", folder, source / "cli")
-    _output(sam, "build", "--build-dir", source / "built", folder=source)
+    _run(*pip, "--wheel-dir", folder, source / "cli")
+    _run(sam, "build", "--build-dir", source / "built", folder=source)
     stack.pack(source / "built/template.yaml", source, folder / "stack", version)
     sbom.write(folder, version)
     if key:
-        exported = _output("gpg", "--armor", "--export-options=export-minimal", "--export", key)
+        exported = _run("gpg", "--armor", "--export-options=export-minimal", "--export", key)
         (folder / "eip-arbiter.asc").write_bytes(exported)
-    (folder / "SHA256SUMS").write_text(checksums(folder))
+    (folder / "SHA256SUMS").write_text(format_checksums(folder))
     if key:
         sums = folder / "SHA256SUMS"
-        _output("gpg", "--batch", "--armor", "--local-user", key, "--detach-sign", sums)
+        _run("gpg", "--batch", "--armor", "--local-user", key, "--detach-sign", sums)
     return version
 
 
-def version_of(source: Path) -> str:
-    """The version that the agent and the command have in common.
+def read_version(source: Path) -> str:
+    """Return the version of the agent and the CLI.
 
     Raises:
-        ReleaseError: They differ.
+        ReleaseError: The two versions differ.
     """
-    found = {}
-    for name in _VERSIONS:
-        said = _VERSION.search((source / name).read_text())
-        found[name] = said[1] if said else "none"
-    if len(set(found.values())) > 1:
-        raise ReleaseError(f"the versions differ: {found}")
-    return found[_VERSIONS[0]]
+    versions = {}
+    for name in _VERSION_FILES:
+        match = _VERSION.search((source / name).read_text())
+        versions[name] = match[1] if match else "none"
+    if len(set(versions.values())) > 1:
+        raise ReleaseError(f"the versions differ: {versions}")
+    return versions[_VERSION_FILES[0]]
 
 
-def changes(source: Path, version: str) -> str:
-    """The section of this version in CHANGELOG.md, or of the one that it leads to.
+def read_changelog_section(source: Path, version: str) -> str:
+    """Return the section of CHANGELOG.md for a version, ignoring any development suffix.
 
     Raises:
-        ReleaseError: There is none.
+        ReleaseError: The section does not exist.
     """
     version = version.partition(".dev")[0]
     text = (source / "CHANGELOG.md").read_text()
-    found = re.search(rf"^## {re.escape(version)}\b.*?(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
-    if not found:
+    match = re.search(rf"^## {re.escape(version)}\b.*?(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
+    if not match:
         raise ReleaseError(f"CHANGELOG.md has no section {version}")
-    return found[0].strip() + "\n"
+    return match[0].strip() + "\n"
 
 
-def checksums(folder: Path) -> str:
-    """One line for each file, as `sha256sum --check` reads it."""
+def format_checksums(folder: Path) -> str:
+    """Return the checksums of all files in the format of `sha256sum --check`."""
     files = sorted(path for path in folder.rglob("*") if path.is_file())
     return "".join(
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(folder)}\n"
@@ -167,15 +173,15 @@ def checksums(folder: Path) -> str:
     )
 
 
-def _output(*command: str | Path, folder: Path | None = None, given: bytes = b"") -> bytes:
+def _run(*command: str | Path, folder: Path | None = None, stdin: bytes = b"") -> bytes:
     try:
-        done = subprocess.run(command, cwd=folder, input=given, check=True, capture_output=True)
+        result = subprocess.run(command, cwd=folder, input=stdin, check=True, capture_output=True)
     except FileNotFoundError as error:
         raise ReleaseError(f"{error.filename} is missing") from None
     except subprocess.CalledProcessError as error:
-        said = error.stderr.decode(errors="replace").strip()
-        raise ReleaseError(f"{Path(command[0]).name} fails: {said}") from None
-    return done.stdout
+        stderr = error.stderr.decode(errors="replace").strip()
+        raise ReleaseError(f"{Path(command[0]).name} failed: {stderr}") from None
+    return result.stdout
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""What control plane and command consist of, in CycloneDX's words; the agent has its own list."""
+"""The CycloneDX software bill of materials (SBOM) of the stack and the CLI.
+
+The agent's SBOM is built together with its packages.
+"""
 
 from __future__ import annotations
 
@@ -18,64 +21,64 @@ Component = dict[str, Any]
 
 
 def write(release: Path, version: str) -> None:
-    """Writes the list of what is in a release's folder into that folder."""
+    """Write the SBOM for the files in a release folder into that folder."""
     (vendored,) = (release / "stack").glob("vendor-*.zip")
     (wheel,) = release.glob("*.whl")
-    (command,) = _metadata(wheel)
+    (cli_metadata,) = _read_metadata(wheel)
     libraries = {
-        vendored: [_contained(library) for library in _metadata(vendored)],
-        wheel: [_required(text) for text in command.get_all("Requires-Dist", [])],
+        vendored: [_describe_bundled_library(library) for library in _read_metadata(vendored)],
+        wheel: [_describe_requirement(text) for text in cli_metadata.get_all("Requires-Dist", [])],
     }
     files = [wheel, *sorted((release / "stack").iterdir())]
-    moment = time.gmtime(int(os.environ["SOURCE_DATE_EPOCH"]))
+    timestamp = time.gmtime(int(os.environ["SOURCE_DATE_EPOCH"]))
     licenses = [{"license": {"id": "Apache-2.0"}}]
-    about = {"type": "application", "name": "eip-arbiter", "version": version}
+    application = {"type": "application", "name": "eip-arbiter", "version": version}
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
         "metadata": {
-            "timestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", moment),
-            "component": {**about, "licenses": licenses},
+            "timestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", timestamp),
+            "component": {**application, "licenses": licenses},
         },
-        "components": [*chain(*libraries.values()), *map(_file, files)],
+        "components": [*chain(*libraries.values()), *map(_describe_file, files)],
         "dependencies": [
-            {"ref": path.name, "dependsOn": [library["bom-ref"] for library in found]}
-            for path, found in libraries.items()
+            {"ref": path.name, "dependsOn": [library["bom-ref"] for library in dependencies]}
+            for path, dependencies in libraries.items()
         ],
     }
-    made = release / f"eip-arbiter-{version}.cdx.json"
-    made.write_text(json.dumps(document, indent=1) + "\n")
+    output = release / f"eip-arbiter-{version}.cdx.json"
+    output.write_text(json.dumps(document, indent=1) + "\n")
 
 
-def _metadata(packed: Path) -> list[Message]:
-    """What each Python package in a zip file says about itself."""
-    with zipfile.ZipFile(packed) as archive:
+def _read_metadata(path: Path) -> list[Message]:
+    """Return the metadata of each Python package in a zip file."""
+    with zipfile.ZipFile(path) as archive:
         names = sorted(n for n in archive.namelist() if n.endswith(".dist-info/METADATA"))
         return [email.message_from_bytes(archive.read(name)) for name in names]
 
 
-def _contained(library: Message) -> Component:
-    """Somebody else's code that is in the release."""
-    # Packages name their license in the first field since 2024, and in the second one before.
-    said = library["License-Expression"] or library["License"]
-    part = _library(library["Name"], f"@{library['Version']}")
-    return {**part, "version": library["Version"], "licenses": [{"expression": said}]}
+def _describe_bundled_library(library: Message) -> Component:
+    """Describe a third-party library that is included in the release."""
+    # License-Expression replaced License in 2024. Older packages only have the latter.
+    expression = library["License-Expression"] or library["License"]
+    component = _describe_library(library["Name"], f"@{library['Version']}")
+    return {**component, "version": library["Version"], "licenses": [{"expression": expression}]}
 
 
-def _required(requirement: str) -> Component:
-    """What pip installs with the command, in a version that is not known here."""
+def _describe_requirement(requirement: str) -> Component:
+    """Describe a dependency of the CLI, whose version pip chooses during installation."""
     (name,) = re.findall(r"^[\w.-]+", requirement)
-    return {**_library(name), "description": f"pip installs {requirement}"}
+    return {**_describe_library(name), "description": f"pip installs {requirement}"}
 
 
-def _library(name: str, version: str = "") -> Component:
+def _describe_library(name: str, version: str = "") -> Component:
     name = re.sub(r"[-_.]+", "-", name).lower()
     purl = f"pkg:pypi/{name}{version}"
     return {"type": "library", "bom-ref": purl, "name": name, "purl": purl}
 
 
-def _file(path: Path) -> Component:
+def _describe_file(path: Path) -> Component:
     digest = hashlib.sha256(path.read_bytes()).hexdigest()
     hashes = [{"alg": "SHA-256", "content": digest}]
     return {"type": "file", "bom-ref": path.name, "name": path.name, "hashes": hashes}

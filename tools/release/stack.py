@@ -1,7 +1,7 @@
-"""The control plane as files for a bucket: a template, and the code it takes from there.
+"""Packaging of the stack as templates and code archives that users upload to their own bucket.
 
-`sam package` would need the bucket now, and would write its name into the template. Here the
-template asks for the bucket instead, so that one template is everybody's and has one checksum.
+`sam package` needs the bucket at build time and writes its name into the template. The released
+template has a parameter for the bucket instead, so all users get the same file and checksum.
 """
 
 from __future__ import annotations
@@ -16,12 +16,15 @@ from typing import Any
 
 import yaml
 
-_CODE = {"AWS::Serverless::Function": "CodeUri", "AWS::Serverless::LayerVersion": "ContentUri"}
-_BY_PIP = {"INSTALLER", "RECORD", "REQUESTED"}
-"""What pip notes about an installation; each pip does it in its own way."""
+_CODE_PROPERTIES = {
+    "AWS::Serverless::Function": "CodeUri",
+    "AWS::Serverless::LayerVersion": "ContentUri",
+}
+_PIP_RECORDS = {"INSTALLER", "RECORD", "REQUESTED"}
+"""Installation records that vary between pip versions, and so are excluded from the archives."""
 _METADATA = "AWS::ServerlessRepo::Application"
-_NOT_PUBLISHED = "AWS::Lambda::Url"
-"""The repository refuses a template that has one.
+_UNSUPPORTED_TYPE = "AWS::Lambda::Url"
+"""The Serverless Application Repository rejects templates with this resource type.
 https://docs.aws.amazon.com/serverlessrepo/latest/devguide/list-supported-resources.html
 """
 
@@ -29,53 +32,56 @@ Template = dict[str, Any]
 
 
 def pack(built: Path, source: Path, folder: Path, version: str) -> None:
-    """Writes `template.yaml`, `serverless-repository.yaml` and the code that both of them name.
+    """Write `template.yaml`, `serverless-repository.yaml` and the code archives that both use.
 
     Args:
-        built: the template that `sam build` wrote.
-        source: the files of the commit.
-        folder: where all goes.
-        version: of this release.
+        built: The template that `sam build` wrote.
+        source: The exported source tree.
+        folder: The output folder, which must not exist yet.
+        version: The release version.
     """
     folder.mkdir()
     template = yaml.safe_load(built.read_text())
-    names = _pack_code(template, built.parent, folder)
-    _dump(for_a_bucket(template, names, version), folder / "template.yaml")
-    _dump(for_the_repository(template, names, version), folder / "serverless-repository.yaml")
+    archives = _pack_code(template, built.parent, folder)
+    _dump(build_bucket_template(template, archives, version), folder / "template.yaml")
+    _dump(
+        build_repository_template(template, archives, version),
+        folder / "serverless-repository.yaml",
+    )
     for name in ("LICENSE", "README.md"):
         shutil.copyfile(source / name, folder / name)
 
 
-def for_a_bucket(template: Template, names: dict[str, str], version: str) -> Template:
-    """The template that takes its code from a bucket, which a parameter names.
+def build_bucket_template(template: Template, archives: dict[str, str], version: str) -> Template:
+    """Return a template that loads its code from the bucket in the parameter CodeBucket.
 
-    The version is in the keys, not in the default of a parameter: an update keeps a parameter's
-    value, and so would look for the new code under the old version.
+    The version is part of the object keys and not of a parameter default. A stack update keeps
+    parameter values, so it would otherwise search for the new code under the old version.
     """
     prefix = f"eip-arbiter/{version}/"
     bucket = {
         "CodeBucket": {
             "Type": "String",
             "AllowedPattern": "[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]",
-            "Description": "The bucket, in this region, that has this release's files",
+            "Description": "S3 bucket in this Region that contains the release files",
         },
         "CodePrefix": {
             "Type": "String",
             "Default": "",
             "AllowedPattern": "([!-~]+/)?",
-            "Description": f"What their keys begin with, with a slash at the end, if not {prefix}",
+            "Description": f"Key prefix of the release files, ending in a slash. If empty, {prefix}",
         },
     }
     return {
-        **_with_code(
+        **_set_code_locations(
             {name: part for name, part in template.items() if name != "Metadata"},
             lambda name: {
                 "Bucket": {"Ref": "CodeBucket"},
                 "Key": {
                     "Fn::If": [
                         "HasCodePrefix",
-                        {"Fn::Sub": f"${{CodePrefix}}{names[name]}"},
-                        prefix + names[name],
+                        {"Fn::Sub": f"${{CodePrefix}}{archives[name]}"},
+                        prefix + archives[name],
                     ]
                 },
             },
@@ -88,85 +94,90 @@ def for_a_bucket(template: Template, names: dict[str, str], version: str) -> Tem
     }
 
 
-def for_the_repository(template: Template, names: dict[str, str], version: str) -> Template:
-    """The template that `sam package` and `sam publish` take; it has no function URL."""
+def build_repository_template(
+    template: Template, archives: dict[str, str], version: str
+) -> Template:
+    """Return the template for `sam package` and `sam publish`, which has no function URL."""
     semantic = version.replace(".dev", "-dev.")
-    about = {**template["Metadata"][_METADATA], "SemanticVersion": semantic}
-    about |= {"LicenseUrl": "LICENSE", "ReadmeUrl": "README.md"}
-    given_up = {
+    metadata = {**template["Metadata"][_METADATA], "SemanticVersion": semantic}
+    metadata |= {"LicenseUrl": "LICENSE", "ReadmeUrl": "README.md"}
+    false_conditions = {
         resource["Condition"]
         for resource in template["Resources"].values()
-        if resource["Type"] == _NOT_PUBLISHED
+        if resource["Type"] == _UNSUPPORTED_TYPE
     }
-    left = {
+    supported = {
         name: resource
         for name, resource in template["Resources"].items()
-        if resource["Type"] != _NOT_PUBLISHED
+        if resource["Type"] != _UNSUPPORTED_TYPE
     }
-    decided = _without(given_up, {**template, "Resources": left})
-    decided["Conditions"] = {
-        name: rule for name, rule in template["Conditions"].items() if name not in given_up
+    resolved = _resolve_as_false(false_conditions, {**template, "Resources": supported})
+    resolved["Conditions"] = {
+        name: rule for name, rule in template["Conditions"].items() if name not in false_conditions
     }
-    del decided["Parameters"]["EnableFunctionUrl"]
-    return {**_with_code(decided, lambda name: names[name]), "Metadata": {_METADATA: about}}
+    del resolved["Parameters"]["EnableFunctionUrl"]
+    return {
+        **_set_code_locations(resolved, lambda name: archives[name]),
+        "Metadata": {_METADATA: metadata},
+    }
 
 
-def _without(conditions: set[str], part: Any) -> Any:
-    """A part of a template as if these conditions were false."""
+def _resolve_as_false(conditions: set[str], part: Any) -> Any:
+    """Return a template fragment with each Fn::If on `conditions` replaced by its false branch."""
     if isinstance(part, list):
-        return [_without(conditions, item) for item in part]
+        return [_resolve_as_false(conditions, item) for item in part]
     if not isinstance(part, dict):
         return part
     choice = part.get("Fn::If")
     if choice and choice[0] in conditions:
-        return _without(conditions, choice[2])
-    return {name: _without(conditions, value) for name, value in part.items()}
+        return _resolve_as_false(conditions, choice[2])
+    return {name: _resolve_as_false(conditions, value) for name, value in part.items()}
 
 
-def _with_code(template: Template, location: Callable[[str], Any]) -> Template:
-    """The template with another location for the code of each function and layer."""
+def _set_code_locations(template: Template, location: Callable[[str], Any]) -> Template:
+    """Return the template with the code of each function and layer at `location(logical_id)`."""
     resources = {}
     for name, resource in template["Resources"].items():
-        key = _CODE.get(resource["Type"])
+        key = _CODE_PROPERTIES.get(resource["Type"])
         changed = {key: location(name)} if key else {}
         resources[name] = {**resource, "Properties": {**resource["Properties"], **changed}}
     return {**template, "Resources": resources}
 
 
 def _pack_code(template: Template, built: Path, folder: Path) -> dict[str, str]:
-    """Packs what functions and layers consist of; by logical id, the name of the file.
+    """Write an archive for each function and layer, and return the file names by logical ID.
 
-    The name has the content's hash: CloudFormation updates a function if its code has another key.
+    Each name includes a content hash, because CloudFormation only updates code if its key changes.
     """
-    names = {}
+    archives = {}
     for logical_id, resource in template["Resources"].items():
-        if resource["Type"] in _CODE:
-            code = (built / resource["Properties"][_CODE[resource["Type"]]]).resolve()
-            content = _packed(code)
+        if resource["Type"] in _CODE_PROPERTIES:
+            code = (built / resource["Properties"][_CODE_PROPERTIES[resource["Type"]]]).resolve()
+            content = _build_archive(code)
             digest = hashlib.sha256(content).hexdigest()[:16]
-            names[logical_id] = f"{code.name.lower()}-{digest}.zip"
-            (folder / names[logical_id]).write_bytes(content)
-    return names
+            archives[logical_id] = f"{code.name.lower()}-{digest}.zip"
+            (folder / archives[logical_id]).write_bytes(content)
+    return archives
 
 
-def _packed(code: Path) -> bytes:
+def _build_archive(code: Path) -> bytes:
     file = io.BytesIO()
-    # Not compressed: what one Python's zlib makes of the same bytes differs from another's.
+    # Compression would break reproducibility, because its output depends on the zlib version.
     with zipfile.ZipFile(file, "w", zipfile.ZIP_STORED) as archive:
         for path in sorted(code.rglob("*")):
-            if path.is_file() and path.name not in _BY_PIP:
+            if path.is_file() and path.name not in _PIP_RECORDS:
                 entry = zipfile.ZipInfo(path.relative_to(code).as_posix(), (1980, 1, 1, 0, 0, 0))
-                entry.external_attr = 0o644 << 16  # Lambda's user is another one than the owner
+                entry.external_attr = 0o644 << 16  # Lambda does not run as the file's owner.
                 archive.writestr(entry, path.read_bytes())
     return file.getvalue()
 
 
 def _dump(template: Template, path: Path) -> None:
-    path.write_text(yaml.dump(template, Dumper=_Plain, sort_keys=False, allow_unicode=True))
+    path.write_text(yaml.dump(template, Dumper=_NoAliasDumper, sort_keys=False, allow_unicode=True))
 
 
-class _Plain(yaml.SafeDumper):
-    """Without YAML's aliases, which CloudFormation does not take."""
+class _NoAliasDumper(yaml.SafeDumper):
+    """A YAML dumper that writes no aliases, because CloudFormation rejects them."""
 
     def ignore_aliases(self, _data: Any) -> bool:
         return True

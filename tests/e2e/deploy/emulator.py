@@ -1,9 +1,9 @@
-"""MiniStack, an emulator that takes the real `sam deploy`, on loopback, and `sam` against it.
+"""MiniStack, a third-party AWS emulator to which the real SAM CLI can deploy.
 
-Its CloudFormation is its own: what holds here is that `sam` and the template work as a deployment,
-not that AWS would do each step the same way. Its EC2 is not asked for anything: it ignores
-AllowReassociation, filters and DryRun, and its CloudFormation knows no AWS::EC2::EIP, Instance or
-SecurityGroupIngress. So moves, and the classic stack, are tested on the embedded AWS.
+MiniStack has its own implementation of CloudFormation. A deployment shows that the SAM CLI and the
+template work together, but not that AWS would behave identically. Its EC2 ignores
+AllowReassociation, filters and DryRun, and its CloudFormation lacks AWS::EC2::EIP, Instance and
+SecurityGroupIngress. Failovers and the example cluster are therefore tested on tools.lab.emulator.
 """
 
 from __future__ import annotations
@@ -24,28 +24,28 @@ from typing import Any
 
 import boto3
 
+from tests import ROOT
 from tests.support.prerequisites import require
 
-ROOT = Path(__file__).parents[3]
 REGION = "eu-central-1"
 SAM = ROOT / ".venv-sam/bin/sam"
 MINISTACK = ROOT / ".venv-e2e/bin/ministack"
-UNKNOWN = ("ArbitrationErrorsAlarm", "ThrottledAlarm", "EventsDroppedAlarm")
-"""The emulator knows no alarm on a sum of metrics, and a rule's `Ref` only without its bus."""
-_READY_SECONDS = 30.0
+UNSUPPORTED_ALARMS = ("ArbitrationErrorsAlarm", "ThrottledAlarm", "EventsDroppedAlarm")
+"""MiniStack does not support metric math in alarms, and omits the bus from a rule's `Ref`."""
+_READY_SECONDS = 90.0
 _SAM_SECONDS = 110.0
 
 
 @dataclass(frozen=True)
 class Emulator:
-    """A running MiniStack, and a folder with what `sam build` made of this checkout."""
+    """A running MiniStack, and the home directory for the commands that use it."""
 
     url: str
     home: Path
 
     def client(self, service: str) -> Any:
         return boto3.client(
-            service,  # type: ignore[call-overload] # the stubs know each service by a literal
+            service,  # type: ignore[call-overload] # The stubs require a literal service name.
             region_name=REGION,
             endpoint_url=self.url,
             aws_access_key_id="test",
@@ -53,21 +53,23 @@ class Emulator:
         )
 
     @property
-    def built(self) -> Path:
+    def build_dir(self) -> Path:
         return self.home / "build"
 
     def sam(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        """Runs the real command."""
+        """Run the SAM CLI against MiniStack."""
         return self.run(SAM, *arguments)
 
     def run(
-        self, *command: str | Path, typed: str = "", without: str = "-"
+        self, *command: str | Path, stdin: str = "", unset_prefix: str = "-"
     ) -> subprocess.CompletedProcess[str]:
-        """Runs a command with nothing of this machine's own AWS settings."""
-        # How packages are fetched is this machine's business, which AWS account is not.
-        kept = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "PYTHONPATH"))}
+        """Run a command against MiniStack, without the variables that start with `unset_prefix`."""
+        # Keep the host's settings for downloading packages, but never use its AWS account.
+        inherited = {
+            k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "PYTHONPATH"))
+        }
         environment = {
-            **kept,
+            **inherited,
             "AWS_ENDPOINT_URL": self.url,
             "AWS_ACCESS_KEY_ID": "test",
             "AWS_SECRET_ACCESS_KEY": "test",
@@ -81,8 +83,8 @@ class Emulator:
         return subprocess.run(
             command,
             cwd=ROOT,
-            env={k: v for k, v in environment.items() if not k.startswith(without)},
-            input=typed,
+            env={k: v for k, v in environment.items() if not k.startswith(unset_prefix)},
+            input=stdin,
             capture_output=True,
             text=True,
             check=False,
@@ -92,48 +94,53 @@ class Emulator:
     def deploy(
         self, stack: str, template: str = "template.yaml", **parameters: str
     ) -> subprocess.CompletedProcess[str]:
-        """`sam deploy` with the repository's own samconfig.toml, but for the questions."""
+        """Run plain `sam deploy` with the repository's samconfig.toml, without prompts."""
         overrides = [f"{name}={value}" for name, value in parameters.items()]
         return self.sam(
             "deploy",
             *("--stack-name", stack, "--region", REGION, "--no-confirm-changeset"),
-            *("--template-file", self.built / template, "--config-file", ROOT / "samconfig.toml"),
+            *(
+                "--template-file",
+                self.build_dir / template,
+                "--config-file",
+                ROOT / "samconfig.toml",
+            ),
             *(["--parameter-overrides", *overrides] if overrides else []),
         )
 
-    def stack(self, name: str) -> Mapping[str, Any]:
-        found: dict[str, Any] = self.client("cloudformation").describe_stacks(StackName=name)[
+    def describe_stack(self, name: str) -> Mapping[str, Any]:
+        response: dict[str, Any] = self.client("cloudformation").describe_stacks(StackName=name)[
             "Stacks"
         ][0]
-        return found
+        return response
 
-    def outputs(self, name: str) -> dict[str, str]:
-        return {o["OutputKey"]: o["OutputValue"] for o in self.stack(name)["Outputs"]}
+    def get_outputs(self, name: str) -> dict[str, str]:
+        return {o["OutputKey"]: o["OutputValue"] for o in self.describe_stack(name)["Outputs"]}
 
-    def resources(self, name: str) -> dict[str, tuple[str, str]]:
-        """Logical id -> type and physical id."""
-        found = self.client("cloudformation").describe_stack_resources(StackName=name)
+    def list_resources(self, name: str) -> dict[str, tuple[str, str]]:
+        """Return the type and physical ID of each stack resource, by logical ID."""
+        response = self.client("cloudformation").describe_stack_resources(StackName=name)
         return {
             r["LogicalResourceId"]: (r["ResourceType"], r["PhysicalResourceId"])
-            for r in found["StackResources"]
+            for r in response["StackResources"]
         }
 
 
-def leave_out(template: Path) -> None:
-    """Takes out of a template that `sam` has written what the emulator cannot make."""
+def remove_unsupported_alarms(template: Path) -> None:
+    """Remove the alarms that MiniStack cannot create from a built template."""
     text = template.read_text()
-    for logical_id in UNKNOWN:
-        text, found = re.subn(rf"^  {logical_id}:\n(?:    .*\n)*", "", text, flags=re.MULTILINE)
-        assert found == 1, f"{logical_id} is not in {template}"
+    for logical_id in UNSUPPORTED_ALARMS:
+        text, count = re.subn(rf"^  {logical_id}:\n(?:    .*\n)*", "", text, flags=re.MULTILINE)
+        assert count == 1, f"{logical_id} is not in {template}"
     template.write_text(text)
 
 
 @contextlib.contextmanager
-def emulator(home: Path) -> Iterator[Emulator]:
-    """MiniStack from here to the end of the block, with all that it started."""
+def start_ministack(home: Path) -> Iterator[Emulator]:
+    """Start MiniStack, and stop it and its child processes when the block ends."""
     require(".venv-sam (make .venv-sam/.ok)", available=SAM.exists())
     require(".venv-e2e (make .venv-e2e/.ok)", available=MINISTACK.exists())
-    port = _free_port()
+    port = _find_free_port()
     environment = {
         "BIND_HOST": "127.0.0.1",
         "GATEWAY_PORT": str(port),
@@ -144,31 +151,28 @@ def emulator(home: Path) -> Iterator[Emulator]:
         process = subprocess.Popen(
             [MINISTACK], env=environment, cwd=home, stdout=log, stderr=log, start_new_session=True
         )
-    made = Emulator(f"http://127.0.0.1:{port}", home)
+    server = Emulator(f"http://127.0.0.1:{port}", home)
     try:
-        _wait_ready(made, process)
-        built = made.sam("build", "--build-dir", made.built)
-        assert built.returncode == 0, built.stderr
-        leave_out(made.built / "template.yaml")
-        yield made
+        _wait_ready(server, process)
+        yield server
     finally:
-        with contextlib.suppress(ProcessLookupError):  # its functions' processes are in its group
+        with contextlib.suppress(ProcessLookupError):  # The process group includes the functions.
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
 
 
-def _wait_ready(made: Emulator, process: subprocess.Popen[bytes]) -> None:
+def _wait_ready(server: Emulator, process: subprocess.Popen[bytes]) -> None:
     deadline = time.monotonic() + _READY_SECONDS
     while True:
-        assert process.poll() is None, (made.home / "emulator.log").read_text()
+        assert process.poll() is None, (server.home / "emulator.log").read_text()
         with contextlib.suppress(urllib.error.URLError, OSError):
-            urllib.request.urlopen(f"{made.url}/_ministack/health", timeout=1).close()  # noqa: S310
+            urllib.request.urlopen(f"{server.url}/_ministack/health", timeout=1).close()  # noqa: S310
             return
-        assert time.monotonic() < deadline, "MiniStack does not answer"
+        assert time.monotonic() < deadline, "MiniStack did not start in time"
         time.sleep(0.1)
 
 
-def _free_port() -> int:
+def _find_free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])

@@ -1,6 +1,7 @@
-"""The real Terraform with HashiCorp's own AWS provider, 3.39.0 of 2021, against an emulator.
+"""A driver that runs Terraform with HashiCorp's AWS provider against an emulator.
 
-The provider is in a wheel of `tools/requirements/e2e.txt`; no newer one is to be had that way.
+The provider is version 3.39.0 from 2021, the newest one that is available in a Python wheel (see
+tools/requirements/e2e.in).
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.e2e.deploy.emulator import ROOT
+from tests import ROOT
 from tests.support.prerequisites import require
 
 _SETTINGS = """
@@ -54,56 +55,51 @@ module "web" {{
 
 
 class Terraform:
-    """A copy of the examples, and the command in the one that uses the modules."""
+    """A temporary copy of examples/terraform in which Terraform commands can run."""
 
     def __init__(self, folder: Path) -> None:
         require("terraform", available=shutil.which("terraform") is not None)
         packages = ROOT / ".venv-e2e"
         require(".venv-e2e (make .venv-e2e/.ok)", available=packages.exists())
-        (packed,) = packages.rglob("terraform-provider-aws_3.39.0_linux_amd64.zip")
+        (archive,) = packages.rglob("terraform-provider-aws_3.39.0_linux_amd64.zip")
         provider = folder / "provider"
-        shutil.unpack_archive(packed, provider)
+        shutil.unpack_archive(archive, provider)
         for program in provider.iterdir():
             program.chmod(0o755)
         settings = folder / "settings"
         settings.write_text(_SETTINGS.format(provider=provider))
         self.examples = folder / "examples"
         shutil.copytree(ROOT / "examples/terraform", self.examples)
-        self._at = self.examples / "example"
+        self._example = self.examples / "example"
         self._environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(folder),
             "TF_CLI_CONFIG_FILE": str(settings),
             "CHECKPOINT_DISABLE": "1",
         }
-        self.run("get")  # the modules; the provider is there, so there is nothing to initialize
+        self.run("get")  # Load the modules. With a local provider, `init` is unnecessary.
 
-    def use(self, url: str, region: str, bucket: str, ids: list[str], address: str) -> None:
-        """Names what is there, as a user would: two instances, an interface, an address."""
+    def configure(self, url: str, region: str, bucket: str, ids: list[str], address: str) -> None:
+        """Point the example at existing resources. `ids` lists two instances and one interface."""
         values = {"url": url, "region": region, "bucket": bucket, "ids": ids, "address": address}
-        (self._at / "override.tf").write_text(_OVERRIDE.format(**values))
+        (self._example / "override.tf").write_text(_OVERRIDE.format(**values))
 
-    def refused(self, module: str, values: str) -> str:
-        """What Terraform says against values for a module of the example."""
-        (self._at / "wrong_override.tf").write_text(f'module "{module}" {{\n{values}\n}}\n')
-        return self.run("plan", status=1)
-
-    def run(self, *arguments: str, status: int = 0, at: str = "example") -> str:
-        """What a command of Terraform prints."""
-        done = subprocess.run(
+    def run(self, *arguments: str, status: int = 0, cwd: str = "example") -> str:
+        """Run Terraform in the directory `cwd`, check its exit status, and return its output."""
+        result = subprocess.run(
             ["terraform", *arguments, "-no-color"],
-            cwd=self.examples / at,
+            cwd=self.examples / cwd,
             env=self._environment,
             capture_output=True,
             text=True,
             check=False,
             timeout=120,
         )
-        assert done.returncode == status, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        assert result.returncode == status, result.stdout + result.stderr
+        return result.stdout + result.stderr
 
-    def outputs(self) -> dict[str, str]:
-        """The example's outputs."""
+    def get_outputs(self) -> dict[str, str]:
+        """Return the outputs of the example configuration."""
         return {
             name: value["value"] for name, value in json.loads(self.run("output", "-json")).items()
         }

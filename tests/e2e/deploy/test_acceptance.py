@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.deploy.emulator import REGION, Emulator, emulator, leave_out
+from tests.e2e.deploy.emulator import REGION, Emulator, remove_unsupported_alarms, start_ministack
 from tools.acceptance.cleanup import Cleanup
 from tools.acceptance.errors import AcceptanceError
 from tools.acceptance.packaging import SamBuilder, create_bucket, prepare_template
@@ -20,7 +20,7 @@ TIMING = Timing(poll_interval=0.5, stack_timeout=100)
 
 @pytest.fixture
 def aws(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Emulator]:
-    with emulator(tmp_path) as server:
+    with start_ministack(tmp_path) as server:
         settings = {
             "AWS_ENDPOINT_URL": server.url,
             "AWS_ACCESS_KEY_ID": "test",
@@ -42,7 +42,7 @@ def test_template_packaged_by_sam_is_deployed_and_cleaned_up(aws: Emulator, tmp_
     create_bucket(s3, NAMES)
     template = SamBuilder(REGION).build_template(NAMES.bucket, tmp_path)
     assert f"s3://{NAMES.bucket}/" in template.read_text(), "the code is in the run's own bucket"
-    leave_out(template)
+    remove_unsupported_alarms(template)
     run.stacks.create(NAMES.arbiter_stack, prepare_template(s3, NAMES.bucket, template), {})
     assert run.stacks.get_outputs(NAMES.arbiter_stack)["BusName"] == NAMES.arbiter_stack
     with pytest.raises(AcceptanceError, match="unknown cluster 'acceptance'"):

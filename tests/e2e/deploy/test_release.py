@@ -1,4 +1,4 @@
-"""`make release`: one commit gives the same bytes, and a bucket with them is all a stack needs."""
+"""Tests that a release is complete and reproducible, and deploys from an S3 bucket."""
 
 from __future__ import annotations
 
@@ -19,16 +19,22 @@ import pytest
 import yaml
 from eip_agent import __version__
 
-from tests.e2e.deploy.checkout import checkout, git
-from tests.e2e.deploy.emulator import REGION, ROOT, Emulator, emulator, leave_out
-from tests.e2e.deploy.releases import dated, files, release
+from tests import ROOT
+from tests.e2e.deploy.emulator import REGION, Emulator, remove_unsupported_alarms, start_ministack
+from tests.e2e.deploy.releases import (
+    build_release,
+    clone_working_tree,
+    read_files,
+    run_git,
+    set_release_date,
+)
 from tests.e2e.deploy.terraform import Terraform
 
 pytestmark = pytest.mark.timeout(240)
 
 BUCKET = "releases"
 PREFIX = f"eip-arbiter/{__version__}/"
-PUBLISHED = {
+SUPPORTED_TYPES = {
     "AWS::CloudWatch::Alarm",
     "AWS::CloudWatch::Dashboard",
     "AWS::DynamoDB::Table",
@@ -45,43 +51,45 @@ PUBLISHED = {
     "AWS::Serverless::Function",
     "AWS::Serverless::LayerVersion",
 }
-"""What we use of the list of types that the Serverless Application Repository takes.
+"""The resource types that the stack uses and the Serverless Application Repository supports.
 https://docs.aws.amazon.com/serverlessrepo/latest/devguide/list-supported-resources.html
 """
 
 
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return dated(checkout(tmp_path_factory.mktemp("source") / "clone"), "2026-12-22")
+    return set_release_date(
+        clone_working_tree(tmp_path_factory.mktemp("source") / "clone"), "2026-12-22"
+    )
 
 
 @pytest.fixture(scope="module")
-def made(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def release_dir(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("made") / "release"
-    done = release(source, folder)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = build_release(source, folder)
+    assert result.returncode == 0, result.stdout + result.stderr
     return folder
 
 
-def test_one_commit_gives_the_same_bytes_in_another_clone_and_folder(
-    source: Path, made: Path, tmp_path: Path
+def test_release_is_identical_in_another_clone_with_another_umask(
+    source: Path, release_dir: Path, tmp_path: Path
 ) -> None:
-    git("clone", "--quiet", str(source), str(tmp_path / "clone"), at=source)
+    run_git("clone", "--quiet", str(source), str(tmp_path / "clone"), cwd=source)
     before = os.umask(0o077)
     try:
-        done = release(tmp_path / "clone", tmp_path / "clone/dist/release")
+        result = build_release(tmp_path / "clone", tmp_path / "clone/dist/release")
     finally:
         os.umask(before)
-    assert done.returncode == 0, done.stdout + done.stderr
-    one, other = files(made), files(tmp_path / "clone/dist/release")
-    assert one.keys() == other.keys()
-    assert [name for name in one if one[name] != other[name]] == []
+    assert result.returncode == 0, result.stdout + result.stderr
+    first, second = read_files(release_dir), read_files(tmp_path / "clone/dist/release")
+    assert first.keys() == second.keys()
+    assert [name for name in first if first[name] != second[name]] == []
 
 
-def test_it_has_all_that_a_version_consists_of(made: Path) -> None:
-    subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=made, check=True)
-    listed = {line.split("  ")[1] for line in (made / "SHA256SUMS").read_text().splitlines()}
-    assert listed == files(made).keys() - {"SHA256SUMS"}
+def test_release_contains_all_files_with_valid_checksums(release_dir: Path) -> None:
+    subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=release_dir, check=True)
+    listed = {line.split("  ")[1] for line in (release_dir / "SHA256SUMS").read_text().splitlines()}
+    assert listed == read_files(release_dir).keys() - {"SHA256SUMS"}
     assert {
         "CHANGES.md",
         f"eip-agent_{__version__}_all.deb",
@@ -92,100 +100,108 @@ def test_it_has_all_that_a_version_consists_of(made: Path) -> None:
         f"eip_arbiter-{__version__}-py3-none-any.whl",
         "stack/template.yaml",
     } <= listed
-    assert (made / "CHANGES.md").read_text().startswith(f"## {__version__}")
+    assert (release_dir / "CHANGES.md").read_text().startswith(f"## {__version__}")
 
 
-def test_the_command_carries_the_releases_own_packages(made: Path) -> None:
-    (wheel,) = made.glob("*.whl")
+def test_cli_wheel_embeds_the_released_agent_packages(release_dir: Path) -> None:
+    (wheel,) = release_dir.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
-        assert archive.read("eip_arbiter_cli/eip-agent.sh") == (made / "eip-agent.sh").read_bytes()
-    with zipfile.ZipFile(made / "eip-agent.sh") as archive:
+        assert (
+            archive.read("eip_arbiter_cli/eip-agent.sh")
+            == (release_dir / "eip-agent.sh").read_bytes()
+        )
+    with zipfile.ZipFile(release_dir / "eip-agent.sh") as archive:
         for kind in ("deb", "rpm"):
-            (package,) = made.glob(f"*.{kind}")
+            (package,) = release_dir.glob(f"*.{kind}")
             assert archive.read(f"agent.{kind}") == package.read_bytes()
 
 
-def test_the_list_of_parts_names_whatever_is_somebody_elses(made: Path) -> None:
-    (vendor,) = (made / "stack").glob("vendor-*.zip")
+def test_sbom_lists_all_third_party_libraries_and_files(release_dir: Path) -> None:
+    (vendor,) = (release_dir / "stack").glob("vendor-*.zip")
     with zipfile.ZipFile(vendor) as archive:
-        contained = {
-            (found[1].replace("_", "-"), found[2])
+        bundled = {
+            (match[1].replace("_", "-"), match[2])
             for name in archive.namelist()
-            if (found := re.match(r"python/([^/]+)-([^/-]+)\.dist-info/METADATA$", name))
+            if (match := re.match(r"python/([^/]+)-([^/-]+)\.dist-info/METADATA$", name))
         }
-    document = json.loads((made / f"eip-arbiter-{__version__}.cdx.json").read_text())
+    document = json.loads((release_dir / f"eip-arbiter-{__version__}.cdx.json").read_text())
     libraries = [part for part in document["components"] if part["type"] == "library"]
-    assert contained
-    assert {(p["name"], p["version"]) for p in libraries if "version" in p} == contained
+    assert bundled
+    assert {(p["name"], p["version"]) for p in libraries if "version" in p} == bundled
     assert all(p["licenses"][0]["expression"] for p in libraries if "version" in p)
     project = tomllib.loads((ROOT / "cli/pyproject.toml").read_text())["project"]
     installed = {p["description"].split()[-1] for p in libraries if "version" not in p}
     assert installed == set(project["dependencies"])
     listed = {part["name"] for part in document["components"] if part["type"] == "file"}
-    assert listed == {path.name for path in [*made.glob("*.whl"), *(made / "stack").iterdir()]}
+    assert listed == {
+        path.name for path in [*release_dir.glob("*.whl"), *(release_dir / "stack").iterdir()]
+    }
 
 
-def test_what_is_not_committed_is_not_released_and_the_previous_release_stays(
+def test_uncommitted_change_is_refused_and_previous_release_is_kept(
     source: Path, tmp_path: Path
 ) -> None:
-    git("clone", "--quiet", str(source), str(tmp_path / "clone"), at=source)
-    (tmp_path / "clone/README.md").write_text("another one\n")
+    run_git("clone", "--quiet", str(source), str(tmp_path / "clone"), cwd=source)
+    (tmp_path / "clone/README.md").write_text("An uncommitted change.\n")
     previous = tmp_path / "dist/release"
     previous.mkdir(parents=True)
     (previous / "SHA256SUMS").touch()
-    done = release(tmp_path / "clone", previous)
-    assert done.returncode == 1
-    assert "commit these first" in done.stderr
-    assert "README.md" in done.stderr
-    assert files(tmp_path / "dist") == {"release/SHA256SUMS": b""}
+    result = build_release(tmp_path / "clone", previous)
+    assert result.returncode == 1
+    assert "commit or discard these changes first" in result.stderr
+    assert "README.md" in result.stderr
+    assert read_files(tmp_path / "dist") == {"release/SHA256SUMS": b""}
 
 
-def test_both_templates_hold_for_cloudformations_own_linter(made: Path) -> None:
+def test_both_templates_pass_cfn_lint(release_dir: Path) -> None:
     lint = Path(sys.executable).with_name("cfn-lint")
-    templates = [made / "stack/template.yaml", made / "stack/serverless-repository.yaml"]
-    done = subprocess.run([lint, *templates], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout
+    templates = [
+        release_dir / "stack/template.yaml",
+        release_dir / "stack/serverless-repository.yaml",
+    ]
+    result = subprocess.run([lint, *templates], capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout
 
 
-def test_the_template_to_publish_has_only_what_the_repository_takes(made: Path) -> None:
-    template = yaml.safe_load((made / "stack/serverless-repository.yaml").read_text())
-    assert {part["Type"] for part in template["Resources"].values()} <= PUBLISHED
+def test_repository_template_meets_serverless_repository_limits(release_dir: Path) -> None:
+    template = yaml.safe_load((release_dir / "stack/serverless-repository.yaml").read_text())
+    assert {part["Type"] for part in template["Resources"].values()} <= SUPPORTED_TYPES
     assert template["Outputs"]["FunctionUrl"]["Value"] == "none"
-    about = template["Metadata"]["AWS::ServerlessRepo::Application"]
-    assert about["SemanticVersion"] == __version__
-    # The bounds of the repository's own API.
-    assert re.fullmatch(r"[a-zA-Z0-9-]{1,140}", about["Name"])
-    assert re.fullmatch(r"[a-z0-9](([a-z0-9]|-(?!-))*[a-z0-9])?", about["Author"])
-    assert len(about["Description"]) <= 256
-    assert len(about["Labels"]) <= 10
-    assert f"`serverlessrepo-{about['Name']}`" in (ROOT / "docs/deploy.md").read_text()
+    metadata = template["Metadata"]["AWS::ServerlessRepo::Application"]
+    assert metadata["SemanticVersion"] == __version__
+    # These limits come from the Serverless Application Repository's API.
+    assert re.fullmatch(r"[a-zA-Z0-9-]{1,140}", metadata["Name"])
+    assert re.fullmatch(r"[a-z0-9](([a-z0-9]|-(?!-))*[a-z0-9])?", metadata["Author"])
+    assert len(metadata["Description"]) <= 256
+    assert len(metadata["Labels"]) <= 10
+    assert f"`serverlessrepo-{metadata['Name']}`" in (ROOT / "docs/deploy.md").read_text()
 
 
 @pytest.fixture(scope="module")
-def aws(made: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Emulator]:
-    """An account whose bucket has the release, less what the emulator cannot make."""
-    with emulator(tmp_path_factory.mktemp("emulator")) as started:
-        stack = started.home / "stack"
-        shutil.copytree(made / "stack", stack)
-        leave_out(stack / "template.yaml")
-        s3 = started.client("s3")
-        where = {"LocationConstraint": REGION}
-        s3.create_bucket(Bucket=BUCKET, CreateBucketConfiguration=where)
+def aws(release_dir: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Emulator]:
+    """Start MiniStack and upload the release to a bucket, without the unsupported alarms."""
+    with start_ministack(tmp_path_factory.mktemp("emulator")) as server:
+        stack = server.home / "stack"
+        shutil.copytree(release_dir / "stack", stack)
+        remove_unsupported_alarms(stack / "template.yaml")
+        s3 = server.client("s3")
+        location = {"LocationConstraint": REGION}
+        s3.create_bucket(Bucket=BUCKET, CreateBucketConfiguration=location)
         for file in stack.iterdir():
             s3.upload_file(str(file), BUCKET, PREFIX + file.name)
-        yield started
+        yield server
 
 
-def status(aws: Emulator, function: str) -> str:
-    """What the deployed function says of a cluster that it does not know."""
+def get_status_message(aws: Emulator, function: str) -> str:
+    """Return the API function's status message for the cluster "web"."""
     payload = json.dumps({"action": "status", "cluster": "web"}).encode()
-    answer = aws.client("lambda").invoke(FunctionName=function, Payload=payload)
-    return str(json.loads(answer["Payload"].read())["message"])
+    response = aws.client("lambda").invoke(FunctionName=function, Payload=payload)
+    return str(json.loads(response["Payload"].read())["message"])
 
 
 @pytest.fixture(scope="module")
-def plain(aws: Emulator) -> str:
-    """The name of a stack from the template in the bucket."""
+def stack_name(aws: Emulator) -> str:
+    """Create a stack from the template in the bucket, and return the stack name."""
     cloudformation = aws.client("cloudformation")
     cloudformation.create_stack(
         StackName="plain",
@@ -199,12 +215,14 @@ def plain(aws: Emulator) -> str:
     return "plain"
 
 
-def test_the_template_deploys_from_a_bucket_without_sam(aws: Emulator, plain: str) -> None:
-    assert "unknown cluster 'web'" in status(aws, aws.outputs(plain)["ApiFunction"])
+def test_template_deploys_from_bucket_without_sam(aws: Emulator, stack_name: str) -> None:
+    assert "unknown cluster 'web'" in get_status_message(
+        aws, aws.get_outputs(stack_name)["ApiFunction"]
+    )
 
 
-def test_an_update_takes_its_own_code_though_all_parameters_keep_their_values(
-    aws: Emulator, plain: str
+def test_update_with_previous_parameter_values_deploys_new_code(
+    aws: Emulator, stack_name: str
 ) -> None:
     (old,) = (aws.home / "stack").glob("api-*.zip")
     new = aws.home / "api-new.zip"
@@ -216,43 +234,43 @@ def test_an_update_takes_its_own_code_though_all_parameters_keep_their_values(
     text = text.replace(f"{PREFIX}{old.name}", "eip-arbiter/9.9.9/api-new.zip")
     cloudformation = aws.client("cloudformation")
     cloudformation.update_stack(
-        StackName=plain,
+        StackName=stack_name,
         TemplateBody=text.replace(old.name, "api-new.zip"),
         Parameters=[
-            {"ParameterKey": given["ParameterKey"], "UsePreviousValue": True}
-            for given in aws.stack(plain)["Parameters"]
+            {"ParameterKey": parameter["ParameterKey"], "UsePreviousValue": True}
+            for parameter in aws.describe_stack(stack_name)["Parameters"]
         ],
         Capabilities=["CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"],
     )
     cloudformation.get_waiter("stack_update_complete").wait(
-        StackName=plain, WaiterConfig={"Delay": 1, "MaxAttempts": 100}
+        StackName=stack_name, WaiterConfig={"Delay": 1, "MaxAttempts": 100}
     )
-    name = aws.outputs(plain)["ApiFunction"]
-    about = aws.client("lambda").get_function_configuration(FunctionName=name)
-    assert base64.b64decode(about["CodeSha256"]) == hashlib.sha256(new.read_bytes()).digest()
+    name = aws.get_outputs(stack_name)["ApiFunction"]
+    metadata = aws.client("lambda").get_function_configuration(FunctionName=name)
+    assert base64.b64decode(metadata["CodeSha256"]) == hashlib.sha256(new.read_bytes()).digest()
 
 
-def test_sam_packs_the_template_to_publish(aws: Emulator) -> None:
-    packed = aws.home / "packed.yaml"
-    done = aws.sam(
+def test_sam_package_uploads_all_files_of_repository_template(aws: Emulator) -> None:
+    packaged = aws.home / "packed.yaml"
+    result = aws.sam(
         "package",
         *("--template-file", aws.home / "stack/serverless-repository.yaml"),
-        *("--s3-bucket", BUCKET, "--output-template-file", packed, "--region", REGION),
+        *("--s3-bucket", BUCKET, "--output-template-file", packaged, "--region", REGION),
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    template = yaml.safe_load(packed.read_text())
-    about = template["Metadata"]["AWS::ServerlessRepo::Application"]
-    of_code = [
+    assert result.returncode == 0, result.stdout + result.stderr
+    template = yaml.safe_load(packaged.read_text())
+    metadata = template["Metadata"]["AWS::ServerlessRepo::Application"]
+    code_urls = [
         part["Properties"].get("CodeUri", part["Properties"].get("ContentUri"))
         for part in template["Resources"].values()
         if part["Type"].startswith("AWS::Serverless::")
     ]
-    assert len(of_code) == 8
-    for place in [*of_code, about["LicenseUrl"], about["ReadmeUrl"]]:
-        assert place.startswith(f"s3://{BUCKET}/")
+    assert len(code_urls) == 8
+    for url in [*code_urls, metadata["LicenseUrl"], metadata["ReadmeUrl"]]:
+        assert url.startswith(f"s3://{BUCKET}/")
 
 
-def test_terraform_deploys_it_and_connects_a_cluster(aws: Emulator, tmp_path: Path) -> None:
+def test_terraform_deploys_stack_and_tags_cluster(aws: Emulator, tmp_path: Path) -> None:
     ec2, iam = aws.client("ec2"), aws.client("iam")
     iam.create_role(RoleName="my-node-role", AssumeRolePolicyDocument="{}")
     instances = ec2.run_instances(ImageId="ami-1", MinCount=2, MaxCount=2)["Instances"]
@@ -263,22 +281,22 @@ def test_terraform_deploys_it_and_connects_a_cluster(aws: Emulator, tmp_path: Pa
     ids.append(interface["NetworkInterfaceId"])
     address = ec2.allocate_address(Domain="vpc")["AllocationId"]
     terraform = Terraform(tmp_path / "terraform")
-    terraform.use(aws.url, REGION, BUCKET, ids, address)
+    terraform.configure(aws.url, REGION, BUCKET, ids, address)
     terraform.run("apply", "-auto-approve")
-    made = terraform.outputs()
-    assert f"bus = {aws.outputs('eip-arbiter')['BusName']}" in made["agent_conf"]
+    outputs = terraform.get_outputs()
+    assert f"bus = {aws.get_outputs('eip-arbiter')['BusName']}" in outputs["agent_conf"]
     tags = {
         (tag["ResourceId"], tag["Key"], tag["Value"])
         for tag in ec2.describe_tags()["Tags"]
         if tag["Key"].startswith("eip-arbiter:")
     }
     assert tags == {
-        *((what, "eip-arbiter:cluster", "web") for what in [*ids, address]),
+        *((resource_id, "eip-arbiter:cluster", "web") for resource_id in [*ids, address]),
         (ids[1], "eip-arbiter:interface", ids[2]),
         (address, "eip-arbiter:resource", "eip"),
         (address, "eip-arbiter:stack", "eip-arbiter"),
     }
     (attached,) = iam.list_attached_role_policies(RoleName="my-node-role")["AttachedPolicies"]
-    assert attached["PolicyArn"] == aws.outputs("eip-arbiter")["NodePolicyArn"]
+    assert attached["PolicyArn"] == aws.get_outputs("eip-arbiter")["NodePolicyArn"]
     assert "No changes" in terraform.run("plan"), "a second run changes nothing"
     terraform.run("destroy", "-auto-approve")

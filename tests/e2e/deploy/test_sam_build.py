@@ -1,4 +1,4 @@
-"""Plain `sam build` works with the `python3` that common systems have. pip needs its index."""
+"""Tests of `sam build` with the `python3` of common systems. They need access to a package index."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.deploy.emulator import ROOT, SAM
+from tests import ROOT
+from tests.e2e.deploy.emulator import SAM
 from tests.support.prerequisites import require
 from tools.interpreters import interpreter
 
@@ -52,8 +53,8 @@ def create_python(folder: Path, *, base: str = sys.executable, has_ensurepip: bo
 
 def assert_sam_builds(python3: Path, folder: Path) -> None:
     require(".venv-sam (make .venv-sam/.ok)", available=SAM.exists())
-    done = run(SAM, "build", "--build-dir", folder, python3=python3)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = run(SAM, "build", "--build-dir", folder, python3=python3)
+    assert result.returncode == 0, result.stdout + result.stderr
     assert list_packages(folder / "Vendor") == PACKAGES
 
 
@@ -85,31 +86,31 @@ def test_sam_build_succeeds_if_python3_has_neither_pip_nor_ensurepip(tmp_path: P
 
 def test_layer_builds_with_ensurepip_if_no_interpreter_has_pip(tmp_path: Path) -> None:
     python = create_python(tmp_path / "venv")
-    done = build_layer_like_native_sam(python, tmp_path / "layer")
-    assert done.returncode == 0, done.stderr
+    result = build_layer_like_native_sam(python, tmp_path / "layer")
+    assert result.returncode == 0, result.stderr
     assert list_packages(tmp_path / "layer") == PACKAGES
     assert run(python, "-m", "pip", "--version").returncode != 0, "the user's Python was changed"
 
 
 def test_layer_build_names_the_command_to_run_if_pip_is_unavailable(tmp_path: Path) -> None:
     python = create_python(tmp_path / "venv", has_ensurepip=False)
-    done = build_layer_like_native_sam(python, tmp_path / "layer")
-    assert done.returncode != 0
-    assert "sudo apt-get install python3-pip" in done.stderr
+    result = build_layer_like_native_sam(python, tmp_path / "layer")
+    assert result.returncode != 0
+    assert "sudo apt-get install python3-pip" in result.stderr
 
 
 def test_layer_build_fails_if_a_hash_does_not_match(tmp_path: Path) -> None:
     source = shutil.copytree(VENDOR, tmp_path / "vendor")
     pins = source / "requirements.txt"
     pins.write_text(re.sub(r"sha256:\w+", f"sha256:{'0' * 64}", pins.read_text()))
-    done = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer", source)
-    assert done.returncode != 0
-    assert "DO NOT MATCH THE HASHES" in done.stderr
+    result = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer", source)
+    assert result.returncode != 0
+    assert "DO NOT MATCH THE HASHES" in result.stderr
 
 
 def test_layer_builds_if_pip_is_configured_for_user_installs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PIP_USER", "true")
-    done = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer")
-    assert done.returncode == 0, done.stderr
+    result = build_layer_like_native_sam(Path(sys.executable), tmp_path / "layer")
+    assert result.returncode == 0, result.stderr

@@ -1,7 +1,7 @@
-"""The Terraform modules name what the template, the release and the tags are really called.
+"""Tests that the Terraform modules match the template, the release and the arbiter's tags.
 
-`test_release.py` applies them. This reads them, by a parser of Terraform's language, so that it
-also holds where Terraform is missing.
+These tests parse the modules, which works without Terraform, or run `terraform plan`.
+`test_release.py` applies the modules.
 """
 
 from __future__ import annotations
@@ -17,12 +17,13 @@ from eip_arbiter.aws import routes, tags
 from eip_arbiter_cli import account
 from samtranslator.yaml_helper import yaml_parse  # type: ignore[import-untyped]
 
-from tests.e2e.deploy.emulator import REGION, ROOT
+from tests import ROOT
+from tests.e2e.deploy.emulator import REGION
 from tests.e2e.deploy.terraform import Terraform
 
 EXAMPLES = ROOT / "examples/terraform"
 TEMPLATE: dict[str, Any] = yaml_parse((ROOT / "template.yaml").read_text())
-STAND_IN = """
+FAKE_STACK_CONFIG = """
 provider "aws" {
   region                      = "eu-central-1"
   access_key                  = "test"
@@ -64,17 +65,14 @@ module "web" {
   }
 }
 """
-"""A stack whose outputs are unknown while it changes: so it is with AWS providers from 5.13 on."""
-TABLES_1, TABLES_2 = (
-    f'{{ destination = "10.99.0.1{n}/32", route_tables = {{ a = "rtb-{n}" }} }}' for n in (1, 2)
-)
-OF_AN_INSTANCE = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
-OF_A_ROUTE = {tags.TAG_REQUIRE_ADDRESS}
-OF_AN_ADDRESS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_REQUIRE_ADDRESS}
+"""A fake stack whose outputs are unknown during an update, as with AWS provider 5.13 and later."""
+INSTANCE_TAGS = {tags.TAG_INTERFACE, tags.TAG_NOFAILOVER, tags.TAG_PRIORITY}
+ROUTE_TAGS = {tags.TAG_REQUIRE_ADDRESS}
+ADDRESS_TAGS = {tags.TAG_PRIVATE_IP_INDEX, tags.TAG_REQUIRE_ADDRESS}
 
 
-def text(folder: str) -> str:
-    """All files of a module, each of which the parser takes."""
+def read_module(folder: str) -> str:
+    """Check the syntax of a module's files, and return their combined text."""
     files = sorted((EXAMPLES / folder).glob("*.tf"))
     assert files
     for file in files:
@@ -82,57 +80,63 @@ def text(folder: str) -> str:
     return "\n".join(file.read_text() for file in files)
 
 
-def options(variable: str) -> set[str]:
-    """The tags that the module lets a user set by a variable's `options`."""
-    declared = text("cluster").partition(f'variable "{variable}"')[2].partition("\nvariable ")[0]
+def list_option_tags(variable: str) -> set[str]:
+    """Return the tags that a user can set through the `options` of a variable."""
+    declared = (
+        read_module("cluster").partition(f'variable "{variable}"')[2].partition("\nvariable ")[0]
+    )
     (listed,) = re.findall(r"\.options\),\s*\[(.*?)\]", declared, re.DOTALL)
     return {f"eip-arbiter:{name}" for name in re.findall(r'"(.+?)"', listed)}
 
 
-def test_the_outputs_that_are_read_are_the_templates() -> None:
-    read = re.findall(r'\.outputs\["(\w+)"\]', text("control-plane"))
-    assert len(read) >= 6
-    assert set(read) <= TEMPLATE["Outputs"].keys()
+def test_module_reads_only_outputs_that_template_declares() -> None:
+    used = re.findall(r'\.outputs\["(\w+)"\]', read_module("control-plane"))
+    assert len(used) >= 6
+    assert set(used) <= TEMPLATE["Outputs"].keys()
 
 
-def test_join_terraform_and_the_reference_have_the_tags_that_the_arbiter_reads() -> None:
-    assert options("nodes") == OF_AN_INSTANCE
-    assert options("addresses") == OF_AN_ADDRESS
-    assert options("overlay_ips") == OF_A_ROUTE
-    read = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
-    read.add(routes.ROUTE_TAG_PREFIX)
+def test_join_terraform_and_reference_use_the_same_tags_as_the_arbiter() -> None:
+    assert list_option_tags("nodes") == INSTANCE_TAGS
+    assert list_option_tags("addresses") == ADDRESS_TAGS
+    assert list_option_tags("overlay_ips") == ROUTE_TAGS
+    used = {v for m in (tags, routes) for name, v in vars(m).items() if name.startswith("TAG_")}
+    used.add(routes.ROUTE_TAG_PREFIX)
     key = "(eip-arbiter:[a-z-]+:?)"
-    said = set(re.findall(f'"{key}', text("cluster")))
-    assert said | OF_AN_INSTANCE | OF_AN_ADDRESS == read
+    terraform_tags = set(re.findall(f'"{key}', read_module("cluster")))
+    assert terraform_tags | INSTANCE_TAGS | ADDRESS_TAGS == used
     reference = (ROOT / "docs/reference/configuration.md").read_text()
-    assert set(re.findall(rf"^\| `{key}", reference, re.MULTILINE)) == read
-    joined = {v for v in vars(account).values() if isinstance(v, str) and re.fullmatch(key, v)}
-    assert said <= joined <= read
+    assert set(re.findall(rf"^\| `{key}", reference, re.MULTILINE)) == used
+    join_tags = {v for v in vars(account).values() if isinstance(v, str) and re.fullmatch(key, v)}
+    assert terraform_tags <= join_tags <= used
 
 
-def test_the_example_deploys_this_version_with_parameters_that_there_are() -> None:
-    example = text("example")
+def test_example_uses_current_version_and_existing_parameters() -> None:
+    example = read_module("example")
     assert re.findall(r'release\s*= "(.+)"', example) == [__version__]
-    (given,) = re.findall(r"parameters = \{(.*?)\}", example)
-    assert set(re.findall(r"(\w+) =", given)) <= TEMPLATE["Parameters"].keys()
+    (arguments,) = re.findall(r"parameters = \{(.*?)\}", example)
+    assert set(re.findall(r"(\w+) =", arguments)) <= TEMPLATE["Parameters"].keys()
 
 
 @pytest.fixture(scope="module")
 def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
-    made = Terraform(tmp_path_factory.mktemp("terraform"))
-    made.use("http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-2"], "e-1")
-    return made
+    driver = Terraform(tmp_path_factory.mktemp("terraform"))
+    driver.configure("http://127.0.0.1:9", REGION, "releases", ["i-1", "i-2", "eni-2"], "e-1")
+    return driver
 
 
-def test_a_route_table_has_a_tag_for_each_address_and_one_for_all(terraform: Terraform) -> None:
-    here = terraform.examples / "tagged"
-    here.mkdir()
-    (here / "main.tf").write_text(STAND_IN)
-    terraform.run("get", at="tagged")
-    given = ("-var=release=1", "-var=policy=arn:aws:iam::123456789012:policy/p", "-refresh=false")
-    planned = terraform.run("plan", *given, at="tagged")
-    made = r'\+ key +=\s"(.+)"\n.*\+ resource_id = "(rtb-.+)"\n.*\+ value +=\s"(.+)"'
-    tagged = re.findall(made, planned)
+def test_route_table_gets_one_tag_per_address_and_one_shared_tag(terraform: Terraform) -> None:
+    folder = terraform.examples / "tagged"
+    folder.mkdir()
+    (folder / "main.tf").write_text(FAKE_STACK_CONFIG)
+    terraform.run("get", cwd="tagged")
+    arguments = (
+        "-var=release=1",
+        "-var=policy=arn:aws:iam::123456789012:policy/p",
+        "-refresh=false",
+    )
+    planned = terraform.run("plan", *arguments, cwd="tagged")
+    tag_pattern = r'\+ key +=\s"(.+)"\n.*\+ resource_id = "(rtb-.+)"\n.*\+ value +=\s"(.+)"'
+    tagged = re.findall(tag_pattern, planned)
     assert sorted(tagged) == [
         (
             "eip-arbiter:route:10.99.0.10/32",
@@ -150,15 +154,15 @@ def test_a_route_table_has_a_tag_for_each_address_and_one_for_all(terraform: Ter
     ]
 
 
-def deployed(stack: dict[str, str], attached: str) -> str:
-    """Terraform's state: a stack with these outputs, and the policy that the nodes' role has."""
-    known = {"value": stack, "type": ["object", dict.fromkeys(stack, "string")]}
+def build_state(stack: dict[str, str], attached: str) -> str:
+    """Return a Terraform state with the given stack outputs and attached node policy."""
+    outputs = {"value": stack, "type": ["object", dict.fromkeys(stack, "string")]}
     attachment = {"id": "nodes-1", "role": "nodes", "policy_arn": attached}
     resources: list[dict[str, Any]] = [
         {
             "type": "terraform_data", "name": "stack",
             "provider": 'provider["terraform.io/builtin/terraform"]',
-            "instances": [{"attributes": {"id": "1", "input": known, "output": known}}],
+            "instances": [{"attributes": {"id": "1", "input": outputs, "output": outputs}}],
         },
         {
             "module": "module.web", "type": "aws_iam_role_policy_attachment", "name": "nodes",
@@ -169,24 +173,24 @@ def deployed(stack: dict[str, str], attached: str) -> str:
     return json.dumps({"version": 4, "resources": [{"mode": "managed", **r} for r in resources]})
 
 
-def test_the_nodes_keep_their_rights_while_the_stack_updates(terraform: Terraform) -> None:
-    here = terraform.examples / "stand-in"
-    here.mkdir()
-    (here / "main.tf").write_text(STAND_IN)
-    terraform.run("get", at="stand-in")
+def test_node_policy_stays_attached_during_stack_update(terraform: Terraform) -> None:
+    folder = terraform.examples / "update"
+    folder.mkdir()
+    (folder / "main.tf").write_text(FAKE_STACK_CONFIG)
+    terraform.run("get", cwd="update")
 
     def plan(release: str, policy: str, *options: str, status: int = 0) -> str:
-        given = (f"-var=release={release}", f"-var=policy={policy}", "-refresh=false", *options)
-        return terraform.run("plan", *given, status=status, at="stand-in")
+        arguments = (f"-var=release={release}", f"-var=policy={policy}", "-refresh=false", *options)
+        return terraform.run("plan", *arguments, status=status, cwd="update")
 
     attachment = "module.web.aws_iam_role_policy_attachment.nodes"
     old, new = "arn:aws:iam::123456789012:policy/old", "arn:aws:iam::123456789012:policy/new"
-    (here / "terraform.tfstate").write_text(deployed({"release": "1", "policy": old}, old))
+    (folder / "terraform.tfstate").write_text(build_state({"release": "1", "policy": old}, old))
     updated = plan("2", old)
     assert "terraform_data.stack will be updated" in updated
     assert attachment not in updated
 
-    # Another control plane has another policy. That is said, and what is said helps.
-    (here / "terraform.tfstate").write_text(deployed({"release": "1", "policy": new}, old))
+    # A different stack has a different policy. The plan fails and suggests a command that works.
+    (folder / "terraform.tfstate").write_text(build_state({"release": "1", "policy": new}, old))
     assert f"-replace={attachment}".replace("web", "NAME") in plan("1", new, status=1)
     assert f'"{old}" -> "{new}"' in plan("1", new, f"-replace={attachment}")

@@ -1,4 +1,4 @@
-"""The alert rules, the dashboard and the docs, held against what an agent exports."""
+"""Tests that the Prometheus rules, the Grafana dashboard and the docs match the agent's metrics."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ import pytest
 import yaml
 from eip_agent.metrics import METRICS, PREFIX
 
+from tests import ROOT
 from tests.support.agent.fake_node import wait_until
 from tests.support.agent.metrics import export_metrics, free_port, scrape
 from tests.support.prerequisites import require
 
-ROOT = Path(__file__).parents[3]
 RULES, TESTS = (ROOT / "examples/prometheus" / name for name in ("rules.yml", "rules.test.yml"))
 DASHBOARD = json.loads((ROOT / "examples/grafana/agents.json").read_text())
 PAGE = (ROOT / "docs/monitoring.md").read_text()
@@ -32,42 +32,44 @@ ALERTS = [
 Series = tuple[str, dict[str, str]]
 
 
-def series(text: str) -> Series:
-    """The name and the labels of one series."""
+def parse_series(text: str) -> Series:
+    """Return the name and the labels of a time series."""
     name, _, labels = text.partition("{")
     return name, dict(re.findall(r'(\w+)="([^"]*)"', labels))
 
 
-def exported(folder: Path) -> list[Series]:
+def list_exported_series(folder: Path) -> list[Series]:
     return [
-        series(line) for line in export_metrics(folder).splitlines() if not line.startswith("#")
+        parse_series(line)
+        for line in export_metrics(folder).splitlines()
+        if not line.startswith("#")
     ]
 
 
-def test_the_rules_do_as_their_own_tests_say() -> None:
+def test_rules_pass_their_promtool_tests() -> None:
     require(
         "promtool (Debian's package prometheus)", available=shutil.which("promtool") is not None
     )
     command = ["promtool", "test", "rules", str(TESTS)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert done.returncode == 0, done.stderr
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert result.returncode == 0, result.stderr
 
 
-def test_those_tests_feed_the_rules_with_what_an_agent_exports(tmp_path: Path) -> None:
-    known = exported(tmp_path)
+def test_promtool_tests_use_only_series_that_the_agent_exports(tmp_path: Path) -> None:
+    known = list_exported_series(tmp_path)
     keys = {name: set(labels) for name, labels in known}
-    fixed = {(name, k, v) for name, labels in known for k, v in labels.items()}
-    given = [s["series"] for test in yaml.safe_load(TESTS.read_text())["tests"]
+    label_values = {(name, k, v) for name, labels in known for k, v in labels.items()}
+    inputs = [s["series"] for test in yaml.safe_load(TESTS.read_text())["tests"]
              for s in test["input_series"]]  # fmt: skip
-    assert given
-    for name, labels in map(series, given):
-        # Prometheus adds these two, or others, where it finds the agent.
+    assert inputs
+    for name, labels in map(parse_series, inputs):
+        # Prometheus adds target labels such as these when it scrapes the agent.
         assert keys[name] == set(labels) - {"instance", "env"}, name
         for key in labels.keys() & {"call", "state"}:
-            assert (name, key, labels[key]) in fixed
+            assert (name, key, labels[key]) in label_values
 
 
-def test_every_alert_outlasts_a_failover_and_leads_to_the_runbook() -> None:
+def test_every_alert_waits_longer_than_a_failover_and_links_to_runbook() -> None:
     headings = re.findall(r"^#+ (.+)$", (ROOT / "docs/runbook.md").read_text(), re.MULTILINE)
     anchors = {re.sub(r"[^\w -]", "", text).lower().replace(" ", "-") for text in headings}
     for rule in ALERTS:
@@ -78,7 +80,7 @@ def test_every_alert_outlasts_a_failover_and_leads_to_the_runbook() -> None:
 
 @pytest.fixture(scope="module")
 def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """A real one that has scraped one agent once, and one alert of the rules."""
+    """Start Prometheus with one scrape of an agent and one firing alert, and yield its URL."""
     require("Debian's package prometheus", available=shutil.which("prometheus") is not None)
     folder, now = tmp_path_factory.mktemp("prometheus"), int(time.time()) - 1
     alert = 'ALERTS{alertname="EipSplitView",alertstate="firing",cluster_id="web"} 1\n'
@@ -95,7 +97,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
          f"--web.listen-address={address}"], stderr=subprocess.DEVNULL,
     )  # fmt: skip
     try:
-        wait_until(lambda: scrape(port), "Prometheus answers", 60)
+        wait_until(lambda: scrape(port), "Prometheus responds", 60)
         yield f"http://{address}"
     finally:
         process.kill()
@@ -106,27 +108,30 @@ QUERIES = [(panel["title"], t["expr"]) for panel in DASHBOARD["panels"] for t in
 
 
 @pytest.mark.parametrize(("title", "query"), QUERIES, ids=[title for title, _ in QUERIES])
-def test_every_panel_shows_something(prometheus: str, title: str, query: str) -> None:
+def test_every_panel_query_returns_data(prometheus: str, title: str, query: str) -> None:
     query = query.replace("$cluster", "web|db")
     command = ["promtool", "query", "instant", "--format=json", prometheus, query]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert done.returncode == 0, done.stderr
-    assert json.loads(done.stdout), title
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert result.returncode == 0, result.stderr
+    assert json.loads(result.stdout), title
 
 
-def test_the_dashboard_asks_for_the_clusters_by_a_metric_that_there_is() -> None:
+def test_dashboard_lists_clusters_from_info_metric() -> None:
     variables: dict[str, Any] = {v["name"]: v for v in DASHBOARD["templating"]["list"]}
-    asked = variables["cluster"]["query"]
-    assert asked == f"label_values({PREFIX}info, cluster_id)"
+    query = variables["cluster"]["query"]
+    assert query == f"label_values({PREFIX}info, cluster_id)"
 
 
-def test_the_page_has_every_metric_and_every_alert(tmp_path: Path) -> None:
-    labels = {name: set(found) - {"cluster_id", "node_name"} for name, found in exported(tmp_path)}
+def test_docs_list_every_metric_and_alert(tmp_path: Path) -> None:
+    labels = {
+        name: set(label_names) - {"cluster_id", "node_name"}
+        for name, label_names in list_exported_series(tmp_path)
+    }
     reference = (ROOT / "docs/reference/api-and-metrics.md").read_text()
     rows = re.findall(rf"^\| `({PREFIX}\w+)` \| (.*?) ?\| (.+) \|$", reference, re.MULTILINE)
-    assert {name: said for name, _, said in rows} == {
-        f"{PREFIX}{name}": said for name, said in METRICS.items()
+    assert {name: description for name, _, description in rows} == {
+        f"{PREFIX}{name}": description for name, description in METRICS.items()
     }
-    assert {name: set(re.findall(r"\w+", found)) for name, found, _ in rows} == labels
-    told = re.findall(r"^\| `(Eip\w+)` \| .+ \| (\w+) \| (\w+) \|$", PAGE, re.MULTILINE)
-    assert told == [(a["alert"], a["for"], a["labels"]["severity"]) for a in ALERTS]
+    assert {name: set(re.findall(r"\w+", label_names)) for name, label_names, _ in rows} == labels
+    documented = re.findall(r"^\| `(Eip\w+)` \| .+ \| (\w+) \| (\w+) \|$", PAGE, re.MULTILINE)
+    assert documented == [(a["alert"], a["for"], a["labels"]["severity"]) for a in ALERTS]

@@ -21,7 +21,7 @@ import pytest
 from tests.e2e.packages.conftest import ROOT, Built
 from tests.e2e.packages.distributions import FORCE, database
 from tests.support.prerequisites import require
-from tools.lab.booted import SYSTEMD, Booted
+from tools.lab.systemd_container import SYSTEMD, SystemdContainer
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -74,12 +74,12 @@ def ansible() -> Path:
 @pytest.fixture(scope="module")
 def machine(
     tmp_path_factory: pytest.TempPathFactory, built: Built, ansible: Path
-) -> Iterator[Booted]:
+) -> Iterator[SystemdContainer]:
     """A machine with Pacemaker, without the agent, and with Ansible in /srv."""
     require("root", available=os.geteuid() == 0)
     require("systemd", available=SYSTEMD.exists())
     folder = tmp_path_factory.mktemp("booted")
-    with Booted(folder / "box", [built.deb], PREPARE) as made:
+    with SystemdContainer(folder / "box", [built.deb], PREPARE) as made:
         (packages,) = ansible.parents[1].glob("lib/python*/site-packages")
         ignored = shutil.ignore_patterns(*NOT_NEEDED)
         shutil.copytree(packages, made.path("/srv/ansible"), ignore=ignored)
@@ -93,7 +93,11 @@ def machine(
 
 
 def run(
-    machine: Booted, ansible: Path, *arguments: str, status: int = 0, settings: dict[str, Any]
+    machine: SystemdContainer,
+    ansible: Path,
+    *arguments: str,
+    status: int = 0,
+    settings: dict[str, Any],
 ) -> str:
     """What `ansible-playbook` prints, against the machine itself."""
     environment = ["HOME=/root", "LANG=C.UTF-8", "PYTHONPATH=/srv/ansible"]
@@ -110,7 +114,7 @@ def run(
 
 
 def play(
-    machine: Booted, ansible: Path, *options: str, status: int = 0, **settings: Any
+    machine: SystemdContainer, ansible: Path, *options: str, status: int = 0, **settings: Any
 ) -> tuple[int, str]:
     """Runs the example's playbook: how much it changed, and what it printed."""
     book = ("/srv/example/site.yml", "--inventory", "/srv/example/inventory.yml", "--limit", "n1")
@@ -120,7 +124,7 @@ def play(
 
 
 def test_check_mode_passes_on_a_fresh_machine_and_says_what_it_skips(
-    machine: Booted, ansible: Path
+    machine: SystemdContainer, ansible: Path
 ) -> None:
     _, printed = play(machine, ansible, "--check", eip_agent_pacemaker=True)
     assert "does not test the installation of eip-agent_1.0.0_all.deb" in printed
@@ -129,7 +133,7 @@ def test_check_mode_passes_on_a_fresh_machine_and_says_what_it_skips(
 
 
 def test_it_installs_and_configures_all_and_the_second_run_changes_nothing(
-    machine: Booted, ansible: Path
+    machine: SystemdContainer, ansible: Path
 ) -> None:
     assert play(machine, ansible)[0] >= 4
     assert play(machine, ansible)[0] == 0
@@ -140,7 +144,7 @@ def test_it_installs_and_configures_all_and_the_second_run_changes_nothing(
     assert "report_seconds = 9\n" in settings
 
 
-def test_no_user_can_swap_the_package_that_root_installs(machine: Booted) -> None:
+def test_no_user_can_swap_the_package_that_root_installs(machine: SystemdContainer) -> None:
     found = machine.run("find", "/var", "-name", "eip-agent_1.0.0_all.deb").stdout
     (copy,) = map(Path, found.split())
     for path in (copy, *copy.parents):
@@ -148,7 +152,9 @@ def test_no_user_can_swap_the_package_that_root_installs(machine: Booted) -> Non
         assert (owner, int(mode, 8) & 0o022) == ("0", 0), path
 
 
-def test_the_metadata_service_is_closed_only_if_asked(machine: Booted, ansible: Path) -> None:
+def test_the_metadata_service_is_closed_only_if_asked(
+    machine: SystemdContainer, ansible: Path
+) -> None:
     """The test before did not ask: programs of the user's may use the instance's role."""
     guard = "eip-metadata-guard"
     assert machine.run("systemctl", "is-active", guard, check=False).stdout == "inactive\n"
@@ -161,7 +167,7 @@ def test_the_metadata_service_is_closed_only_if_asked(machine: Booted, ansible: 
 
 @pytest.mark.parametrize("check", [False, True], ids=["run", "check mode"])
 def test_what_the_role_makes_of_each_answer_of_the_setup(
-    machine: Booted, ansible: Path, check: bool
+    machine: SystemdContainer, ansible: Path, check: bool
 ) -> None:
     answers = {
         "active": (2, "pcs resource create"),
@@ -184,7 +190,7 @@ def test_what_the_role_makes_of_each_answer_of_the_setup(
 
 
 @pytest.fixture
-def red_hat(machine: Booted, tmp_path: Path) -> Booted:
+def red_hat(machine: SystemdContainer, tmp_path: Path) -> SystemdContainer:
     """The machine as Ansible takes it for RHEL 9, with the packages that RHEL has."""
     for tool in ("dnf", "rpmbuild", "rpmsign", "gpg"):
         require(tool, available=shutil.which(tool) is not None)
@@ -195,7 +201,7 @@ def red_hat(machine: Booted, tmp_path: Path) -> Booted:
 
 
 def test_dnf_installs_an_rpm_and_checks_its_signature_if_it_has_the_key(
-    red_hat: Booted, ansible: Path, tmp_path_factory: pytest.TempPathFactory, built: Built
+    red_hat: SystemdContainer, ansible: Path, tmp_path_factory: pytest.TempPathFactory, built: Built
 ) -> None:
     folder = tmp_path_factory.mktemp("g")  # short: gpg-agent listens there
     folder.chmod(0o700)

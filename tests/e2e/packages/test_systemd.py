@@ -14,7 +14,7 @@ from eip_arbiter_cli import installer
 
 from tests.e2e.packages.conftest import ROOT, Built
 from tests.support.prerequisites import require
-from tools.lab.booted import SYSTEMD, Booted, with_agent
+from tools.lab.systemd_container import SYSTEMD, SystemdContainer, build_install_script
 
 FACTS = {
     "instance_id": "i-0aaaaaaaaaaaaaaa1",
@@ -61,7 +61,7 @@ quorum {
 @pytest.fixture(scope="module")
 def machine(
     tmp_path_factory: pytest.TempPathFactory, built: Built, newer: Built
-) -> Iterator[Booted]:
+) -> Iterator[SystemdContainer]:
     require("root", available=os.geteuid() == 0)
     require("systemd", available=SYSTEMD.exists())
     folder = tmp_path_factory.mktemp("booted")
@@ -70,15 +70,17 @@ def machine(
     plain = folder / "plain.sh"
     plain.write_bytes(installer.build_installer({}))
     given = [built.deb, newer.deb, newer.single, plain, facts, ROOT / "tools/lab/emulator/imds.py"]
-    with Booted(folder / "box", given, with_agent(built.deb)) as made:
+    with SystemdContainer(folder / "box", given, build_install_script(built.deb)) as made:
         yield made
 
 
-def shown(machine: Booted, name: str, unit: str = "eip-agent") -> str:
+def shown(machine: SystemdContainer, name: str, unit: str = "eip-agent") -> str:
     return machine.run("systemctl", "show", "--value", "-p", name, unit).stdout.strip()
 
 
-def test_the_boot_does_not_wait_for_a_metadata_service_that_says_nothing(machine: Booted) -> None:
+def test_the_boot_does_not_wait_for_a_metadata_service_that_says_nothing(
+    machine: SystemdContainer,
+) -> None:
     assert shown(machine, "ActiveState", "multi-user.target") == "active"
     assert shown(machine, "ActiveState") == "active"
     assert "reading the instance identity" in shown(machine, "StatusText")
@@ -86,7 +88,7 @@ def test_the_boot_does_not_wait_for_a_metadata_service_that_says_nothing(machine
     assert "skuid" in machine.run("nft", "list", "ruleset").stdout
 
 
-def test_a_restart_waits_for_nothing_either(machine: Booted) -> None:
+def test_a_restart_waits_for_nothing_either(machine: SystemdContainer) -> None:
     before, began = shown(machine, "MainPID"), time.monotonic()
     machine.run("systemctl", "restart", "eip-agent")
     assert time.monotonic() - began < 15, "it would wait for its time-outs"
@@ -95,7 +97,9 @@ def test_a_restart_waits_for_nothing_either(machine: Booted) -> None:
 
 
 @pytest.mark.parametrize("removes", [False, True])
-def test_pacemakers_shared_memory_outlives_a_restart(machine: Booted, removes: bool) -> None:
+def test_pacemakers_shared_memory_outlives_a_restart(
+    machine: SystemdContainer, removes: bool
+) -> None:
     """Not with `RemoveIPC`, which shows that this can see it."""
     memory = "/dev/shm/qb-1-2-3-cib-data"  # noqa: S108 - where libqb has it
     machine.run("install", "-o", "hacluster", "-g", "haclient", "-m", "660", "/dev/null", memory)
@@ -111,7 +115,7 @@ def test_pacemakers_shared_memory_outlives_a_restart(machine: Booted, removes: b
     assert (found.returncode == 0) is not removes
 
 
-def test_the_journal_tells_what_is_wrong_from_what_is_not(machine: Booted) -> None:
+def test_the_journal_tells_what_is_wrong_from_what_is_not(machine: SystemdContainer) -> None:
     for _ in range(100):
         wrong = machine.run("journalctl", "-u", "eip-agent", "-p", "warning", "-o", "cat").stdout
         if "read_instance_identity" in wrong:
@@ -121,7 +125,7 @@ def test_the_journal_tells_what_is_wrong_from_what_is_not(machine: Booted) -> No
     assert "<4>" not in wrong
 
 
-def test_the_guard_comes_back_with_the_firewall(machine: Booted) -> None:
+def test_the_guard_comes_back_with_the_firewall(machine: SystemdContainer) -> None:
     for verb in ("start", "reload", "stop", *["restart"] * 6):
         machine.run("systemctl", "reset-failed", "nftables", check=False)  # it has a limit itself
         machine.run("systemctl", verb, "nftables")
@@ -132,7 +136,7 @@ def test_the_guard_comes_back_with_the_firewall(machine: Booted) -> None:
         assert "skuid" in machine.run("nft", "list", "ruleset").stdout, verb
 
 
-def test_the_agent_works_within_all_that_its_unit_denies(machine: Booted) -> None:
+def test_the_agent_works_within_all_that_its_unit_denies(machine: SystemdContainer) -> None:
     """While DNS is silent the first look at the table takes longer than the watchdog waits."""
     machine.run("ip", "address", "add", "169.254.169.254/32", "dev", "lo")
     serve = ["python3", "/srv/given/imds.py", "--metadata", "/srv/given/facts.json"]
@@ -151,7 +155,7 @@ def test_the_agent_works_within_all_that_its_unit_denies(machine: Booted) -> Non
     assert "Traceback" not in log
 
 
-def test_the_third_vote_is_cast_within_all_that_the_unit_denies(machine: Booted) -> None:
+def test_the_third_vote_is_cast_within_all_that_the_unit_denies(machine: SystemdContainer) -> None:
     """The only node of a cluster casts it without an arbiter."""
     machine.run("hostname", "n1")  # Corosync would ask the silent DNS which node this is
     machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
@@ -168,7 +172,7 @@ def test_the_third_vote_is_cast_within_all_that_the_unit_denies(machine: Booted)
     assert shown(machine, "NRestarts") == "0"
 
 
-def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: Booted) -> None:
+def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: SystemdContainer) -> None:
     """For any model of a quorum device, it starts corosync-qdevice before Pacemaker."""
     machine.run("hostname", "n1")
     machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
@@ -183,7 +187,7 @@ def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: Booted) ->
     machine.path("/etc/corosync/corosync.conf").unlink()
 
 
-def test_an_upgrade_restarts_it_and_a_removal_ends_it(machine: Booted) -> None:
+def test_an_upgrade_restarts_it_and_a_removal_ends_it(machine: SystemdContainer) -> None:
     before, began = shown(machine, "MainPID"), time.monotonic()
     machine.run("dpkg", "--no-triggers", "--install", "/srv/given/eip-agent_1.0.1_all.deb")
     assert time.monotonic() - began < 30, "dpkg would hold its lock"
@@ -193,7 +197,9 @@ def test_an_upgrade_restarts_it_and_a_removal_ends_it(machine: Booted) -> None:
     assert "skuid" not in machine.run("nft", "list", "ruleset").stdout
 
 
-def test_the_single_file_starts_it_and_restarts_it_only_for_a_change(machine: Booted) -> None:
+def test_the_single_file_starts_it_and_restarts_it_only_for_a_change(
+    machine: SystemdContainer,
+) -> None:
     """After the purge above: first without a package, and then with one."""
     install = ("sh", "/srv/given/plain.sh", "cluster_id=web", "bus=bus", "table=table")
     pids = []

@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 from typing import Self
 
-from tools.lab.booted import run_within
+from tools.lab.systemd_container import run_in_container
 
 _OWN_NAMESPACES = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child")
 _SET_UP = """
@@ -55,7 +55,7 @@ class Throwaway:
         assert self._holder is not None
         root = str(self._folder / "root")
         enter = ["nsenter", "-t", str(self._pid()), "-n", "-m", "-p", "--", "chroot", root]
-        return run_within(enter, command, check=check)
+        return run_in_container(enter, command, check=check)
 
     def boot_systemd(self) -> None:
         """Lets maintainer scripts believe that systemd runs."""

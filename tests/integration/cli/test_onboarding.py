@@ -570,7 +570,7 @@ def report_left(cluster: Cluster, *nodes: str) -> None:
 
 def list_clusters_for_stack_removal(aws: AwsEmulator) -> list[str]:
     target = deploy.Target("eip-arbiter", aws.region, aws.client)
-    return deploy._clusters(target, aws.outputs["TableName"]) or []  # noqa: SLF001
+    return deploy._list_clusters(target, aws.outputs["TableName"]) or []  # noqa: SLF001
 
 
 def test_leave_is_refused_until_each_node_has_left_or_is_declared_gone(
