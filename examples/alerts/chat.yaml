@@ -1,25 +1,25 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  EIP Arbiter in Slack, by Amazon Q Developer in chat applications (the former AWS Chatbot). Authorize your Slack
-  workspace once in its console first. docs/monitoring.md says how to deploy this.
+  Sends EIP Arbiter alerts to Slack via Amazon Q Developer in chat applications (formerly AWS Chatbot). First
+  authorize your Slack workspace in that service's console. See docs/monitoring.md.
 
 Parameters:
   SlackWorkspaceId:
     Type: String
     AllowedPattern: "[0-9A-Z]{1,255}"
-    Description: From the console of Amazon Q Developer in chat applications, such as T0123ABCD
+    Description: Workspace ID from the console of Amazon Q Developer in chat applications, such as T0123ABCD
   SlackChannelId:
     Type: String
     AllowedPattern: "[A-Za-z0-9]{1,255}"
-    Description: The end of the channel's link in Slack, such as C0123ABCD
+    Description: Channel ID, which is the last part of the channel's link in Slack, such as C0123ABCD
   AlertTopicArn:
     Type: String
     AllowedPattern: "arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[A-Za-z0-9_-]+"
-    Description: The output of that name of the arbiter's stack. The channel gets its alarms
+    Description: The output AlertTopicArn of the EIP Arbiter stack. The channel receives alarms from this topic
   BusName:
     Type: String
     AllowedPattern: "[A-Za-z0-9._/-]{1,256}"
-    Description: The output of that name of the arbiter's stack. The channel gets its events
+    Description: The output BusName of the EIP Arbiter stack. The channel receives events from this bus
   RunbookUrl:
     Type: String
     Default: ""
@@ -39,11 +39,11 @@ Resources:
       SlackChannelId: !Ref SlackChannelId
       SnsTopicArns: [!Ref AlertTopicArn, !Ref Events]
       IamRoleArn: !GetAtt Role.Arn
-      # The most that people may do from the channel. The default is AdministratorAccess.
+      # Limit the commands that channel members can run. The default is AdministratorAccess.
       GuardrailPolicies: [!Sub "arn:${AWS::Partition}:iam::aws:policy/CloudWatchReadOnlyAccess"]
 
   Role:
-    # For the graphs of alarms.
+    # Amazon Q uses this role to add graphs to alarms.
     Type: AWS::IAM::Role
     Properties:
       AssumeRolePolicyDocument:
@@ -54,12 +54,12 @@ Resources:
             Action: sts:AssumeRole
       ManagedPolicyArns: [!Sub "arn:${AWS::Partition}:iam::aws:policy/CloudWatchReadOnlyAccess"]
 
-  # Amazon Q shows alarms as they are, but a text only in its own format. The other messages of the arbiter's topic are
-  # mails, and it drops them. Therefore this rule sends them again, in that format.
+  # Amazon Q displays CloudWatch alarms, but drops the topic's other messages, which are formatted for email.
+  # This rule sends those events again in Amazon Q's custom notification format.
   Rule:
     Type: AWS::Events::Rule
     Properties:
-      Description: What the EIP Arbiter announces, for Slack
+      Description: Forwards EIP Arbiter events to Slack
       EventBusName: !Ref BusName
       EventPattern: {source: [eip-arbiter], detail: {quiet: [{exists: false}]}}
       Targets:
@@ -90,7 +90,7 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          # EventBridge's guide wants no condition here.
+          # According to the EventBridge user guide, this statement must not have a condition.
           - Effect: Allow
             Principal: {Service: events.amazonaws.com}
             Action: sns:Publish

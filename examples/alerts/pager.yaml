@@ -1,37 +1,37 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  EIP Arbiter on a pager that takes PagerDuty's Events API v2: one alert for each problem, which closes by itself, and a
-  heartbeat. docs/monitoring.md says how to deploy this.
+  Sends EIP Arbiter alerts and a heartbeat to a paging service that supports the PagerDuty Events API v2. Each
+  problem opens one alert, which resolves automatically. See docs/monitoring.md.
 
 Parameters:
   BusName:
     Type: String
     AllowedPattern: "[A-Za-z0-9._/-]{1,256}"
-    Description: The output of that name of the arbiter's stack
+    Description: The output BusName of the EIP Arbiter stack
   AlertTopicArn:
     Type: String
     AllowedPattern: "arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[A-Za-z0-9_-]+"
-    Description: The output of that name of the arbiter's stack
+    Description: The output AlertTopicArn of the EIP Arbiter stack
   RoutingKey:
     Type: String
-    NoEcho: true # it is in the rules, where whoever may read them sees it
+    NoEcho: true # The key is still visible to anyone who can read the EventBridge rules.
     AllowedPattern: "[A-Za-z0-9]{32}"
     Description: The integration key for the Events API v2
   HeartbeatUrl:
     Type: String
     NoEcho: true
     AllowedPattern: "https://[!-~]+"
-    Description: A URL outside this region that pages when it gets no POST for 90 s
+    Description: URL of a heartbeat monitor outside this Region that pages if it receives no POST request for 90 s
   AlarmsUrl:
     Type: String
-    NoEcho: true # it contains the pager's key
+    NoEcho: true # The URL contains the integration key.
     AllowedPattern: "https://[!-~]+"
-    Description: The URL of the pager's integration with Amazon CloudWatch, for the alarms about the arbiter itself
+    Description: URL of the paging service's Amazon CloudWatch integration, for alarms about the arbiter itself
   EventsUrl:
     Type: String
     Default: https://events.pagerduty.com/v2/enqueue
     AllowedPattern: "https://[!-~]+"
-    Description: Where the pager takes events
+    Description: URL of the paging service's Events API
   RunbookUrl:
     Type: String
     Default: ""
@@ -43,7 +43,7 @@ Conditions:
   HasRunbookUrl: !Not [!Equals [!Ref RunbookUrl, ""]]
 
 Resources:
-  # The key opens the alert, finds it again, and closes it. Problems of severity info do not page.
+  # dedup_key links the events that open, update and resolve an alert. Problems of severity info do not page.
   Critical:
     Type: AWS::Events::Rule
     Properties:
@@ -70,7 +70,7 @@ Resources:
               - Runbook: !If [HasRunbookUrl, !Sub "${RunbookUrl}#", "EIP Arbiter's file docs/runbook.md, section "]
 
   Warning:
-    # The same but for the severity: CloudFormation knows no YAML aliases.
+    # This rule repeats Critical with another severity, because CloudFormation does not support YAML aliases.
     Type: AWS::Events::Rule
     Properties:
       EventBusName: !Ref BusName
@@ -119,7 +119,7 @@ Resources:
           Arn: !GetAtt Heartbeat.Arn
           RoleArn: !GetAtt Role.Arn
           Input: "{}"
-          # A late one would say that the arbiter is there when it may not be.
+          # Drop old heartbeats, because a late delivery could hide an outage of the arbiter.
           RetryPolicy: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 2}
 
   Alarms:
@@ -128,7 +128,7 @@ Resources:
       TopicArn: !Ref AlertTopicArn
       Protocol: https
       Endpoint: !Ref AlarmsUrl
-      # The other messages of the topic are mails.
+      # Forward only alarms. The topic's other messages are formatted for email.
       FilterPolicyScope: MessageBody
       FilterPolicy: {AlarmName: [{exists: true}]}
 
@@ -147,7 +147,7 @@ Resources:
       InvocationEndpoint: !Ref HeartbeatUrl
 
   Connection:
-    # EventBridge wants some authorization, although the keys are in the body and in the URL.
+    # EventBridge requires an authorization setting, although the real keys are in the body and the URL.
     Type: AWS::Events::Connection
     Properties:
       AuthorizationType: API_KEY

@@ -1,5 +1,5 @@
 ---
-# The last four values are the tag of your cluster and three outputs of the control plane's stack.
+# Replace the last four values with your cluster ID and the outputs of your EIP Arbiter stack.
 web:
   hosts:
     n1: {ansible_host: 10.0.0.10}

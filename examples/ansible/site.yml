@@ -1,6 +1,6 @@
 ---
 # ansible-playbook --inventory inventory.yml site.yml
-- name: Nodes whose Elastic IP the EIP Arbiter moves
+- name: Set up the EIP Arbiter agent on the cluster nodes
   hosts: web
   become: true
   roles:

@@ -1,52 +1,52 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  EIP Arbiter, the classic environment: a two-node Pacemaker cluster over two Availability Zones whose
-  Elastic IP the arbiter's stack moves. docs/getting-started.md says how to deploy it.
+  EIP Arbiter example cluster: two Pacemaker nodes in two Availability Zones, with an Elastic IP that the
+  arbiter moves between them. See docs/getting-started.md.
 
 Parameters:
   ArbiterStack:
     Type: String
     Default: eip-arbiter
     AllowedPattern: "[A-Za-z][A-Za-z0-9-]{0,127}"
-    Description: The name of the arbiter's stack, whose bus, table and node policy are used here
+    Description: Name of the EIP Arbiter stack that provides the event bus, table and node policy
   ClusterId:
     Type: String
     Default: web
     AllowedPattern: "[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
-    Description: The cluster's id, the value of the tag eip-arbiter:cluster
+    Description: Cluster ID, which becomes the value of the tag eip-arbiter:cluster
   AgentPackageUrl:
     Type: String
     AllowedPattern: "https?://[A-Za-z0-9._~:/?#@!$&()*+,;=%-]+"
-    Description: Where the nodes fetch eip-agent_..._all.deb at their first boot, such as a presigned S3 URL
+    Description: URL from which the nodes download eip-agent_..._all.deb at first boot, such as a presigned S3 URL
   AgentPackageSha256:
     Type: String
     AllowedPattern: "[0-9a-f]{64}"
-    Description: The package's SHA-256; a node does not install anything else
+    Description: SHA-256 checksum of the package. The nodes reject a download that does not match
   AdminCidr:
     Type: String
     AllowedPattern: "[0-9]{1,3}(\\.[0-9]{1,3}){3}/[0-9]{1,2}"
-    Description: From where SSH and the web page may be reached
+    Description: CIDR block that may access SSH and the web page
   KeyName:
     Type: String
     Default: ""
-    Description: The EC2 key pair for SSH; empty for none
+    Description: EC2 key pair for SSH. Leave empty to use none
   NodeImage:
-    # A template that names `latest` gets another image with time. It is read at every update, and
-    # a changed image asks for new instances: their fixed private addresses are taken, so that
-    # CloudFormation fails and rolls back instead of ending both nodes.
+    # CloudFormation resolves this parameter at every update, so a path with `latest` eventually yields a new
+    # image, which requires new instances. Their fixed private addresses are still in use, so the update fails
+    # and rolls back instead of terminating both nodes.
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
     Default: /aws/service/debian/release/12/latest/arm64
-    Description: The SSM parameter that names the Debian image, of the instance type's architecture
+    Description: SSM parameter with the ID of a Debian image that matches the instance type's architecture
   InstanceType:
     Type: String
     Default: t4g.micro
-    Description: The nodes' type; Corosync, Pacemaker and the agent take about 250 MB
+    Description: Instance type of the nodes. Corosync, Pacemaker and the agent use about 250 MB of memory
   FirstZone:
     Type: String
     Default: ""
     Description: >-
-      The first node's Availability Zone, such as eu-central-1a. With both zones empty, the stack takes
-      the first two that offer the instance type
+      The first node's Availability Zone, such as eu-central-1a. If both zones are empty, the stack uses the
+      first two that offer the instance type
   SecondZone:
     Type: String
     Default: ""
@@ -66,24 +66,24 @@ Parameters:
     Default: "no"
     AllowedValues: ["yes", "no"]
     Description: >-
-      Whether the nodes reach EventBridge, DynamoDB and Secrets Manager by endpoints in the VPC. It
-      costs two interface endpoints in each zone; without it they reach the first two by IPv6, which
-      is free, and an Elastic IP does not touch that either
+      Whether the nodes reach EventBridge, DynamoDB and Secrets Manager through VPC endpoints. You pay for two
+      interface endpoints in each zone. Otherwise, the nodes reach EventBridge and DynamoDB over IPv6, which
+      is free and is also unaffected when the Elastic IP moves
   SystemsManager:
     Type: String
     Default: "no"
     AllowedValues: ["yes", "no"]
     Description: >-
-      Whether AWS Systems Manager may run commands on the nodes. Its agent is installed at the first
-      boot, so that a change of this parameter asks for new nodes
+      Whether AWS Systems Manager may run commands on the nodes. SSM Agent is installed at first boot, so
+      changing this parameter requires new nodes
   OverlayIp:
     Type: String
     Default: ""
-    # Not in the VPC's own range.
+    # The address must be outside the VPC's CIDR block.
     AllowedPattern: "|(?!10\\.0\\.)([0-9]{1,3}\\.){3}[0-9]{1,3}"
     Description: >-
-      An overlay address for clients in the VPC, such as 10.99.0.10, with two subnets for them; empty for
-      none. The arbiter's stack needs EnableOverlayIps=true. A change of this parameter asks for new nodes
+      Optional overlay IP for clients in the VPC, such as 10.99.0.10. Also creates two client subnets. The EIP
+      Arbiter stack needs EnableOverlayIps=true. Changing this parameter requires new nodes
 
 Rules:
   BothZonesOrNone:
@@ -102,8 +102,8 @@ Conditions:
 
 Resources:
   Zones:
-    # Some zones lack the instance type, and a zone's name differs from account to account. A template
-    # cannot ask EC2, so a function does.
+    # Some zones do not offer the instance type, and zone names differ between accounts. A template cannot
+    # query EC2, so this custom resource selects the zones.
     Type: AWS::CloudFormation::CustomResource
     Condition: FindsZones
     Properties:
@@ -130,8 +130,8 @@ Resources:
           from botocore.config import Config
 
 
-          def find(instance_type):
-              # Gives up in time to answer.
+          def find_zones(instance_type):
+              # Short timeouts leave enough time to report a failure to CloudFormation.
               limits = Config(connect_timeout=5, read_timeout=8, retries={"total_max_attempts": 3})
               ec2 = boto3.client("ec2", config=limits)
               pages = ec2.get_paginator("describe_instance_type_offerings").paginate(
@@ -139,7 +139,7 @@ Resources:
                   Filters=[{"Name": "instance-type", "Values": [instance_type]}],
               )
               found = pages.search("InstanceTypeOfferings[].Location")
-              # The name of a Local Zone is longer.
+              # Exclude Local Zones, whose names have a longer suffix.
               zones = sorted(zone for zone in found if zone[:-1] == ec2.meta.region_name)
               if len(zones) < 2:
                   raise LookupError(f"Fewer than two zones offer {instance_type}")
@@ -147,21 +147,21 @@ Resources:
 
 
           def handler(event, _context):
-              answer = {key: event[key] for key in ("StackId", "RequestId", "LogicalResourceId")}
+              response = {key: event[key] for key in ("StackId", "RequestId", "LogicalResourceId")}
               try:
-                  # The id is the answer, so an update keeps it: other zones would replace the nodes.
-                  zones = event.get("PhysicalResourceId") or find(event["ResourceProperties"]["InstanceType"])
+                  # The physical ID preserves the zones across updates. Changing them would replace the nodes.
+                  zones = event.get("PhysicalResourceId") or find_zones(event["ResourceProperties"]["InstanceType"])
                   data = dict(zip(("First", "Second"), zones.split(",")))
-                  answer.update(Status="SUCCESS", PhysicalResourceId=zones, Data=data)
+                  response.update(Status="SUCCESS", PhysicalResourceId=zones, Data=data)
               except Exception as error:
                   reason = f"{str(error)[:300]}. Set InstanceType, or FirstZone and SecondZone."
-                  answer.update(Status="FAILED", PhysicalResourceId="none", Reason=reason)
-              body, headers = json.dumps(answer).encode(), {"Content-Type": ""}
+                  response.update(Status="FAILED", PhysicalResourceId="none", Reason=reason)
+              body, headers = json.dumps(response).encode(), {"Content-Type": ""}
               request = urllib.request.Request(event["ResponseURL"], body, headers, method="PUT")
               urllib.request.urlopen(request, timeout=10).close()
 
   ZoneFinderRole:
-    # It may not write logs: Lambda would create a log group that outlives the stack.
+    # The role cannot write logs, because Lambda would create a log group that outlives the stack.
     Type: AWS::IAM::Role
     Condition: FindsZones
     Properties:
@@ -189,8 +189,8 @@ Resources:
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}"}]
 
   NetworkIpv6:
-    # The nodes speak to AWS by IPv6: their public IPv4 address goes whenever the Elastic IP comes,
-    # and another one is there only minutes after it has left.
+    # The nodes reach AWS over IPv6. A node loses its public IPv4 address when it receives the Elastic IP, and
+    # only gets a new one minutes after the Elastic IP has moved to the other node.
     Type: AWS::EC2::VPCCidrBlock
     Properties:
       VpcId: !Ref Network
@@ -208,8 +208,8 @@ Resources:
       InternetGatewayId: !Ref Gateway
 
   Routes:
-    # The tags declare the overlay address. Its routes are the arbiter's: CloudFormation would take them
-    # back.
+    # The tags declare the overlay IP, and the arbiter manages its routes. If this template declared the
+    # routes, CloudFormation could revert a failover.
     Type: AWS::EC2::RouteTable
     Properties:
       VpcId: !Ref Network
@@ -246,7 +246,7 @@ Resources:
       Ipv6CidrBlock: !Select [0, !Cidr [!Select [0, !GetAtt Network.Ipv6CidrBlocks], 2, 64]]
       AssignIpv6AddressOnCreation: true
       AvailabilityZone: !If [FindsZones, !GetAtt Zones.First, !Ref FirstZone]
-      # For the first boot, which fetches packages from hosts without IPv6, and for SSH.
+      # A public IPv4 address is needed for SSH, and to download packages from IPv4-only hosts at first boot.
       MapPublicIpOnLaunch: true
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}"}]
 
@@ -329,15 +329,15 @@ Resources:
   NodeGroup:
     Type: AWS::EC2::SecurityGroup
     Properties:
-      GroupDescription: The nodes of the cluster, to each other and to their administrators
+      GroupDescription: Traffic between the cluster nodes and from administrators
       VpcId: !Ref Network
       SecurityGroupIngress:
         - {IpProtocol: tcp, FromPort: 22, ToPort: 22, CidrIp: !Ref AdminCidr, Description: SSH}
-        - {IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: !Ref AdminCidr, Description: the web page}
-      # Said, since a group without it lets IPv6 out only where the VPC had IPv6 before it.
+        - {IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: !Ref AdminCidr, Description: Web page}
+      # The default egress rules only allow IPv6 if the VPC had IPv6 before the group was created.
       SecurityGroupEgress:
-        - {IpProtocol: "-1", CidrIp: 0.0.0.0/0, Description: all by IPv4}
-        - {IpProtocol: "-1", CidrIpv6: "::/0", Description: all by IPv6}
+        - {IpProtocol: "-1", CidrIp: 0.0.0.0/0, Description: All IPv4 traffic}
+        - {IpProtocol: "-1", CidrIpv6: "::/0", Description: All IPv6 traffic}
       Tags: [{Key: Name, Value: !Sub "${AWS::StackName}"}]
 
   CorosyncAmongNodes:
@@ -379,14 +379,13 @@ Resources:
       IpProtocol: tcp
       FromPort: 80
       ToPort: 80
-      Description: the web page, for clients in the VPC
+      Description: Web page for clients in the VPC
 
   ClusterKey:
-    # Corosync's key. Secrets Manager keeps it out of the user data, which every process of a node
-    # can read.
+    # The Corosync key is stored in Secrets Manager, because every process on a node can read the user data.
     Type: AWS::SecretsManager::Secret
     Properties:
-      Description: !Sub Corosync's key of the cluster ${ClusterId}
+      Description: !Sub Corosync key of the cluster ${ClusterId}
       GenerateSecretString: {PasswordLength: 128, ExcludePunctuation: true}
 
   NodeRole:
@@ -430,8 +429,8 @@ Resources:
         # A hop limit of 1 is enough for the agent; a container would need 2.
         MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1, InstanceMetadataTags: enabled}
         TagSpecifications:
-          # CloudFormation may not pass this tag on. The arbiter names a node with one interface by
-          # its instance, and needs the tag only if IAM then asks for the interface too.
+          # CloudFormation might not propagate this tag. For a node with one interface, the arbiter associates
+          # the address by instance ID, and needs the tag only if IAM also checks access to the interface.
           - ResourceType: network-interface
             Tags: [{Key: "eip-arbiter:cluster", Value: !Ref ClusterId}]
         UserData:
@@ -439,7 +438,7 @@ Resources:
             Fn::Sub:
               - |
                 #!/bin/sh
-                # The first boot: the agent's package brings the bootstrap along that does the rest.
+                # Download the agent's package at first boot, and run the bootstrap script that it contains.
                 set -eu
                 umask 077
                 mkdir -p /var/cache/eip-agent
@@ -453,8 +452,8 @@ Resources:
                 key_secret='${ClusterKey}'${OverlaySetting}
                 SETTINGS
                 export DEBIAN_FRONTEND=noninteractive
-                # Debian's own upgrades hold the package locks for a while, and the internet may come late.
-                patiently() {
+                # At first boot, automatic upgrades hold the package locks and the network may not be ready.
+                retry() {
                     for _ in $(seq 120); do
                         sh -c "$1" && return
                         sleep 5
@@ -462,7 +461,7 @@ Resources:
                     echo "'$1' failed 120 times. Fix the error above, then run: sh $0" >&2
                     return 1
                 }
-                command -v curl || patiently 'apt-get update && apt-get install -y curl'${CommandAgent}
+                command -v curl || retry 'apt-get update && apt-get install -y curl'${CommandAgent}
                 package=/var/cache/eip-agent/eip-agent.deb
                 curl -fsS --retry 10 --retry-all-errors --retry-delay 10 -o "$package" '${AgentPackageUrl}'
                 echo "${AgentPackageSha256}  $package" | sha256sum --check
@@ -478,8 +477,8 @@ Resources:
 
                     overlay_address='${OverlayIp}'
                   - ""
-                # Before the bootstrap, so that a node whose bootstrap fails can be looked at. It
-                # connects by IPv6 (3.3.3270.0 and later), which a move of the address does not cut.
+                # Install SSM Agent first, so that you can inspect a node whose bootstrap fails. Since version
+                # 3.3.3270.0, it connects over IPv6, which is unaffected when the Elastic IP moves.
                 CommandAgent: !If
                   - HasSystemsManager
                   - !Sub |2-
@@ -488,7 +487,7 @@ Resources:
                         "https://s3.${AWS::Region}.${AWS::URLSuffix}/amazon-ssm-${AWS::Region}/latest/debian_$(dpkg --print-architecture)/amazon-ssm-agent.deb"
                     mkdir -p /etc/amazon/ssm
                     echo '{"Agent": {"Region": "${AWS::Region}", "UseDualStackEndpoint": true}}' > /etc/amazon/ssm/amazon-ssm-agent.json
-                    patiently 'dpkg --install /var/cache/eip-agent/ssm-agent.deb'
+                    retry 'dpkg --install /var/cache/eip-agent/ssm-agent.deb'
                   - ""
 
   FirstNode:
@@ -520,7 +519,7 @@ Resources:
         - {Key: "eip-arbiter:cluster", Value: !Ref ClusterId}
 
   Address:
-    # Not associated in here: that is the arbiter's job, and CloudFormation would take it back.
+    # The arbiter associates this address. If the template did, CloudFormation could revert a failover.
     Type: AWS::EC2::EIP
     DependsOn: GatewayAttachment
     Properties:
@@ -535,7 +534,7 @@ Resources:
     Type: AWS::EC2::SecurityGroup
     Condition: HasEndpoints
     Properties:
-      GroupDescription: The private way of the nodes to AWS
+      GroupDescription: HTTPS from the nodes to the VPC endpoints
       VpcId: !Ref Network
       SecurityGroupIngress:
         - {IpProtocol: tcp, FromPort: 443, ToPort: 443, CidrIp: 10.0.0.0/16, Description: HTTPS}
@@ -573,7 +572,7 @@ Resources:
 
 Outputs:
   PublicAddress:
-    Description: The Elastic IP; its page says which node answers
+    Description: The Elastic IP. Its web page shows which node is active
     Value: !Ref Address
   FirstInstance:
     Value: !Ref FirstNode
@@ -581,5 +580,5 @@ Outputs:
     Value: !Ref SecondNode
   ClientSubnet:
     Condition: HasOverlay
-    Description: A subnet from which a client reaches the overlay address
+    Description: A subnet from which clients can reach the overlay IP
     Value: !Ref FirstClientSubnet

@@ -1,24 +1,25 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  An experiment of AWS Fault Injection Service: EC2 refuses the arbitration function each AssociateAddress,
-  as it refused everybody in me-central-1 on 1 March 2026. No other role notices. See docs/internals/testing.md.
+  An AWS Fault Injection Service experiment that fails every AssociateAddress call of the arbitration
+  function, as happened to all callers in me-central-1 on March 1, 2026. Other roles are not affected. See
+  docs/internals/testing.md.
 
 Parameters:
   ArbitrationRole:
     Type: String
     AllowedPattern: "[\\w+=,.@-]{1,64}"
-    Description: The arbitration function's role, by its name; docs/internals/testing.md has the command that tells it
+    Description: Name of the arbitration function's IAM role (the resource ArbitrationRole of the EIP Arbiter stack)
   Duration:
     Type: String
     Default: PT15M
     AllowedPattern: "PT[1-9][0-9]{0,2}M"
-    Description: How long EC2 refuses, from PT1M to PT720M
+    Description: Duration of the outage, from PT1M to PT720M
 
 Resources:
   ExperimentTemplate:
     Type: AWS::FIS::ExperimentTemplate
     Properties:
-      Description: EC2 refuses the EIP Arbiter each AssociateAddress
+      Description: Fail every AssociateAddress call of the EIP Arbiter arbitration function
       RoleArn: !GetAtt ExperimentRole.Arn
       StopConditions: [{Source: none}]
       Tags: {Name: !Ref AWS::StackName}
@@ -58,5 +59,5 @@ Resources:
 
 Outputs:
   Experiment:
-    Description: For aws fis start-experiment --experiment-template-id
+    Description: ID to pass to aws fis start-experiment --experiment-template-id
     Value: !Ref ExperimentTemplate

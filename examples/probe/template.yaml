@@ -1,26 +1,27 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Transform: AWS::Serverless-2016-10-31
 Description: >-
-  EIP Arbiter, a look from outside: whether the Elastic IPs answer by TCP. Optional; it moves nothing.
-  docs/monitoring.md says when it is worth having.
+  Optional EIP Arbiter probe that checks from outside the VPC whether the Elastic IPs accept TCP connections.
+  The probe never moves an address. See docs/monitoring.md.
 
 Parameters:
   Targets:
     Type: String
-    # At most ten, so that one look fits the function's time.
+    # At most ten targets are allowed, so that a check finishes within the function's timeout.
     AllowedPattern: "([0-9]{1,3}(\\.[0-9]{1,3}){3}:[0-9]{1,5})(,[0-9]{1,3}(\\.[0-9]{1,3}){3}:[0-9]{1,5}){0,9}"
-    Description: The Elastic IPs with the port of their service, as 203.0.113.10:443,203.0.113.11:25
+    Description: Elastic IPs and ports to check, such as 203.0.113.10:443,203.0.113.11:25
   AlertTopicArn:
     Type: String
     AllowedPattern: "arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[A-Za-z0-9_-]+"
-    Description: Whom to tell, such as the output of that name of the arbiter's stack
+    Description: SNS topic for the alarm, such as the output AlertTopicArn of the EIP Arbiter stack
 
   TableName:
     Type: String
     Default: ""
     AllowedPattern: "([A-Za-z0-9_.-]{3,255})?"
     Description: >-
-      The arbiter's state table, for its dashboard and history to say what was seen; empty for neither
+      The output TableName of the EIP Arbiter stack. If set, the dashboard and the history show the probe's
+      results
 
 Conditions:
   HasTable: !Not [!Equals [!Ref TableName, ""]]
@@ -30,7 +31,7 @@ Resources:
     Type: AWS::Serverless::Function
     Metadata: {SkipBuild: true}
     Properties:
-      Description: Connects to each address, and fails where one does not answer
+      Description: Connects to each address, and fails if any address is unreachable
       CodeUri: function
       Runtime: python3.13
       Architectures: [arm64]
@@ -43,7 +44,7 @@ Resources:
         Variables:
           TARGETS: !Ref Targets
           TABLE: !Ref TableName
-      # The next minute looks again.
+      # Retries are unnecessary, because the next check runs a minute later.
       EventInvokeConfig: {MaximumEventAgeInSeconds: 60, MaximumRetryAttempts: 0}
       Events:
         EachMinute:
@@ -84,20 +85,21 @@ Resources:
                 - Effect: Allow
                   Action: dynamodb:UpdateItem
                   Resource: !Sub arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${TableName}
-                  # Its own item, by which no rule decides.
+                  # The probe can write only its own item, which does not affect failover decisions.
                   Condition:
                     ForAllValues:StringEquals: {"dynamodb:LeadingKeys": outside}
                     "Null": {"dynamodb:LeadingKeys": "false"}
           - !Ref AWS::NoValue
 
   UnreachableAlarm:
-    # Lambda's own metric: it costs nothing, and has data for as long as the probe looks.
+    # Lambda's built-in Errors metric is free, and has data whenever the probe runs.
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmDescription: >-
-        An Elastic IP did not answer from outside in two of three minutes. The last error in the probe's log
-        says which, and how. Then ask the arbiter's doctor: if all is well there, the address is where it
-        belongs, and the fault is on the path (security group, network ACL, routes) or in the service.
+        An Elastic IP was unreachable from outside in two of the last three minutes. The latest error in the
+        probe's log gives the address and the cause. Run eip-arbiter doctor. If it finds no problem, the
+        address is on the correct node, so check the service and the network path (security group, network ACL
+        and routes).
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Ref Probe}]

@@ -1,10 +1,10 @@
 # promtool test rules examples/prometheus/rules.test.yml
-# The time of a test begins at 0, so a living agent's time of export is the time of the test.
+# Each test starts at time 0, so the export timestamp of a running agent equals the elapsed test time.
 rule_files: [rules.yml]
 evaluation_interval: 30s
 
 tests:
-  - name: One of three nodes dies, and another one takes over. Only the dead node has an alert
+  - name: After a failover in a three-node cluster, only the failed node has an alert
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -32,7 +32,7 @@ tests:
           - labels: ALERTS{alertname="EipAgentGone", alertstate="firing", cluster_id="web", node_name="n1", severity="warning"}
             value: 1
 
-  - name: The agent is dead, and node_exporter still shows its last file. Only its age counts
+  - name: Stale metrics from a stopped agent fire only EipAgentGone
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -59,13 +59,14 @@ tests:
         exp_alerts:
           - exp_labels: {cluster_id: web, node_name: n1, severity: warning}
             exp_annotations:
-              summary: The EIP Arbiter agent on n1 (web) is gone
+              summary: The EIP Arbiter agent on n1 (web) is not exporting metrics
               description: >-
-                It has written no metrics for 30m 0s. The node is down, the agent is stopped, or nobody scrapes it. On
-                the node: systemctl status eip-agent. If you removed the node, silence this alert for 7 days.
+                The latest metrics are 30m 0s old. The node is down, the agent is stopped, or Prometheus is
+                not scraping it. Run systemctl status eip-agent on the node. If you removed the node, silence
+                this alert for 7 days.
               runbook_url: docs/runbook.md#node
 
-  - name: A standby dies in the evening. The alert is still there in the morning
+  - name: The alert for a failed standby node keeps firing overnight
     interval: 10m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -77,7 +78,7 @@ tests:
           - labels: ALERTS{alertname="EipAgentGone", alertstate="firing", cluster_id="web", node_name="n1", severity="warning"}
             value: 1
 
-  - name: Production and a test environment have a cluster web each. A node of production dies
+  - name: A failure in production is not hidden by a test cluster with the same ID
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1", env="production"}
@@ -101,7 +102,7 @@ tests:
           - labels: ALERTS{alertname="EipFailoverImpossible", alertstate="firing", cluster_id="web", env="production", resource="eip", severity="warning"}
             value: 1
 
-  - name: Another instance replaces a node, under the same name
+  - name: Replacing a node under the same name fires no alert
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1", instance="10.0.0.4:9100"}
@@ -114,7 +115,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 40m
 
-  - name: EC2 has lost the association of one address. Another address moves to the other node
+  - name: A disassociated address fires an alert, but an address that moves does not
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1", instance="10.0.0.4:9100"}
@@ -138,7 +139,7 @@ tests:
           - labels: ALERTS{alertname="EipAddressNotAssociated", alertstate="firing", cluster_id="web", address="203.0.113.7", resource="eip", severity="critical"}
             value: 1
 
-  - name: The active node is dead, and no other node gets the address
+  - name: An alert fires if the active node fails and no other node receives the address
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -146,7 +147,7 @@ tests:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n2"}
         values: 0+60x20
       - series: eip_agent_address_associated{cluster_id="web", node_name="n1", resource="eip", address="203.0.113.7"}
-        values: 1x20 # node_exporter shows the last file
+        values: 1x20 # node_exporter still serves the stale file
       - series: eip_agent_address_associated{cluster_id="web", node_name="n2", resource="eip", address="203.0.113.7"}
         values: 0x20
     promql_expr_test:
@@ -156,7 +157,7 @@ tests:
           - labels: ALERTS{alertname="EipAddressNotAssociated", alertstate="firing", cluster_id="web", address="203.0.113.7", resource="eip", severity="critical"}
             value: 1
 
-  - name: One path for reports is enough, but the state has only one
+  - name: One working transport is enough for reports, but DynamoDB must be reachable
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -184,7 +185,7 @@ tests:
           - labels: ALERTS{alertname="EipNodeCannotReachAws", alertstate="firing", cluster_id="web", node_name="n3", severity="warning"}
             value: 1
 
-  - name: Both agents are alive and do not see each other
+  - name: An alert fires if two running nodes cannot reach each other
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -202,7 +203,7 @@ tests:
           - labels: ALERTS{alertname="EipSplitView", alertstate="firing", cluster_id="web", node_name="n1", peer="n2", severity="warning"}
             value: 1
 
-  - name: The active node does not run the service. A state that is unknown is no evidence
+  - name: An alert fires if the service is stopped on the active node, but not if its state is unknown
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}
@@ -222,7 +223,7 @@ tests:
           - labels: ALERTS{alertname="EipAddressHeldButNotServed", alertstate="firing", cluster_id="web", node_name="n1", address="203.0.113.7", resource="eip", severity="critical"}
             value: 1
 
-  - name: One cluster has no standby, another one has a node that does not know, and one node is not registered
+  - name: Alerts fire for a missing standby node, unknown readiness and an unregistered node
     interval: 1m
     input_series:
       - series: eip_agent_last_export_timestamp_seconds{cluster_id="web", node_name="n1"}

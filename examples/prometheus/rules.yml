@@ -1,20 +1,21 @@
-# Alerts on the metrics of the agents, docs/monitoring.md. They need no AWS account, and still work while AWS does not.
-# Replace docs/runbook.md by the address where your people read the runbook.
+# Alert rules for the agents' metrics. They do not depend on AWS, so they also work during an AWS outage. See
+# docs/monitoring.md. Replace docs/runbook.md with the URL of your copy of the runbook.
 #
-# critical: clients notice it now. warning: the service runs, but a failover may not work.
-# Each `for` is longer than a failover takes.
+# A critical alert means that clients are affected. A warning means that the service is running, but a
+# failover might not work. Each `for` duration is longer than a failover.
 #
-# Clusters of two environments may have the same id. The label env of their targets tells them apart. If your Prometheus
-# has another label for that, replace env in this file.
+# Clusters in different environments may have the same ID, so the rules also match on the target label env. If
+# you use a different label for the environment, replace env in this file.
 groups:
   - name: eip-agent
     rules:
-      # node_exporter shows the agent's last file even if the agent is dead. The rules below use this age to ignore it.
+      # node_exporter keeps serving the metrics file after the agent stops. The rules below use the file's age
+      # to ignore stale metrics.
       - record: node:eip_agent_export_age_seconds
         expr: time() - eip_agent_last_export_timestamp_seconds
 
       - alert: EipAgentGone
-        # A node that was replaced under the same name has another instance, and is not gone.
+        # Ignore the instance labels, so that replacing a node under the same name does not fire the alert.
         expr: >-
           time() - max without (instance, instance_id) (
             last_over_time(eip_agent_last_export_timestamp_seconds[7d])
@@ -22,15 +23,16 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: The EIP Arbiter agent on {{ $labels.node_name }} ({{ $labels.cluster_id }}) is gone
+          summary: The EIP Arbiter agent on {{ $labels.node_name }} ({{ $labels.cluster_id }}) is not exporting metrics
           description: >-
-            It has written no metrics for {{ $value | humanizeDuration }}. The node is down, the agent is stopped, or
-            nobody scrapes it. On the node: systemctl status eip-agent. If you removed the node, silence this alert for
-            7 days.
+            The latest metrics are {{ $value | humanizeDuration }} old. The node is down, the agent is
+            stopped, or Prometheus is not scraping it. Run systemctl status eip-agent on the node. If you
+            removed the node, silence this alert for 7 days.
           runbook_url: docs/runbook.md#node
 
       - alert: EipNodeCannotReachAws
-        # Reports have two paths, and one is enough. The state has one.
+        # A node can report via either EventBridge or the function URL, but reads its state only from
+        # DynamoDB.
         expr: >-
           (
             max without (call) (eip_agent_call_success{call=~"eventbridge|function_url"}) == 0
@@ -42,9 +44,9 @@ groups:
         annotations:
           summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) cannot reach AWS"
           description: >-
-            The service and the address stay where they are, but this node can neither report nor take over. If it is
-            the only one, check its route and its role: eip-agent doctor. If all nodes have this alert, AWS is
-            unreachable.
+            The service and the address stay where they are, but this node can neither report nor take over.
+            If only this node is affected, run eip-agent doctor to check its network route and IAM role. If
+            all nodes are affected, AWS is unreachable.
           runbook_url: docs/runbook.md#arbiter-unreachable
 
       - alert: EipNodeNotRegistered
@@ -52,8 +54,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The control plane ignores {{ $labels.node_name }} ({{ $labels.cluster_id }})
-          description: It does not know this instance. Check the instance's tag eip-arbiter:cluster.
+          summary: The arbiter is ignoring {{ $labels.node_name }} ({{ $labels.cluster_id }})
+          description: The instance is not registered with the arbiter. Check its tag eip-arbiter:cluster.
           runbook_url: docs/runbook.md#rejectedreportsalarm
 
       - alert: EipAddressNotAssociated
@@ -67,8 +69,8 @@ groups:
         annotations:
           summary: No node of {{ $labels.cluster_id }} reports that it has {{ $labels.address }}
           description: >-
-            Either clients cannot reach {{ $labels.resource }}, or the agent on the active node does not report. First
-            check whether the service answers.
+            Either clients cannot reach {{ $labels.resource }}, or the agent on the active node is not
+            reporting. First check whether the service responds.
           runbook_url: docs/runbook.md#down
 
       - alert: EipAddressHeldButNotServed
@@ -79,14 +81,14 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) has {{ $labels.address }}, and does not run {{ $labels.resource }}"
+          summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) has {{ $labels.address }} but is not running {{ $labels.resource }}"
           description: >-
-            Clients reach a node that does not serve. pcs status and crm_resource --why --resource {{ $labels.resource }}
-            say why Pacemaker does not start it.
+            Clients are reaching a node that is not running the service. To find the cause, run pcs status and
+            crm_resource --why --resource {{ $labels.resource }}.
           runbook_url: docs/runbook.md#failover
 
       - alert: EipSplitView
-        # Only a node whose agent is alive can be on the other side of a split. A dead node is no split-brain.
+        # Fire only if the peer's agent is running, because a node that is down cannot cause a split-brain.
         expr: >-
           eip_agent_peer_reachable == 0
           and ignoring (peer) node:eip_agent_export_age_seconds < 120
@@ -95,10 +97,10 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) does not see {{ $labels.peer }}, which is alive"
+          summary: "{{ $labels.node_name }} ({{ $labels.cluster_id }}) cannot reach {{ $labels.peer }}, which is running"
           description: >-
-            The network between the nodes is cut, or Corosync or Pacemaker is dead on {{ $labels.peer }}. The address
-            stays on the active node.
+            The network between the nodes is partitioned, or Corosync or Pacemaker has stopped on {{
+            $labels.peer }}. The address stays on the active node.
           runbook_url: docs/runbook.md#split-brain
 
       - alert: EipFailoverImpossible
@@ -110,8 +112,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: If the active node of {{ $labels.cluster_id }} fails now, Pacemaker starts {{ $labels.resource }} nowhere
-          description: There is no standby that could run it. The command doctor and eip-agent status say why.
+          summary: Pacemaker cannot move {{ $labels.resource }} if the active node of {{ $labels.cluster_id }} fails
+          description: No standby node can run the resource. To find the cause, run eip-arbiter doctor or eip-agent status.
           runbook_url: docs/runbook.md#failover
 
       - alert: EipReadinessUnknown
@@ -121,8 +123,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Nobody knows whether a failover would work, says {{ $labels.node_name }} ({{ $labels.cluster_id }})
+          summary: Failover readiness is unknown on {{ $labels.node_name }} ({{ $labels.cluster_id }})
           description: >-
-            The agent cannot ask Pacemaker's scheduler on this node, or the node is not a member of the cluster. On the
-            node: eip-agent doctor.
+            The agent cannot query Pacemaker's scheduler, or the node is not a member of the cluster. Run
+            eip-agent doctor on the node.
           runbook_url: docs/runbook.md#failover

@@ -1,29 +1,29 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  EIP Arbiter: a role in the account that owns the route tables of a shared VPC. The functions of the
-  arbiter's stack, in another account, change the tagged tables with it. See docs/overlay-ip.md.
+  EIP Arbiter role for the account that owns the route tables of a shared VPC. The arbiter's functions assume
+  this role from their own account to change the tagged route tables. See docs/overlay-ip.md.
 
 Parameters:
   ArbiterAccount:
     Type: String
     AllowedPattern: "[0-9]{12}"
-    Description: The account of the arbiter's stack
+    Description: ID of the account that contains the EIP Arbiter stack
   ArbiterStack:
     Type: String
     Default: eip-arbiter
     AllowedPattern: "[A-Za-z][A-Za-z0-9-]{0,127}"
-    Description: The name of the arbiter's stack. IAM shortens long names, so give the beginning that its roles have
+    Description: Name of the EIP Arbiter stack. If the name is truncated in the stack's role names, enter the truncated form
 
 Resources:
   Role:
     Type: AWS::IAM::Role
     Properties:
-      Description: The EIP Arbiter's functions change routes with it
+      Description: Allows the EIP Arbiter functions to change routes
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
-          # By their names: as principals, the roles would have to exist before this one, and a stack
-          # that is made again would have others.
+          # The roles are matched by name. If they were listed as principals, they would have to exist before
+          # this role, and recreating the EIP Arbiter stack would break the trust policy.
           - Effect: Allow
             Principal: {AWS: !Sub "arn:${AWS::Partition}:iam::${ArbiterAccount}:root"}
             Action: sts:AssumeRole
@@ -48,5 +48,5 @@ Resources:
 
 Outputs:
   RouteTablesRole:
-    Description: "The parameter `RouteTablesRole` of the arbiter's stack"
+    Description: "Value for the parameter `RouteTablesRole` of the EIP Arbiter stack"
     Value: !GetAtt Role.Arn

@@ -239,7 +239,7 @@ def install_agent(archive: zipfile.ZipFile, files: Files, *, may_downgrade: bool
             f"eip-agent: found an installed package ({installed_version or 'incomplete'}), "
             f"but this installer contains no .{installed_format} of version {version}. "
             "Nothing was changed.\nUse a released version of eip-arbiter, or install the package "
-            "that `make agent-packages` builds. Then run the installer again."
+            "that node_agent/packaging/build.py builds. Then run the installer again."
         )
     else:
         install_files(files)

@@ -50,7 +50,7 @@ def main() -> int:
         message = (
             f"Missing packages: {', '.join(missing)}"
             if missing
-            else "No signing key was specified. Run: make repository SIGN=KEY"
+            else "No signing key was specified. Pass --sign KEY."
         )
         sys.stderr.write(f"{message}\n")
         return 1

@@ -81,12 +81,12 @@ class Target:
     def describe_stack(self) -> Stack:
         """Return the current description of the stack."""
         try:
-            (items,) = self.client("cloudformation").describe_stacks(StackName=self.name)["Stacks"]
+            (stack,) = self.client("cloudformation").describe_stacks(StackName=self.name)["Stacks"]
         except ClientError as error:
             if "does not exist" not in str(error):
                 raise
             return {}
-        return {} if items["StackStatus"] == "DELETE_COMPLETE" else dict(items)
+        return {} if stack["StackStatus"] == "DELETE_COMPLETE" else dict(stack)
 
     def describe_failure(self) -> str:
         """Describe the first failure of the latest operation, which caused any later failures."""
@@ -108,8 +108,8 @@ def describe_blocker(target: Target, stack: Stack) -> str:
     status = stack.get("StackStatus", "")
     if status in CREATION_FAILED_STATUSES:
         return (
-            f"The first deployment of {target} failed{target.describe_failure()}, and CloudFormation can "
-            f"only delete such a stack. Run: {target.format_make_command('remove')}"
+            f"The first deployment of {target} failed{target.describe_failure()}, and "
+            f"CloudFormation can only delete such a stack. Run: {target.format_make_command('remove')}"
         )
     if status == "DELETE_FAILED":
         return (

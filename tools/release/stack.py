@@ -69,7 +69,7 @@ def build_bucket_template(template: Template, archives: dict[str, str], version:
             "Type": "String",
             "Default": "",
             "AllowedPattern": "([!-~]+/)?",
-            "Description": f"Key prefix of the release files, ending in a slash. If empty, {prefix}",
+            "Description": f"Key prefix of the files, ending in a slash. If empty, uses {prefix}",
         },
     }
     return {

@@ -1,6 +1,7 @@
-"""Each minute: do the Elastic IPs answer from outside? Connects by TCP, and says nothing else.
+"""A Lambda function that checks every minute whether the Elastic IPs accept TCP connections.
 
-With `TABLE`, the arbiter's, it leaves there what it saw, for the dashboard and the history.
+The probe sends no data. If `TABLE` names the arbiter's table, the probe stores its results there
+for the dashboard and the history.
 """
 
 from __future__ import annotations
@@ -15,67 +16,67 @@ from typing import Any
 ATTEMPTS = 3
 CONNECT_SECONDS = 3.0
 PAUSE_SECONDS = 2.0
-"""Three attempts in thirteen seconds at most: a failover is over in that time, and no alarm."""
+"""The attempts span up to 13 seconds, so that a normal failover does not trigger the alarm."""
 
 
 class UnreachableError(Exception):
-    """An address did not answer; the message names each, and the function's error is the alarm."""
+    """At least one target is unreachable. The alarm counts the resulting function errors."""
 
 
 def read_targets(text: str) -> list[tuple[str, int]]:
-    """`address:port`, separated by commas.
+    """Parse a comma-separated list of `address:port` entries.
 
     Raises:
-        ValueError: with every entry that is none.
+        ValueError: The list is empty or has invalid entries, which the message names.
     """
-    targets, wrong = [], []
+    targets, invalid = [], []
     for entry in filter(None, (part.strip() for part in text.split(","))):
         host, _, port = entry.rpartition(":")
         if host and port.isascii() and port.isdigit() and 0 < int(port) < 1 << 16:
             targets.append((host, int(port)))
         else:
-            wrong.append(entry)
-    if wrong or not targets:
-        raise ValueError(f"TARGETS must be address:port, ..., not {', '.join(wrong) or 'empty'}")
+            invalid.append(entry)
+    if invalid or not targets:
+        raise ValueError(f"TARGETS must be address:port, ..., not {', '.join(invalid) or 'empty'}")
     return targets
 
 
-def failure(target: tuple[str, int]) -> str | None:
-    """What the last attempt met; None once one got through."""
-    why = ""
+def check_target(target: tuple[str, int]) -> str | None:
+    """Return None if a connection attempt succeeds, or else the error of the last attempt."""
+    details = ""
     for attempt in range(ATTEMPTS):
         if attempt:
             time.sleep(PAUSE_SECONDS)
         try:
             socket.create_connection(target, CONNECT_SECONDS).close()
         except OSError as error:
-            why = f"{target[0]}:{target[1]}: {error.strerror or type(error).__name__}"
+            details = f"{target[0]}:{target[1]}: {error.strerror or type(error).__name__}"
         else:
             return None
-    return why
+    return details
 
 
-def note(looked: dict[str, str | None], now_ms: int) -> dict[str, Any]:
-    """The update that keeps what was seen of each target, in one write.
+def build_update(results: dict[str, str | None], now_ms: int) -> dict[str, Any]:
+    """Return the UpdateItem arguments that store the results for all targets in one write.
 
     `looked` is the time of the check, `up` or `down` is when that state began, and `details` is
     the error of the last attempt.
     """
     names, values = dict[str, str](), {":now": {"N": str(now_ms)}}
-    sets, gone = list[str](), list[str]()
-    for number, (target, why) in enumerate(looked.items()):
-        is_so, is_over = ("up", ["down", "details"]) if why is None else ("down", ["up"])
-        at = ["looked", is_so] if why is None else ["looked", is_so, "details"]
-        names |= {f"#{what}{number}": f"{target} {what}" for what in (*at, *is_over)}
-        sets += [f"#looked{number} = :now"]
-        sets += [f"#{is_so}{number} = if_not_exists(#{is_so}{number}, :now)"]
-        gone += [f"#{what}{number}" for what in is_over]
-        if why is not None:
-            sets += [f"#details{number} = :details{number}"]
-            values[f":details{number}"] = {"S": why}
+    assignments, removals = list[str](), list[str]()
+    for number, (target, details) in enumerate(results.items()):
+        state, obsolete = ("up", ["down", "details"]) if details is None else ("down", ["up"])
+        current = ["looked", state] if details is None else ["looked", state, "details"]
+        names |= {f"#{field}{number}": f"{target} {field}" for field in (*current, *obsolete)}
+        assignments += [f"#looked{number} = :now"]
+        assignments += [f"#{state}{number} = if_not_exists(#{state}{number}, :now)"]
+        removals += [f"#{field}{number}" for field in obsolete]
+        if details is not None:
+            assignments += [f"#details{number} = :details{number}"]
+            values[f":details{number}"] = {"S": details}
     return {
         "Key": {"pk": {"S": "outside"}, "sk": {"S": "words"}},
-        "UpdateExpression": f"SET {', '.join(sets)} REMOVE {', '.join(gone)}",
+        "UpdateExpression": f"SET {', '.join(assignments)} REMOVE {', '.join(removals)}",
         "ExpressionAttributeNames": names,
         "ExpressionAttributeValues": values,
     }
@@ -94,24 +95,28 @@ if TABLE:
     )
 
 
-def lambda_handler(event: object, context: object) -> dict[str, int]:  # noqa: ARG001 - Lambda's form
-    """Looks once at all of them, side by side.
+def lambda_handler(event: object, context: object) -> dict[str, int]:  # noqa: ARG001 - Lambda's signature
+    """Check all targets in parallel.
 
     Raises:
-        UnreachableError: at least one did not answer.
+        UnreachableError: At least one target is unreachable.
     """
-    # As of before the connections: they may have gone where an address was until a moment ago.
+    # Record the start time, because a connection may reach the old node just before a failover.
     now_ms = time.time_ns() // 1_000_000
     with ThreadPoolExecutor(len(TARGETS)) as pool:
-        looked = dict(
-            zip((f"{ip}:{port}" for ip, port in TARGETS), pool.map(failure, TARGETS), strict=True)
+        results = dict(
+            zip(
+                (f"{ip}:{port}" for ip, port in TARGETS),
+                pool.map(check_target, TARGETS),
+                strict=True,
+            )
         )
     if TABLE:
         try:
-            dynamodb.update_item(TableName=TABLE, **note(looked, now_ms))
-        except (BotoCoreError, ClientError):  # No fault of an address: the alarm is about those.
-            logging.getLogger().exception("%s does not take what was seen", TABLE)
-    failures = [why for why in looked.values() if why]
+            dynamodb.update_item(TableName=TABLE, **build_update(results, now_ms))
+        except (BotoCoreError, ClientError):  # A failed write must not trigger the alarm.
+            logging.getLogger().exception("Cannot store the probe results in %s", TABLE)
+    failures = [details for details in results.values() if details]
     if failures:
         raise UnreachableError("; ".join(failures))
     return {"reachable": len(TARGETS)}

@@ -1,4 +1,5 @@
-# One Pacemaker cluster: the tags by which the arbiter knows it, and the rights of its nodes.
+# Connects one Pacemaker cluster to the arbiter by tagging its resources and granting permissions to its
+# nodes.
 
 terraform {
   required_version = ">= 1.3"
@@ -26,7 +27,7 @@ locals {
       id = address.allocation_id
       tags = merge(
         local.cluster,
-        # The bus has the name of its stack.
+        # The event bus has the same name as the stack.
         { "eip-arbiter:resource" = resource, "eip-arbiter:stack" = var.arbiter.bus_name },
         { for option, value in address.options : "eip-arbiter:${option}" => value },
       )
@@ -42,15 +43,15 @@ locals {
         }
       }
     }]...),
-    # Two addresses may share a table, which has this tag once.
+    # A route table gets this tag only once, even if several overlay IPs use the table.
     { for name, id in merge(values(var.overlay_ips)[*].route_tables...) : "route table ${name}" => {
       id   = id
       tags = { "eip-arbiter:routes" = "yes" }
     } },
   )
   tags = merge([
-    for what, resource in local.tagged : {
-      for key, value in resource.tags : "${what} ${key}" => { id = resource.id, key = key, value = value }
+    for label, resource in local.tagged : {
+      for key, value in resource.tags : "${label} ${key}" => { id = resource.id, key = key, value = value }
     }
   ]...)
 }
@@ -70,18 +71,19 @@ resource "aws_iam_role_policy_attachment" "nodes" {
   lifecycle {
     precondition {
       condition     = length(var.addresses) + length(var.overlay_ips) > 0
-      error_message = "A cluster has one address or more."
+      error_message = "Specify at least one address in addresses or overlay_ips."
     }
 
-    # While a plan changes the stack, newer providers do not know its outputs. Terraform would then detach
-    # the policy for as long as the stack updates, and no node could report.
+    # Newer providers treat the stack's outputs as unknown while a plan changes the stack. Terraform would
+    # then detach the policy for the duration of the update, and the nodes could not report.
     ignore_changes = [policy_arn]
 
     postcondition {
       condition     = self.policy_arn == var.arbiter.node_policy_arn
       error_message = <<-TEXT
-        The nodes' role has another policy than this control plane's. To replace it, run this with the name
-        of your module: terraform apply -replace=module.NAME.aws_iam_role_policy_attachment.nodes
+        The policy on the nodes' role does not belong to this EIP Arbiter stack. To replace the policy, run
+        this command with your module's name: terraform apply
+        -replace=module.NAME.aws_iam_role_policy_attachment.nodes
       TEXT
     }
   }

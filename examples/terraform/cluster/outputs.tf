@@ -1,5 +1,5 @@
 output "agent_conf" {
-  description = "The file /etc/eip-agent/eip-agent.conf of every node of this cluster."
+  description = "Contents of /etc/eip-agent/eip-agent.conf for every node of this cluster."
   value       = <<-CONF
     [agent]
     cluster_id = ${var.cluster_id}

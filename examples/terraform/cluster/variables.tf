@@ -1,5 +1,5 @@
 variable "arbiter" {
-  description = "The module control-plane, or an object with the same outputs of its stack."
+  description = "The control-plane module, or an object with the same stack outputs."
   type = object({
     bus_name        = string
     table_name      = string
@@ -9,18 +9,18 @@ variable "arbiter" {
 }
 
 variable "cluster_id" {
-  description = "The cluster's id: the value of its tags, and cluster_id in the agent's configuration."
+  description = "The cluster ID, which is used in the tags and in the agent's configuration."
   type        = string
 
   validation {
     condition     = can(regex("^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$", var.cluster_id))
-    error_message = "An id has at most 64 letters, digits, dots, hyphens and underscores."
+    error_message = "The cluster ID must consist of at most 64 letters, digits, dots, hyphens and underscores."
   }
 }
 
 variable "nodes" {
   description = <<-TEXT
-    The nodes by their names. options are the optional tags of an instance without their prefix, such as
+    The nodes, keyed by name. `options` sets optional instance tags, without the eip-arbiter: prefix, such as
     { priority = "1" }. A node with several network interfaces needs { interface = "eni-..." }.
   TEXT
   type = map(object({
@@ -30,7 +30,7 @@ variable "nodes" {
 
   validation {
     condition     = length(var.nodes) > 1
-    error_message = "A failover needs two nodes or more."
+    error_message = "A cluster needs at least two nodes."
   }
   validation {
     condition = alltrue([for node in values(var.nodes) : length(setsubtract(keys(node.options),
@@ -41,8 +41,8 @@ variable "nodes" {
 
 variable "addresses" {
   description = <<-TEXT
-    The Elastic IPs by the Pacemaker resource that each one follows, such as { eip = { allocation_id =
-    "eipalloc-..." } }. options are the optional tags of an address without their prefix.
+    The Elastic IPs, keyed by the Pacemaker resource that each follows, such as { eip = { allocation_id =
+    "eipalloc-..." } }. `options` sets optional address tags, without the eip-arbiter: prefix.
   TEXT
   type = map(object({
     allocation_id = string
@@ -59,9 +59,9 @@ variable "addresses" {
 
 variable "overlay_ips" {
   description = <<-TEXT
-    The overlay addresses by the Pacemaker resource that each one follows, such as { vip = { destination =
-    "10.99.0.10/32", route_tables = { a = "rtb-...", b = "rtb-..." } } }. The names of the tables are yours, and
-    each table has one name for all addresses. The control plane needs the parameter EnableOverlayIps = "true".
+    The overlay IPs, keyed by the Pacemaker resource that each follows, such as { vip = { destination =
+    "10.99.0.10/32", route_tables = { a = "rtb-...", b = "rtb-..." } } }. Choose any name for a route table,
+    but use the same name for it in every overlay IP. The stack needs the parameter EnableOverlayIps = "true".
   TEXT
   type = map(object({
     destination  = string
@@ -73,14 +73,14 @@ variable "overlay_ips" {
   validation {
     condition = alltrue([for address in values(var.overlay_ips) : length(setsubtract(keys(address.options),
     ["require-address"])) == 0])
-    error_message = "The only option of an overlay address is require-address."
+    error_message = "The only option of an overlay IP is require-address."
   }
 
   validation {
-    # The tag that lets the arbiter change a table is made once for each name.
+    # The tag that allows the arbiter to change a route table is created once for each name.
     condition = alltrue([for name in distinct(flatten([for address in values(var.overlay_ips) : keys(address.route_tables)])) :
     length(distinct([for address in values(var.overlay_ips) : address.route_tables[name] if contains(keys(address.route_tables), name)])) == 1])
-    error_message = "The same name stands for different route tables. Give each route table a name of its own."
+    error_message = "The same name refers to different route tables. Give each route table a unique name."
   }
 }
 

@@ -1,4 +1,4 @@
-# The control plane, once for a region and account: the template of a release, from a bucket of yours.
+# Deploys the EIP Arbiter stack from a release in your S3 bucket. One stack serves an account and Region.
 
 terraform {
   required_version = ">= 1.3"
@@ -22,7 +22,7 @@ locals {
 resource "aws_cloudformation_stack" "arbiter" {
   name         = var.name
   template_url = "${local.bucket}/${local.prefix}template.yaml"
-  # It makes roles, and it is written in SAM, which CloudFormation expands.
+  # The template creates IAM roles and uses the SAM transform.
   capabilities = ["CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"]
   parameters   = merge(var.parameters, { CodeBucket = var.bucket, CodePrefix = local.prefix })
 }

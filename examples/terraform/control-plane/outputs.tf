@@ -4,36 +4,36 @@ output "bus_name" {
 }
 
 output "table_name" {
-  description = "The table with the state, which the nodes read."
+  description = "The DynamoDB table from which the nodes read the cluster state."
   value       = aws_cloudformation_stack.arbiter.outputs["TableName"]
 }
 
 output "function_url" {
-  description = "The second way for urgent reports, or none."
+  description = "The function URL to which the nodes also send urgent reports, or none."
   value       = aws_cloudformation_stack.arbiter.outputs["FunctionUrl"]
 }
 
 output "node_policy_arn" {
-  description = "The policy for the role of the nodes. The module cluster attaches it."
+  description = "The IAM policy for the nodes' role. The cluster module attaches it."
   value       = aws_cloudformation_stack.arbiter.outputs["NodePolicyArn"]
 }
 
 output "operator_policy_arn" {
-  description = "The policy for the people who operate the clusters."
+  description = "The IAM policy for cluster operators."
   value       = aws_cloudformation_stack.arbiter.outputs["OperatorPolicyArn"]
 }
 
 output "api_function" {
-  description = "The function that takes the operator's verbs."
+  description = "The Lambda function that handles operator requests, such as status and failover."
   value       = aws_cloudformation_stack.arbiter.outputs["ApiFunction"]
 }
 
 output "alert_topic_arn" {
-  description = "The SNS topic of all events and alarms."
+  description = "The SNS topic that receives all alerts and alarms."
   value       = aws_cloudformation_stack.arbiter.outputs["AlertTopicArn"]
 }
 
 output "dashboard_url" {
-  description = "The dashboard of all clusters."
+  description = "The URL of the CloudWatch dashboard for all clusters."
   value       = aws_cloudformation_stack.arbiter.outputs["DashboardUrl"]
 }

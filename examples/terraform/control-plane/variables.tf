@@ -5,7 +5,7 @@ variable "name" {
 
   validation {
     condition     = can(regex("^[A-Za-z][A-Za-z0-9-]{0,63}$", var.name))
-    error_message = "A stack's name begins with a letter and has at most 64 letters, digits and hyphens."
+    error_message = "The stack name must start with a letter and consist of at most 64 letters, digits and hyphens."
   }
 }
 
@@ -15,17 +15,17 @@ variable "release" {
 
   validation {
     condition     = can(regex("^[0-9]+\\.[0-9]+\\.[0-9]+", var.release))
-    error_message = "A version has three numbers, such as 0.3.0."
+    error_message = "The release must be a version number, such as 0.3.0."
   }
 }
 
 variable "bucket" {
-  description = "Your bucket in this region. The release's folder stack/ is in it, under eip-arbiter/VERSION/."
+  description = "An S3 bucket in this Region with the contents of the release's stack/ folder under eip-arbiter/VERSION/."
   type        = string
 
   validation {
     condition     = can(regex("^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$", var.bucket))
-    error_message = "This is no name of a bucket."
+    error_message = "The value is not a valid S3 bucket name."
   }
 }
 
@@ -36,6 +36,6 @@ variable "parameters" {
 
   validation {
     condition     = length(setintersection(keys(var.parameters), ["CodeBucket", "CodePrefix"])) == 0
-    error_message = "The variables bucket and release say where the code is."
+    error_message = "Do not set CodeBucket or CodePrefix. Use the variables bucket and release instead."
   }
 }

@@ -1,9 +1,9 @@
-# Two nodes that exist already, and the Elastic IP that follows the Pacemaker resource `eip`.
+# Deploys the arbiter for two existing nodes and an Elastic IP that follows the Pacemaker resource `eip`.
 
 provider "aws" {
   region = "eu-central-1"
 
-  # Where this configuration also makes the instances, it would otherwise take the module's tags away.
+  # Without this block, a configuration that also manages the instances would remove the module's tags.
   ignore_tags {
     key_prefixes = ["eip-arbiter:"]
   }

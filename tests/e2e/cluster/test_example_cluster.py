@@ -115,7 +115,7 @@ def example(
     template = ROOT / "examples/cluster/template.yaml"
     with AwsEmulator(ROOT / "template.yaml", work_dir=work, bind=network.AWS_ADDRESS) as aws:
         with not_offered("t4g.micro", f"{aws.region}a"):
-            stack = deploy_stack(aws.context, template, "classic", parameters)
+            stack = deploy_stack(aws.context, template, "example", parameters)
         instances = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
         world = StackWorld(aws, work / "metadata", "web", instances)
         with ThreadPoolExecutor(2) as pool:
@@ -145,7 +145,7 @@ def run_first_boot(cluster: RealCluster, aws: AwsEmulator, world: StackWorld, na
     node.install(USER_DATA, base64.b64decode(attribute["UserData"]["Value"]).decode(), 0o755)
     environment = {
         "EIP_AGENT_ENDPOINT_URL": aws.endpoint_url,
-        "EIP_CLASSIC_RETRY_SECONDS": "0.5",
+        "EIP_EXAMPLE_RETRY_SECONDS": "0.5",
     }
     if name == "n1":
         hold_lock(cluster, name, DPKG_LOCK, until="trying again")
@@ -256,8 +256,8 @@ def test_cluster_step_configures_pacemaker_and_assigns_the_ip(example: ExampleCl
                 strict=True,
             )
         )
-    assert output["n2"][-1] == f"{PREFIX}n1 sets the cluster up"
-    assert output["n1"][-1].startswith(f"{PREFIX}the cluster runs")
+    assert output["n2"][-1] == f"{PREFIX}both nodes are online; n1 will configure Pacemaker"
+    assert output["n1"][-1].startswith(f"{PREFIX}the cluster is running")
     # Check both in one condition: `crm_mon` may briefly show nothing while the second node joins.
     cluster.wait_until(
         lambda: cluster.started_on("eip") == (example.world.holder(),),
@@ -312,7 +312,7 @@ def test_configure_step_rejects_a_wrong_or_missing_node_address(example: Example
     assert "this machine has neither 10.0.0.10 nor 10.0.1.99" in result.stderr
     node.install("/etc/eip-example.conf", "cluster_id=web\n")
     result = node.run([BOOTSTRAP, "configure"], check=False)
-    assert "does not say first_address" in result.stderr
+    assert "does not set first_address" in result.stderr
     conf = node.path("/etc/corosync/corosync.conf").read_text()
     assert ADDRESSES["n2"] in conf, "the existing configuration must be kept"
     node.install("/etc/eip-example.conf", settings)
@@ -323,7 +323,7 @@ def test_install_step_gives_up_on_a_held_lock_and_prints_the_retry_command(
 ) -> None:
     hold_lock(example.cluster, "n1", DPKG_LOCK, until="status")
     command = f"({BOOTSTRAP} install; echo status $?)"
-    output = run_and_read_log(example.cluster, "n1", command, {"EIP_CLASSIC_RETRY_SECONDS": "0"})
+    output = run_and_read_log(example.cluster, "n1", command, {"EIP_EXAMPLE_RETRY_SECONDS": "0"})
     assert output.splitlines()[-2:] == [
         f"{PREFIX}'{INSTALL}' failed 120 times. Fix the error above, then run: sh {BOOTSTRAP} all",
         "status 1",
@@ -348,7 +348,7 @@ def test_install_step_installs_a_missing_package_after_the_apt_lock_is_released(
     node.run(["sh", "-ec", archive])
     hold_lock(example.cluster, "n2", LISTS_LOCK, until="trying again")
     output = run_and_read_log(
-        example.cluster, "n2", f"{BOOTSTRAP} install", {"EIP_CLASSIC_RETRY_SECONDS": "0.5"}
+        example.cluster, "n2", f"{BOOTSTRAP} install", {"EIP_EXAMPLE_RETRY_SECONDS": "0.5"}
     )
     assert f"Could not get lock {LISTS_LOCK}" in output
     assert node.run(["dpkg-query", "-W", "pcs"], check=False).stdout.split() == ["pcs", "99"], (

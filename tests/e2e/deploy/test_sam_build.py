@@ -1,4 +1,4 @@
-"""Tests of `sam build` with the `python3` of common systems. They need access to a package index."""
+"""Tests of `sam build` with the `python3` of common systems. They need a package index."""
 
 from __future__ import annotations
 

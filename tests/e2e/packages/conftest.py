@@ -1,4 +1,4 @@
-"""The packages, built once for all tests, and a throwaway copy of this machine to try them on."""
+"""Fixtures for the agent's packages, which are built once, and for a container to install them."""
 
 from __future__ import annotations
 
@@ -12,54 +12,69 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.packages.throwaway import Throwaway
+from tests import ROOT
+from tests.e2e.packages.overlay_container import OverlayContainer
+from tests.e2e.signing import KEY, create_gnupg_home
 from tests.support.prerequisites import require
-
-ROOT = Path(__file__).parents[3]
 
 
 @dataclass(frozen=True)
-class Built:
-    """One version's packages."""
+class Packages:
+    """The files that are built for one version of the agent."""
 
     deb: Path
     rpm: Path
-    single: Path
+    installer: Path
     sbom: Path
 
 
-def build(folder: Path, version: str, python: str | Path = sys.executable) -> Built:
-    """Builds all packages as the Makefile does, but for the version."""
+def build_packages(folder: Path, version: str, python: str | Path = sys.executable) -> Packages:
+    """Build all packages with the given version number and Python interpreter."""
     require("dpkg-deb", available=shutil.which("dpkg-deb") is not None)
     require("rpmbuild", available=shutil.which("rpmbuild") is not None)
     script = ROOT / "node_agent/packaging/build.py"
-    done = subprocess.run(
+    result = subprocess.run(
         [python, script, "--version", version, folder],
         capture_output=True,
         text=True,
         check=False,
         timeout=60,
     )
-    assert done.returncode == 0, done.stderr
-    return Built(*(Path(line) for line in done.stdout.splitlines()))
+    assert result.returncode == 0, result.stderr
+    return Packages(*(Path(line) for line in result.stdout.splitlines()))
 
 
 @pytest.fixture(scope="session")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Built:
-    return build(tmp_path_factory.mktemp("packages"), "1.0.0")
+def packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
+    return build_packages(tmp_path_factory.mktemp("packages"), "1.0.0")
 
 
 @pytest.fixture(scope="session")
-def newer(tmp_path_factory: pytest.TempPathFactory) -> Built:
-    return build(tmp_path_factory.mktemp("newer"), "1.0.1")
+def newer_packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
+    return build_packages(tmp_path_factory.mktemp("newer"), "1.0.1")
+
+
+@pytest.fixture(scope="session")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Build an apt and dnf repository that is signed with a temporary key."""
+    for tool in ("apt-ftparchive", "createrepo_c", "dnf"):
+        require(tool, available=shutil.which(tool) is not None)
+    folder = tmp_path_factory.mktemp("repository") / "output"
+    script = ROOT / "node_agent/packaging/repository.py"
+    with create_gnupg_home() as home:
+        environment = {"PATH": os.environ["PATH"], "GNUPGHOME": str(home), "HOME": str(home)}
+        subprocess.run(
+            [sys.executable, script, folder, "--sign", KEY], env=environment, check=True, timeout=60
+        )
+    return folder
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Throwaway]:
+def machine(tmp_path: Path) -> Iterator[OverlayContainer]:
     require("root", available=os.geteuid() == 0)
     require(
         "pacemaker",
         available=shutil.which("pacemakerd", path=f"{os.defpath}:/usr/sbin") is not None,
     )
-    with Throwaway(tmp_path / "machine") as made:
-        yield made
+    with OverlayContainer(tmp_path / "machine") as container:
+        yield container

@@ -1,19 +1,19 @@
-"""What the distributions that take an .rpm call what the agent needs, by their own packages."""
+"""Fake rpm databases with the agent's dependencies, as each supported distribution names them."""
 
 from __future__ import annotations
 
 import subprocess
 from pathlib import Path
 
-FORCE = (
+FORCE_DEBIAN = (
     ("--force-debian",)
     if "--force-debian"
     in subprocess.run(["rpm", "--help"], capture_output=True, text=True, check=False).stdout
     else ()
 )
-"""Debian's rpm wants to be told that we mean it; newer ones do not know the option any more."""
+"""Older versions of Debian's rpm only install with this option, and newer versions reject it."""
 
-PROVIDED = {
+DISTRIBUTIONS = {
     "RHEL 8": {
         "python36": ("3.6.8", "python3 = 3.6.8", "/usr/bin/python3"),
         "python39": ("3.9.20", "/usr/bin/python3.9"),
@@ -53,29 +53,34 @@ PROVIDED = {
         "pacemaker-cli": ("3.0.1",),
     },
 }
-"""By package: its version, and what else it provides. Read in the distributions' package lists and
-spec files, not on such a machine."""
+"""The version of each package, followed by the capabilities that it provides.
+
+The values come from the distributions' package lists and spec files, not from installed systems.
+"""
 
 
-def database(folder: Path, distribution: str, without: str = "") -> Path:
-    """An rpm database that has these packages, and nothing of theirs."""
-    made, found = folder / "made", folder / "db"
-    packages = {"sh": ("1", "/bin/sh"), **PROVIDED[distribution]}
+def create_rpm_database(folder: Path, distribution: str, without: str = "") -> Path:
+    """Create an rpm database with empty versions of a distribution's packages, except `without`."""
+    output, db_path = folder / "rpms", folder / "db"
+    packages = {"sh": ("1", "/bin/sh"), **DISTRIBUTIONS[distribution]}
+    # A single spec file with subpackages is much faster to build than one for each package.
+    lines = ["Name: fakes", "Version: 1", "Release: 1", "Summary: x", "License: x"]
+    lines += ["BuildArch: noarch", "%description", "x"]
     for name, (version, *provides) in packages.items():
-        if name == without:
-            continue
-        spec = folder / f"{name}.spec"
-        lines = [f"Name: {name}", f"Version: {version}", "Release: 1", "Summary: x", "License: x"]
-        lines += ["BuildArch: noarch", "AutoReqProv: no", *(f"Provides: {p}" for p in provides)]
-        spec.write_text("\n".join([*lines, "%description", "x", "%files", ""]))
-        define = ["--define", f"_topdir {folder}/build", "--define", f"_rpmdir {made}"]
-        _run("rpmbuild", "--quiet", "-bb", *define, str(spec))
-    _run("rpm", "--dbpath", str(found), "--initdb")
-    packed = map(str, made.rglob("*.rpm"))
-    _run("rpm", "--dbpath", str(found), *FORCE, "--justdb", "--nodeps", "--install", *packed)
-    return found
+        if name != without:
+            lines += [f"%package -n {name}", f"Version: {version}", "Summary: x", "AutoReqProv: no"]
+            lines += [f"Provides: {capability}" for capability in provides]
+            lines += [f"%description -n {name}", "x", f"%files -n {name}"]
+    spec = folder / "fakes.spec"
+    spec.write_text("\n".join(lines) + "\n")
+    define = ["--define", f"_topdir {folder}/build", "--define", f"_rpmdir {output}"]
+    _run("rpmbuild", "--quiet", "-bb", *define, str(spec))
+    _run("rpm", "--dbpath", str(db_path), "--initdb")
+    rpms = map(str, output.rglob("*.rpm"))
+    _run("rpm", "--dbpath", str(db_path), *FORCE_DEBIAN, "--justdb", "--nodeps", "--install", *rpms)
+    return db_path
 
 
 def _run(*command: str) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert done.returncode == 0, done.stderr
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert result.returncode == 0, result.stderr

@@ -1,4 +1,4 @@
-"""What is in the packages, and that one commit always gives the same ones."""
+"""Tests of the contents, dependencies and reproducibility of the agent's packages."""
 
 from __future__ import annotations
 
@@ -14,11 +14,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.packages.conftest import ROOT, Built, build
+from tests import ROOT
+from tests.e2e.packages.conftest import Packages, build_packages
+from tests.e2e.packages.distributions import DISTRIBUTIONS, FORCE_DEBIAN, create_rpm_database
 from tests.support.prerequisites import require
 from tools.interpreters import interpreter
 
-EXPECTED = {
+EXPECTED_MODES = {
     "/etc/eip-agent/eip-agent.conf": 0o644,
     "/usr/bin/eip-agent": 0o755,
     "/usr/lib/eip-agent/eip-agent-alert": 0o755,
@@ -38,15 +40,15 @@ EXPECTED = {
 }
 
 
-def output(*command: str | Path) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=30)
-    return done.stdout
+def read_output(*command: str | Path) -> str:
+    result = subprocess.run(command, capture_output=True, text=True, check=True, timeout=30)
+    return result.stdout
 
 
-def in_deb(package: Path) -> dict[str, int]:
-    """File -> mode; every file must belong to root."""
+def list_deb_files(package: Path) -> dict[str, int]:
+    """Return the mode of each file in a .deb, and assert that root owns every file."""
     files = {}
-    for line in output("dpkg-deb", "-c", package).splitlines():
+    for line in read_output("dpkg-deb", "-c", package).splitlines():
         mode, owner, _, _, _, name = line.split(maxsplit=5)
         assert owner == "root/root"
         if not mode.startswith("d"):
@@ -55,10 +57,10 @@ def in_deb(package: Path) -> dict[str, int]:
     return files
 
 
-def in_rpm(package: Path) -> dict[str, int]:
+def list_rpm_files(package: Path) -> dict[str, int]:
     query = "[%{FILENAMES} %{FILEMODES:octal} %{FILEUSERNAME}:%{FILEGROUPNAME}\\n]"
     files = {}
-    for line in output("rpm", "-qp", "--queryformat", query, package).splitlines():
+    for line in read_output("rpm", "-qp", "--queryformat", query, package).splitlines():
         name, mode, owner = line.rsplit(maxsplit=2)
         assert owner == "root:root"
         if stat.S_ISREG(int(mode, 8)):
@@ -66,93 +68,84 @@ def in_rpm(package: Path) -> dict[str, int]:
     return files
 
 
-def test_both_packages_hold_the_same_files_and_no_bytecode(built: Built) -> None:
-    deb, rpm = in_deb(built.deb), in_rpm(built.rpm)
-    of_one = ("/usr/share/doc/eip-agent/", "/usr/share/lintian/", "/usr/share/licenses/")
-    assert {name for name in deb.keys() ^ rpm.keys() if not name.startswith(of_one)} == set()
+def test_deb_and_rpm_contain_same_files_and_no_bytecode(packages: Packages) -> None:
+    deb, rpm = list_deb_files(packages.deb), list_rpm_files(packages.rpm)
+    format_specific = ("/usr/share/doc/eip-agent/", "/usr/share/lintian/", "/usr/share/licenses/")
+    assert {
+        name for name in deb.keys() ^ rpm.keys() if not name.startswith(format_specific)
+    } == set()
     assert {name: deb[name] for name in deb.keys() & rpm.keys()}.items() <= rpm.items()
-    assert EXPECTED.items() <= deb.items()
+    assert EXPECTED_MODES.items() <= deb.items()
     assert {Path(name).suffix for name in deb} == {"", ".py", ".conf", ".service", ".gz"}
     source = ROOT / "node_agent/src"
     modules = {f"/usr/lib/eip-agent/{path.relative_to(source)}" for path in source.rglob("*.py")}
     assert modules == {name for name in deb if "/eip_agent/" in name}
 
 
-def test_the_sbom_lists_every_file_of_both_packages(built: Built, tmp_path: Path) -> None:
-    output("dpkg-deb", "--extract", built.deb, tmp_path)
+def test_sbom_lists_every_file_of_both_packages(packages: Packages, tmp_path: Path) -> None:
+    read_output("dpkg-deb", "--extract", packages.deb, tmp_path)
     content = {
         name: hashlib.sha256((tmp_path / name[1:]).read_bytes()).hexdigest()
-        for name in in_deb(built.deb)
+        for name in list_deb_files(packages.deb)
     }
     query = "[%{FILENAMES} %{FILEDIGESTS}\\n]"
-    for line in output("rpm", "-qp", "--queryformat", query, built.rpm).splitlines():
+    for line in read_output("rpm", "-qp", "--queryformat", query, packages.rpm).splitlines():
         name, _, digest = line.partition(" ")
         if digest:
             content[name] = digest
-    parts = json.loads(built.sbom.read_text())["components"]
+    parts = json.loads(packages.sbom.read_text())["components"]
     assert {part["name"]: part["hashes"][0]["content"] for part in parts} == content
 
 
-def test_the_packages_say_what_they_need_and_which_file_is_the_operators(built: Built) -> None:
-    assert output("dpkg-deb", "--info", built.deb, "conffiles") == (
+def test_packages_declare_dependencies_and_configuration_file(packages: Packages) -> None:
+    assert read_output("dpkg-deb", "--info", packages.deb, "conffiles") == (
         "/etc/eip-agent/eip-agent.conf\n"
     )
-    assert output("rpm", "-qpc", built.rpm) == "/etc/eip-agent/eip-agent.conf\n"
-    fields = output("dpkg-deb", "--field", built.deb, "Version", "Architecture", "Depends")
+    assert read_output("rpm", "-qpc", packages.rpm) == "/etc/eip-agent/eip-agent.conf\n"
+    fields = read_output("dpkg-deb", "--field", packages.deb, "Version", "Architecture", "Depends")
     assert "Version: 1.0.0" in fields
     assert "Architecture: all" in fields
     assert "python3 (>= 3.9)" in fields
-    assert "digests OK" in output("rpm", "-K", built.rpm)
+    assert "digests OK" in read_output("rpm", "-K", packages.rpm)
 
 
-def test_who_publishes_the_packages_is_their_maintainer(
+def test_maintainer_is_taken_from_environment(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MAINTAINER", "Ann Example <ann@example.com>")
-    mine = build(tmp_path, "1.0.0")
-    ann = "Ann Example <ann@example.com>"
-    assert output("dpkg-deb", "--field", mine.deb, "Maintainer") == f"{ann}\n"
-    assert output("rpm", "-qp", "--queryformat", "%{PACKAGER}", mine.rpm) == ann
+    custom = build_packages(tmp_path, "1.0.0")
+    maintainer = "Ann Example <ann@example.com>"
+    assert read_output("dpkg-deb", "--field", custom.deb, "Maintainer") == f"{maintainer}\n"
+    assert read_output("rpm", "-qp", "--queryformat", "%{PACKAGER}", custom.rpm) == maintainer
 
 
-def test_one_commit_gives_the_same_bytes_whatever_the_umask_and_the_folder(
-    built: Built, tmp_path: Path
+def test_packages_are_identical_with_other_python_umask_and_folder(
+    packages: Packages, tmp_path: Path
 ) -> None:
-    before = os.umask(0o077)
-    try:
-        again = build(tmp_path / "elsewhere", "1.0.0")
-    finally:
-        os.umask(before)
-    for one, other in (
-        (built.deb, again.deb),
-        (built.rpm, again.rpm),
-        (built.single, again.single),
-        (built.sbom, again.sbom),
-    ):
-        assert one.read_bytes() == other.read_bytes(), one.name
+    pythons = [found for version in ("3.9", "3.13") if (found := interpreter(version))]
+    for index, python in enumerate([*pythons, "/usr/bin/python3"]):
+        previous_umask = os.umask(0o077)
+        try:
+            rebuilt = build_packages(tmp_path / str(index), "1.0.0", python)
+        finally:
+            os.umask(previous_umask)
+        for original, copy in zip(astuple(packages), astuple(rebuilt), strict=True):
+            assert original.read_bytes() == copy.read_bytes(), (original.name, python)
 
 
-def test_another_python_builds_the_same_bytes(built: Built, tmp_path: Path) -> None:
-    others = [found for version in ("3.9", "3.13") if (found := interpreter(version))]
-    for at, other in enumerate([*others, "/usr/bin/python3"]):
-        again = build(tmp_path / str(at), "1.0.0", other)
-        for one, two in zip(astuple(built), astuple(again), strict=True):
-            assert one.read_bytes() == two.read_bytes(), (one.name, other)
-
-
-def test_the_distributions_own_judges_find_nothing_that_is_not_argued(built: Built) -> None:
-    argued = str(ROOT / "node_agent/packaging/rpm/rpmlint.toml")
-    for command in (["lintian", str(built.deb)], ["rpmlint", "-c", argued, str(built.rpm)]):
+def test_packages_pass_lintian_and_rpmlint(packages: Packages) -> None:
+    config = str(ROOT / "node_agent/packaging/rpm/rpmlint.toml")
+    for command in (["lintian", str(packages.deb)], ["rpmlint", "-c", config, str(packages.rpm)]):
         require(command[0], available=shutil.which(command[0]) is not None)
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-        found = re.findall(r"^(?:eip-agent\.noarch: )?[EW]: .*", done.stdout, re.MULTILINE)
-        assert (done.returncode, found) == (0, []), done.stderr
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+        found = re.findall(r"^(?:eip-agent\.noarch: )?[EW]: .*", result.stdout, re.MULTILINE)
+        assert (result.returncode, found) == (0, []), result.stderr
 
 
 @pytest.mark.parametrize("page", sorted((ROOT / "node_agent/man").iterdir()), ids=lambda p: p.name)
 def test_man_pages_are_free_of_warnings(page: Path) -> None:
     require("man", available=shutil.which("man") is not None)
-    done = subprocess.run(
+    result = subprocess.run(
         ["man", "--warnings", "-l", "-Tutf8", "-Z", page],
         env={"PATH": os.defpath, "LANG": "C.UTF-8"},
         capture_output=True,
@@ -160,7 +153,7 @@ def test_man_pages_are_free_of_warnings(page: Path) -> None:
         check=False,
         timeout=30,
     )
-    assert (done.returncode, done.stderr) == (0, "")
+    assert (result.returncode, result.stderr) == (0, "")
 
 
 def test_man_pages_name_every_setting_and_parameter() -> None:
@@ -173,3 +166,29 @@ def test_man_pages_name_every_setting_and_parameter() -> None:
     page = (ROOT / "node_agent/man/ocf_eip-arbiter_eip.7").read_text()
     for parameter in re.findall(r'<parameter name="([^"]+)"', agent):
         assert f".B {parameter}\n" in page
+
+
+def check_rpm_dependencies(package: Path, db_path: Path) -> str:
+    """Test an installation against an rpm database, and return rpm's errors, if any."""
+    command = ["rpm", "--dbpath", db_path, *FORCE_DEBIAN, "--install", "--test", package]
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    return "" if result.returncode == 0 else result.stderr
+
+
+@pytest.mark.parametrize("distribution", sorted(DISTRIBUTIONS))
+def test_rpm_dependencies_resolve_on_each_distribution(
+    tmp_path: Path, packages: Packages, distribution: str
+) -> None:
+    assert check_rpm_dependencies(packages.rpm, create_rpm_database(tmp_path, distribution)) == ""
+
+
+@pytest.mark.parametrize(
+    ("distribution", "python"), [("RHEL 8", "python39"), ("SLES 15", "python311")]
+)
+def test_rpm_requires_newer_python_if_default_is_too_old(
+    tmp_path: Path, packages: Packages, distribution: str, python: str
+) -> None:
+    errors = check_rpm_dependencies(
+        packages.rpm, create_rpm_database(tmp_path, distribution, without=python)
+    )
+    assert f"{python} or" in errors or f"or {python}" in errors

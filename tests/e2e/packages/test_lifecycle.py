@@ -1,4 +1,4 @@
-"""Install, upgrade, remove and purge for real, on a throwaway copy of this machine."""
+"""Tests that install, upgrade, remove and purge the .deb and the .rpm in a container."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ import re
 
 import pytest
 
-from tests.e2e.packages.conftest import Built
-from tests.e2e.packages.distributions import FORCE
-from tests.e2e.packages.throwaway import Throwaway
+from tests.e2e.packages.conftest import Packages
+from tests.e2e.packages.distributions import FORCE_DEBIAN
+from tests.e2e.packages.overlay_container import OverlayContainer
 
 CONFIG = "/etc/eip-agent/eip-agent.conf"
 DPKG = ("dpkg", "--no-triggers", "--force-confold")
-RPM = ("rpm", "--nodeps", *FORCE)
-BOOKS = (
+RPM = ("rpm", "--nodeps", *FORCE_DEBIAN)
+REMOVE_COMMANDS = {"deb": (*DPKG, "--purge", "eip-agent"), "rpm": (*RPM, "--erase", "eip-agent")}
+SYSTEM_PATHS = (
     "/var/lib/dpkg/",
     "/var/log/",
     "/var/lib/rpm",
@@ -21,7 +22,7 @@ BOOKS = (
     "/etc/",
     "/usr/bin/systemctl",
 )
-"""What a package manager, and the making of a user, write for themselves."""
+"""Paths that the package managers, user creation and the fake systemctl write to."""
 
 
 @pytest.fixture(params=["deb", "rpm"])
@@ -29,33 +30,29 @@ def manager(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-def install(machine: Throwaway, manager: str, packages: Built) -> None:
+def install(machine: OverlayContainer, manager: str, packages: Packages) -> None:
     if manager == "deb":
         machine.run(*DPKG, "--install", packages.deb)
     else:
         machine.run(*RPM, "--upgrade", packages.rpm)
 
 
-def remove(machine: Throwaway, manager: str) -> None:
-    machine.run(*(DPKG if manager == "deb" else RPM), *_erase(manager))
+def remove(machine: OverlayContainer, manager: str) -> None:
+    machine.run(*REMOVE_COMMANDS[manager])
 
 
-def _erase(manager: str) -> tuple[str, str]:
-    return ("--purge" if manager == "deb" else "--erase", "eip-agent")
-
-
-def test_an_installed_agent_runs_by_the_distributions_python(
-    machine: Throwaway, manager: str, built: Built
+def test_installed_agent_runs_with_system_python(
+    machine: OverlayContainer, manager: str, packages: Packages
 ) -> None:
-    install(machine, manager, built)
-    said = machine.run("eip-agent", "status", check=False)
-    assert said.returncode == 78, said.stderr
-    assert re.search("cluster_id: required.*bus: required.*table: required", said.stderr)
+    install(machine, manager, packages)
+    result = machine.run("eip-agent", "status", check=False)
+    assert result.returncode == 78, result.stderr
+    assert re.search("cluster_id: required.*bus: required.*table: required", result.stderr)
     fill_in = ["-e", "s/^cluster_id =$/& web/", "-e", "s/^bus =$/& b/", "-e", "s/^table =$/& tab/"]
     machine.run("sed", "-i", *fill_in, "/etc/eip-agent/eip-agent.conf")
-    said = machine.run("eip-agent", "status", check=False)
-    assert said.returncode == 69, said.stderr
-    assert "cannot query the agent on /run/eip-agent/agent.sock" in said.stderr
+    result = machine.run("eip-agent", "status", check=False)
+    assert result.returncode == 69, result.stderr
+    assert "cannot query the agent on /run/eip-agent/agent.sock" in result.stderr
     assert (
         "Run: systemctl enable --now eip-agent"
         in machine.run("eip-agent", "doctor", check=False).stdout
@@ -64,13 +61,13 @@ def test_an_installed_agent_runs_by_the_distributions_python(
     machine.run("/usr/lib/eip-agent/eip-agent-alert")
     groups = machine.run("id", "-Gn", "eip-agent").stdout.split()
     assert groups == ["eip-agent", "haclient"]
-    assert not any("__pycache__" in name for name in machine.written())
+    assert not any("__pycache__" in name for name in machine.list_written_files())
 
 
-def test_an_older_python3_is_passed_over_for_a_newer_one_beside_it(
-    machine: Throwaway, built: Built
+def test_launcher_uses_newer_python_if_python3_is_too_old(
+    machine: OverlayContainer, packages: Packages
 ) -> None:
-    install(machine, "deb", built)
+    install(machine, "deb", packages)
     python = machine.path("/usr/bin/python3")
     python.unlink(missing_ok=True)
     python.write_text("#!/bin/sh\nexit 1\n")
@@ -82,67 +79,53 @@ def test_an_older_python3_is_passed_over_for_a_newer_one_beside_it(
     assert "Python 3.9 or newer is required" in refused.stderr
 
 
-def test_without_systemd_sysusers_the_user_is_made_all_the_same(
-    machine: Throwaway, manager: str, built: Built
+def test_user_is_created_without_systemd_sysusers(
+    machine: OverlayContainer, manager: str, packages: Packages
 ) -> None:
     machine.path("/usr/bin/systemd-sysusers").unlink(missing_ok=True)
-    install(machine, manager, built)
+    install(machine, manager, packages)
     entry = machine.run("getent", "passwd", "eip-agent").stdout
     assert entry.rstrip().endswith("/nologin")
     assert "haclient" in machine.run("id", "-Gn", "eip-agent").stdout
 
 
-def test_nothing_is_enabled_and_only_an_upgrade_restarts_what_runs(
-    machine: Throwaway, manager: str, built: Built, newer: Built
+def test_upgrade_keeps_settings_and_state_and_is_the_only_step_that_restarts(
+    machine: OverlayContainer, manager: str, packages: Packages, newer_packages: Packages
 ) -> None:
-    machine.boot_systemd()
-    install(machine, manager, built)
-    assert machine.asked_of_systemd() == ["daemon-reload"]
-    install(machine, manager, newer)
-    assert machine.asked_of_systemd() == ["daemon-reload", "try-restart eip-agent.service"]
+    machine.fake_systemd()
+    install(machine, manager, packages)
+    assert machine.pop_systemctl_calls() == ["daemon-reload"], "installation must not enable a unit"
+    machine.path(CONFIG).write_text("[agent]\ncluster_id = mine\n")
+    machine.path("/var/lib/eip-agent").mkdir()
+    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
+    install(machine, manager, newer_packages)
+    assert "mine" in machine.path(CONFIG).read_text()
+    assert machine.path("/var/lib/eip-agent/last-known.json").read_text() == "7"
+    assert machine.pop_systemctl_calls() == ["daemon-reload", "try-restart eip-agent.service"]
     remove(machine, manager)
-    assert machine.asked_of_systemd() == [
+    assert machine.pop_systemctl_calls() == [
         "--quiet is-active eip-metadata-guard.service",
         "disable --now eip-agent.service eip-metadata-guard.service",
         "daemon-reload",
     ]
 
 
-def test_an_upgrade_keeps_the_operators_settings_and_the_agents_memory(
-    machine: Throwaway, manager: str, built: Built, newer: Built
+def test_removal_is_refused_while_resource_runs_or_quorum_device_is_configured(
+    machine: OverlayContainer, manager: str, packages: Packages
 ) -> None:
-    install(machine, manager, built)
-    machine.path(CONFIG).write_text("[agent]\ncluster_id = mine\n")
-    machine.path("/var/lib/eip-agent").mkdir()
-    machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
-    install(machine, manager, newer)
-    assert "mine" in machine.path(CONFIG).read_text()
-    assert machine.path("/var/lib/eip-agent/last-known.json").read_text() == "7"
-
-
-def test_a_removal_is_refused_while_pacemaker_runs_the_resource_here(
-    machine: Throwaway, manager: str, built: Built
-) -> None:
-    install(machine, manager, built)
-    mark = machine.path("/run/resource-agents/eip-arbiter-eip.state")
-    mark.parent.mkdir()
-    mark.touch()
-    command = (*(DPKG if manager == "deb" else RPM), *_erase(manager))
+    install(machine, manager, packages)
+    state_file = machine.path("/run/resource-agents/eip-arbiter-eip.state")
+    state_file.parent.mkdir()
+    state_file.touch()
+    command = REMOVE_COMMANDS[manager]
     refused = machine.run(*command, check=False)
     assert refused.returncode != 0
     assert "Move the resource to another node first" in refused.stderr
     machine.run("eip-agent", "status", "--help")
-    mark.unlink()
-    machine.run(*command)
+    state_file.unlink()
 
-
-def test_a_removal_is_refused_while_corosync_counts_on_the_vote(
-    machine: Throwaway, manager: str, built: Built
-) -> None:
-    install(machine, manager, built)
     conf = machine.path("/etc/corosync/corosync.conf")
     conf.write_text("quorum {\n\tdevice {\n\t\tmodel: eip_arbiter\n\t}\n}\n")
-    command = (*(DPKG if manager == "deb" else RPM), *_erase(manager))
     refused = machine.run(*command, check=False)
     assert refused.returncode != 0
     assert "--quorum-device off" in refused.stderr
@@ -150,8 +133,10 @@ def test_a_removal_is_refused_while_corosync_counts_on_the_vote(
     machine.run(*command)
 
 
-def test_a_purge_leaves_only_the_user(machine: Throwaway, manager: str, built: Built) -> None:
-    install(machine, manager, built)
+def test_purge_leaves_only_the_user_account(
+    machine: OverlayContainer, manager: str, packages: Packages
+) -> None:
+    install(machine, manager, packages)
     machine.path("/var/lib/eip-agent").mkdir()
     machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     machine.path("/run/eip-agent").mkdir()
@@ -159,15 +144,17 @@ def test_a_purge_leaves_only_the_user(machine: Throwaway, manager: str, built: B
     remove(machine, manager)
     assert not machine.path("/run/eip-agent").exists()
     assert not machine.path("/etc/eip-agent").exists()
-    assert {name for name in machine.written() if not name.startswith(BOOKS)} == set()
+    assert {
+        name for name in machine.list_written_files() if not name.startswith(SYSTEM_PATHS)
+    } == set()
     machine.run("id", "eip-agent")
     assert "eip-agent" not in machine.run("dpkg", "--audit").stdout
 
 
-def test_a_debian_removal_without_purge_keeps_settings_and_memory(
-    machine: Throwaway, built: Built
+def test_deb_removal_without_purge_keeps_settings_and_state(
+    machine: OverlayContainer, packages: Packages
 ) -> None:
-    install(machine, "deb", built)
+    install(machine, "deb", packages)
     machine.path("/var/lib/eip-agent").mkdir()
     machine.path("/var/lib/eip-agent/last-known.json").write_text("7")
     machine.run(*DPKG, "--remove", "eip-agent")

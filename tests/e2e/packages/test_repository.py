@@ -1,4 +1,4 @@
-"""The repository as users meet it: apt and dnf take what its key has signed, and nothing else."""
+"""Tests that apt and dnf accept the signed package repository and reject a modified copy."""
 
 from __future__ import annotations
 
@@ -6,58 +6,25 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.packages.distributions import database
-from tests.e2e.packages.throwaway import Throwaway
+from tests import ROOT
+from tests.e2e.packages.distributions import create_rpm_database
+from tests.e2e.packages.overlay_container import OverlayContainer
 from tests.support.prerequisites import require
 
-ROOT = Path(__file__).parents[3]
-USER = "builder@eip-arbiter.invalid"
 
-
-@pytest.fixture(scope="module")
-def repository(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A repository that a fresh key has signed."""
-    for tool in ("apt-ftparchive", "createrepo_c", "rpmsign", "gpg", "dnf"):
-        require(tool, available=shutil.which(tool) is not None)
-    home = tmp_path_factory.mktemp("g")  # short: gpg-agent listens there
-    home.chmod(0o700)
-    environment = {"PATH": os.environ["PATH"], "GNUPGHOME": str(home), "HOME": str(home)}
-    made = tmp_path_factory.mktemp("repository") / "made"
-    script = ROOT / "node_agent/packaging/repository.py"
-    new_key = [
-        "gpg",
-        "--batch",
-        "--passphrase",
-        "",
-        "--quick-gen-key",
-        USER,
-        "rsa3072",
-        "sign",
-        "1d",
-    ]
-    for command in (new_key, [sys.executable, str(script), str(made), "--sign", USER]):
-        done = subprocess.run(
-            command, env=environment, capture_output=True, text=True, check=False, timeout=60
-        )
-        assert done.returncode == 0, done.stderr
-    yield made
-    subprocess.run(["gpgconf", "--kill", "gpg-agent"], env=environment, check=False, timeout=20)
-
-
-def apt(machine: Throwaway, repository: Path) -> tuple[str, ...]:
-    """An apt that knows this repository alone, by its own words but for the place."""
+def configure_apt(machine: OverlayContainer, repository: Path) -> tuple[str, ...]:
+    """Copy the repository into the container, and return an apt-get command that uses only it."""
     copied = machine.path("/srv/repository")
     shutil.copytree(repository, copied)
     keyring = machine.path("/etc/apt/keyrings")
     keyring.mkdir(exist_ok=True)
     shutil.copy(repository / "eip-arbiter.asc", keyring)
-    said = (repository / "eip-arbiter.list").read_text()
-    machine.path("/srv/list").write_text(said.replace("https://PLACE", "file:/srv/repository"))
+    source = (repository / "eip-arbiter.list").read_text()
+    machine.path("/srv/list").write_text(source.replace("https://PLACE", "file:/srv/repository"))
     options = (
         "Dir::Etc::sourcelist=/srv/list",
         "Dir::Etc::sourceparts=-",
@@ -66,38 +33,40 @@ def apt(machine: Throwaway, repository: Path) -> tuple[str, ...]:
     return ("apt-get", *(f"-o{option}" for option in options))
 
 
-def test_apt_installs_from_it(machine: Throwaway, repository: Path) -> None:
-    command = apt(machine, repository)
+def test_apt_installs_from_repository(machine: OverlayContainer, repository: Path) -> None:
+    command = configure_apt(machine, repository)
     machine.run(*command, "update")
     machine.run(*command, "install", "--yes", "--no-install-recommends", "eip-agent")
     assert machine.run("eip-agent", "--version").stdout.startswith("eip-agent ")
 
 
-def test_apt_refuses_a_list_that_was_changed(machine: Throwaway, repository: Path) -> None:
-    command = apt(machine, repository)
-    listed = machine.path("/srv/repository/deb/InRelease")
-    listed.write_text(listed.read_text().replace("Date: ", "Date:  "))
-    done = machine.run(*command, "update", check=False)
-    assert "signature" in done.stdout + done.stderr
+def test_apt_rejects_modified_index(machine: OverlayContainer, repository: Path) -> None:
+    command = configure_apt(machine, repository)
+    index = machine.path("/srv/repository/deb/InRelease")
+    index.write_text(index.read_text().replace("Date: ", "Date:  "))
+    result = machine.run(*command, "update", check=False)
+    assert "signature" in result.stdout + result.stderr
     assert machine.run(*command, "install", "--yes", "eip-agent", check=False).returncode != 0
 
 
 @pytest.mark.parametrize("changed", [False, True])
-def test_dnf_downloads_what_is_signed(tmp_path: Path, repository: Path, changed: bool) -> None:
-    # An installation is tried as far as the download, beside the packages that RHEL 9 has.
-    books = subprocess.run(
+def test_dnf_downloads_only_if_index_is_unmodified(
+    tmp_path: Path, repository: Path, changed: bool
+) -> None:
+    # dnf resolves the dependencies against RHEL 9's packages, and stops after the download.
+    db_path = subprocess.run(
         ["rpm", "--eval", "%_dbpath"], capture_output=True, text=True, check=True
     )
     root = tmp_path / "root"
-    shutil.copytree(database(tmp_path, "RHEL 9"), f"{root}{books.stdout.strip()}")
-    here = tmp_path / "repository"
-    shutil.copytree(repository, here)
+    shutil.copytree(create_rpm_database(tmp_path, "RHEL 9"), f"{root}{db_path.stdout.strip()}")
+    copy = tmp_path / "repository"
+    shutil.copytree(repository, copy)
     if changed:
-        listed = here / "rpm/repodata/repomd.xml"
-        listed.write_text(listed.read_text() + "\n")
+        index = copy / "rpm/repodata/repomd.xml"
+        index.write_text(index.read_text() + "\n")
     (tmp_path / "repos").mkdir()
-    said = (here / "eip-arbiter.repo").read_text().replace("https://PLACE", f"file://{here}")
-    (tmp_path / "repos/eip-arbiter.repo").write_text(said)
+    source = (copy / "eip-arbiter.repo").read_text().replace("https://PLACE", f"file://{copy}")
+    (tmp_path / "repos/eip-arbiter.repo").write_text(source)
     options = {
         "reposdir": tmp_path / "repos",
         "cachedir": tmp_path / "cache",
@@ -108,26 +77,26 @@ def test_dnf_downloads_what_is_signed(tmp_path: Path, repository: Path, changed:
     command = ["dnf", "--assumeyes", "--releasever=9", f"--installroot={root}"]
     command += [f"--setopt={name}={value}" for name, value in options.items()]
     command += ["install", "--downloadonly", f"--downloaddir={tmp_path}/got", "eip-agent"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert (done.returncode == 0) is not changed, done.stdout + done.stderr
-    assert ("Bad GPG signature" in done.stdout + done.stderr) is changed
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert (result.returncode == 0) is not changed, result.stdout + result.stderr
+    assert ("Bad GPG signature" in result.stdout + result.stderr) is changed
     assert bool(list(tmp_path.glob("got/eip-agent-*.rpm"))) is not changed
 
 
-def test_a_key_that_gnupg_lacks_is_told_and_the_previous_repository_stays(tmp_path: Path) -> None:
+def test_missing_key_is_reported_and_previous_repository_is_kept(tmp_path: Path) -> None:
     for tool in ("apt-ftparchive", "createrepo_c", "rpmsign", "gpg"):
         require(tool, available=shutil.which(tool) is not None)
-    previous = tmp_path / "made/previous"
+    previous = tmp_path / "output/previous"
     previous.mkdir(parents=True)
     script = ROOT / "node_agent/packaging/repository.py"
-    done = subprocess.run(
-        [sys.executable, str(script), str(previous.parent), "--sign", "nobody"],
+    result = subprocess.run(
+        [sys.executable, str(script), str(previous.parent), "--sign", "unknown"],
         env={"PATH": os.environ["PATH"], "GNUPGHOME": str(tmp_path)},
         capture_output=True,
         text=True,
         check=False,
         timeout=60,
     )
-    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stderr
-    assert "No secret key" in done.stderr
+    assert (result.returncode, "Traceback" in result.stderr) == (1, False), result.stderr
+    assert "No secret key" in result.stderr
     assert previous.is_dir()

@@ -1,4 +1,7 @@
-"""The package under a real systemd: what boot, upgrade and removal wait for and touch."""
+"""Tests of boot, restart, upgrade and removal of the agent under a real systemd.
+
+The tests share one container and run in file order.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,12 @@ from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
 from eip_agent.tools.setup.main import PLACEHOLDER_UNIT
 from eip_arbiter_cli import installer
 
-from tests.e2e.packages.conftest import ROOT, Built
+from tests import ROOT
+from tests.e2e.packages.conftest import Packages
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer, build_install_script
 
-FACTS = {
+INSTANCE_METADATA = {
     "instance_id": "i-0aaaaaaaaaaaaaaa1",
     "account_id": "123456789012",
     "region": "eu-central-1",
@@ -31,7 +35,7 @@ FACTS = {
     "public_ips": {},
 }
 
-ONE_VOTER = """totem {
+SINGLE_NODE_CONFIG = """totem {
   version: 2
   cluster_name: web
 }
@@ -60,106 +64,118 @@ quorum {
 
 @pytest.fixture(scope="module")
 def machine(
-    tmp_path_factory: pytest.TempPathFactory, built: Built, newer: Built
+    tmp_path_factory: pytest.TempPathFactory, packages: Packages, newer_packages: Packages
 ) -> Iterator[SystemdContainer]:
     require("root", available=os.geteuid() == 0)
     require("systemd", available=SYSTEMD.exists())
-    folder = tmp_path_factory.mktemp("booted")
-    facts = folder / "facts.json"
-    facts.write_text(json.dumps(FACTS))
+    folder = tmp_path_factory.mktemp("systemd")
+    metadata = folder / "metadata.json"
+    metadata.write_text(json.dumps(INSTANCE_METADATA))
     plain = folder / "plain.sh"
     plain.write_bytes(installer.build_installer({}))
-    given = [built.deb, newer.deb, newer.single, plain, facts, ROOT / "tools/lab/emulator/imds.py"]
-    with SystemdContainer(folder / "box", given, build_install_script(built.deb)) as made:
-        yield made
+    files = [
+        packages.deb,
+        newer_packages.deb,
+        newer_packages.installer,
+        plain,
+        metadata,
+        ROOT / "tools/lab/emulator/imds.py",
+    ]
+    with SystemdContainer(
+        folder / "container", files, build_install_script(packages.deb)
+    ) as container:
+        yield container
 
 
-def shown(machine: SystemdContainer, name: str, unit: str = "eip-agent") -> str:
+def get_unit_property(machine: SystemdContainer, name: str, unit: str = "eip-agent") -> str:
     return machine.run("systemctl", "show", "--value", "-p", name, unit).stdout.strip()
 
 
-def test_the_boot_does_not_wait_for_a_metadata_service_that_says_nothing(
+def test_boot_does_not_wait_for_unreachable_metadata_service(
     machine: SystemdContainer,
 ) -> None:
-    assert shown(machine, "ActiveState", "multi-user.target") == "active"
-    assert shown(machine, "ActiveState") == "active"
-    assert "reading the instance identity" in shown(machine, "StatusText")
-    assert shown(machine, "ActiveState", "eip-metadata-guard") == "active"
+    assert get_unit_property(machine, "ActiveState", "multi-user.target") == "active"
+    assert get_unit_property(machine, "ActiveState") == "active"
+    assert "reading the instance identity" in get_unit_property(machine, "StatusText")
+    assert get_unit_property(machine, "ActiveState", "eip-metadata-guard") == "active"
     assert "skuid" in machine.run("nft", "list", "ruleset").stdout
 
 
-def test_a_restart_waits_for_nothing_either(machine: SystemdContainer) -> None:
-    before, began = shown(machine, "MainPID"), time.monotonic()
+def test_restart_does_not_wait_for_unreachable_metadata_service(machine: SystemdContainer) -> None:
+    before, started_at = get_unit_property(machine, "MainPID"), time.monotonic()
     machine.run("systemctl", "restart", "eip-agent")
-    assert time.monotonic() - began < 15, "it would wait for its time-outs"
-    assert shown(machine, "MainPID") not in (before, "0")
-    assert machine.run("pgrep", "-x", "eip-agent").stdout.strip() == shown(machine, "MainPID")
+    assert time.monotonic() - started_at < 15, "the restart must not wait for network timeouts"
+    assert get_unit_property(machine, "MainPID") not in (before, "0")
+    assert machine.run("pgrep", "-x", "eip-agent").stdout.strip() == get_unit_property(
+        machine, "MainPID"
+    )
 
 
 @pytest.mark.parametrize("removes", [False, True])
-def test_pacemakers_shared_memory_outlives_a_restart(
-    machine: SystemdContainer, removes: bool
+def test_pacemaker_shared_memory_survives_agent_restart(
+    machine: SystemdContainer, remove_ipc: bool
 ) -> None:
-    """Not with `RemoveIPC`, which shows that this can see it."""
-    memory = "/dev/shm/qb-1-2-3-cib-data"  # noqa: S108 - where libqb has it
+    """The case with `RemoveIPC` proves that this test can detect the loss of the memory."""
+    memory = "/dev/shm/qb-1-2-3-cib-data"  # noqa: S108 - libqb uses this path
     machine.run("install", "-o", "hacluster", "-g", "haclient", "-m", "660", "/dev/null", memory)
     drop_in = "/run/systemd/system/eip-agent.service.d"
-    if removes:
+    if remove_ipc:
         machine.run("mkdir", "-p", drop_in)
         machine.run("sh", "-c", f"printf '[Service]\\nRemoveIPC=yes\\n' > {drop_in}/x.conf")
     machine.run("systemctl", "daemon-reload")
     machine.run("systemctl", "restart", "eip-agent")
     machine.run("systemctl", "restart", "eip-agent")
-    found = machine.run("test", "-e", memory, check=False)
+    result = machine.run("test", "-e", memory, check=False)
     machine.run("rm", "-rf", drop_in, memory)
-    assert (found.returncode == 0) is not removes
+    assert (result.returncode == 0) is not remove_ipc
 
 
-def test_the_journal_tells_what_is_wrong_from_what_is_not(machine: SystemdContainer) -> None:
+def test_failures_are_logged_to_journal_with_warning_priority(machine: SystemdContainer) -> None:
     for _ in range(100):
-        wrong = machine.run("journalctl", "-u", "eip-agent", "-p", "warning", "-o", "cat").stdout
-        if "read_instance_identity" in wrong:
+        warnings = machine.run("journalctl", "-u", "eip-agent", "-p", "warning", "-o", "cat").stdout
+        if "read_instance_identity" in warnings:
             break
         time.sleep(0.2)
-    assert "Operation failed  operation=read_instance_identity" in wrong
-    assert "<4>" not in wrong
+    assert "Operation failed  operation=read_instance_identity" in warnings
+    assert "<4>" not in warnings
 
 
-def test_the_guard_comes_back_with_the_firewall(machine: SystemdContainer) -> None:
-    for verb in ("start", "reload", "stop", *["restart"] * 6):
-        machine.run("systemctl", "reset-failed", "nftables", check=False)  # it has a limit itself
-        machine.run("systemctl", verb, "nftables")
+def test_metadata_guard_is_restored_after_firewall_changes(machine: SystemdContainer) -> None:
+    for action in ("start", "reload", "stop", *["restart"] * 6):
+        # Reset the start rate limit of nftables.service.
+        machine.run("systemctl", "reset-failed", "nftables", check=False)
+        machine.run("systemctl", action, "nftables")
         for _ in range(50):
             if "skuid" in machine.run("nft", "list", "ruleset").stdout:
                 break
             time.sleep(0.2)
-        assert "skuid" in machine.run("nft", "list", "ruleset").stdout, verb
+        assert "skuid" in machine.run("nft", "list", "ruleset").stdout, action
 
 
-def test_the_agent_works_within_all_that_its_unit_denies(machine: SystemdContainer) -> None:
-    """While DNS is silent the first look at the table takes longer than the watchdog waits."""
+def test_agent_reports_within_the_unit_sandbox(machine: SystemdContainer) -> None:
+    """Without DNS, the first table read outlasts the watchdog, which must not kill the agent."""
     machine.run("ip", "address", "add", "169.254.169.254/32", "dev", "lo")
-    serve = ["python3", "/srv/given/imds.py", "--metadata", "/srv/given/facts.json"]
+    serve = ["python3", "/srv/input/imds.py", "--metadata", "/srv/input/metadata.json"]
     machine.run("systemd-run", "--unit=metadata", *serve)
     for _ in range(400):
-        if shown(machine, "StatusText").startswith("reporting as"):
+        if get_unit_property(machine, "StatusText").startswith("reporting as"):
             break
         time.sleep(0.2)
-    assert shown(machine, "NRestarts") == "0"
-    said = json.loads(machine.run("eip-agent", "status", "--json").stdout)
-    assert said["metadata"] == "ok"
-    assert said["cache_writes"] == "ok"
-    assert said["report"]["instance_id"] == FACTS["instance_id"]
+    assert get_unit_property(machine, "NRestarts") == "0"
+    status = json.loads(machine.run("eip-agent", "status", "--json").stdout)
+    assert status["metadata"] == "ok"
+    assert status["cache_writes"] == "ok"
+    assert status["report"]["instance_id"] == INSTANCE_METADATA["instance_id"]
     log = machine.run("journalctl", "-u", "eip-agent", "-o", "cat").stdout
     assert "Corosync library unavailable" not in log
     assert "Traceback" not in log
 
 
-def test_the_third_vote_is_cast_within_all_that_the_unit_denies(machine: SystemdContainer) -> None:
-    """The only node of a cluster casts it without an arbiter."""
-    machine.run("hostname", "n1")  # Corosync would ask the silent DNS which node this is
+def test_quorum_device_votes_within_the_unit_sandbox(machine: SystemdContainer) -> None:
+    """In a single-node cluster, the quorum device votes without contacting the arbiter."""
+    machine.run("hostname", "n1")  # Otherwise, Corosync would wait for DNS to identify the node.
     machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
-    machine.path("/etc/corosync/corosync.conf").write_text(ONE_VOTER)
+    machine.path("/etc/corosync/corosync.conf").write_text(SINGLE_NODE_CONFIG)
     for unit in ("pacemaker", "corosync"):
         machine.run("systemctl", "restart", unit)
         for _ in range(150):
@@ -169,50 +185,56 @@ def test_the_third_vote_is_cast_within_all_that_the_unit_denies(machine: Systemd
         assert " A,V," in quorum, machine.run("journalctl", "-u", "eip-agent").stdout
     machine.run("systemctl", "stop", "corosync")
     machine.path("/etc/corosync/corosync.conf").unlink()
-    assert shown(machine, "NRestarts") == "0"
+    assert get_unit_property(machine, "NRestarts") == "0"
 
 
-def test_pcs_starts_and_stops_a_node_that_has_the_third_vote(machine: SystemdContainer) -> None:
-    """For any model of a quorum device, it starts corosync-qdevice before Pacemaker."""
+def test_pcs_starts_and_stops_node_with_quorum_device(machine: SystemdContainer) -> None:
+    """Pcs starts corosync-qdevice before Pacemaker, whichever device model is configured."""
     machine.run("hostname", "n1")
     machine.run("sh", "-c", "echo 10.99.0.1 n1 >> /etc/hosts")
-    machine.path("/etc/corosync/corosync.conf").write_text(ONE_VOTER)
+    machine.path("/etc/corosync/corosync.conf").write_text(SINGLE_NODE_CONFIG)
     assert "corosync-qdevice" in machine.run("pcs", "cluster", "start", check=False).stderr
     machine.path(QDEVICE_UNIT_PATH).write_text(PLACEHOLDER_UNIT)
-    for verb in ("enable", "disable", "start"):
-        machine.run("pcs", "cluster", verb)
-    assert shown(machine, "ActiveState", "pacemaker") == "active"
+    for action in ("enable", "disable", "start"):
+        machine.run("pcs", "cluster", action)
+    assert get_unit_property(machine, "ActiveState", "pacemaker") == "active"
     machine.run("pcs", "cluster", "stop", "--force")
-    assert shown(machine, "ActiveState", "corosync") == "inactive"
+    assert get_unit_property(machine, "ActiveState", "corosync") == "inactive"
     machine.path("/etc/corosync/corosync.conf").unlink()
 
 
-def test_an_upgrade_restarts_it_and_a_removal_ends_it(machine: SystemdContainer) -> None:
-    before, began = shown(machine, "MainPID"), time.monotonic()
-    machine.run("dpkg", "--no-triggers", "--install", "/srv/given/eip-agent_1.0.1_all.deb")
-    assert time.monotonic() - began < 30, "dpkg would hold its lock"
-    assert shown(machine, "MainPID") not in (before, "0")
+def test_upgrade_restarts_agent_and_purge_stops_it(machine: SystemdContainer) -> None:
+    before, started_at = get_unit_property(machine, "MainPID"), time.monotonic()
+    machine.run("dpkg", "--no-triggers", "--install", "/srv/input/eip-agent_1.0.1_all.deb")
+    assert time.monotonic() - started_at < 30, "dpkg must not hold its lock during network timeouts"
+    assert get_unit_property(machine, "MainPID") not in (before, "0")
     machine.run("dpkg", "--no-triggers", "--purge", "eip-agent")
-    assert shown(machine, "LoadState") == "not-found"
+    assert get_unit_property(machine, "LoadState") == "not-found"
     assert "skuid" not in machine.run("nft", "list", "ruleset").stdout
 
 
-def test_the_single_file_starts_it_and_restarts_it_only_for_a_change(
+def test_installer_starts_agent_and_restarts_it_only_after_a_change(
     machine: SystemdContainer,
 ) -> None:
-    """After the purge above: first without a package, and then with one."""
-    install = ("sh", "/srv/given/plain.sh", "cluster_id=web", "bus=bus", "table=table")
+    """The previous test purged the agent. Install it without a package, and then with one."""
+    install = ("sh", "/srv/input/plain.sh", "cluster_id=web", "bus=bus", "table=table")
     pids = []
     for command in (install, install, (*install, "resources=vip")):
         machine.run(*command)
-        assert (shown(machine, "ActiveState"), shown(machine, "UnitFileState")) == (
+        assert (
+            get_unit_property(machine, "ActiveState"),
+            get_unit_property(machine, "UnitFileState"),
+        ) == (
             "active",
             "enabled",
         )
-        pids.append(shown(machine, "MainPID"))
+        pids.append(get_unit_property(machine, "MainPID"))
     assert pids[0] == pids[1] != pids[2]
     machine.run("/usr/lib/eip-agent/uninstall")
-    assert (shown(machine, "LoadState"), shown(machine, "MainPID")) == ("not-found", "0")
-    machine.run("sh", "/srv/given/eip-agent.sh", "cluster_id=web")
-    assert shown(machine, "ActiveState") == "active"
+    assert (get_unit_property(machine, "LoadState"), get_unit_property(machine, "MainPID")) == (
+        "not-found",
+        "0",
+    )
+    machine.run("sh", "/srv/input/eip-agent.sh", "cluster_id=web")
+    assert get_unit_property(machine, "ActiveState") == "active"
     machine.run("dpkg", "--status", "eip-agent")

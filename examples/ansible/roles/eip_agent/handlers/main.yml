@@ -4,10 +4,10 @@
     name: eip-metadata-guard
     state: restarted
     daemon_reload: true
-  when: not eip_agent_only_planned
+  when: not eip_agent_install_skipped
 
 - name: Restart the agent
   ansible.builtin.systemd:
     name: eip-agent
     state: restarted
-  when: not eip_agent_only_planned
+  when: not eip_agent_install_skipped

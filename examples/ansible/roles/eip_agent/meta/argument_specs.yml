@@ -1,42 +1,42 @@
 ---
 argument_specs:
   main:
-    short_description: Installs and configures the agent, and connects Pacemaker with it
+    short_description: Install and configure the agent, and set up its Pacemaker resources
     options:
       eip_agent_cluster_id:
         description: The value of the tag eip-arbiter:cluster.
         type: str
         required: true
       eip_agent_bus:
-        description: The output BusName of the control plane's stack.
+        description: The output BusName of the EIP Arbiter stack.
         type: str
         required: true
       eip_agent_table:
-        description: The output TableName of the control plane's stack.
+        description: The output TableName of the EIP Arbiter stack.
         type: str
         required: true
       eip_agent_function_url:
-        description: The output FunctionUrl of the control plane's stack, or none.
+        description: The output FunctionUrl of the EIP Arbiter stack, or none.
         type: str
         required: true
       eip_agent_package:
-        description: A .deb or .rpm on the machine that runs Ansible, or a name in a repository.
+        description: Path of a .deb or .rpm on the control node, or a package name in a repository.
         type: str
       eip_agent_package_key:
-        description: The public key that signed an .rpm, on the machine that runs Ansible.
+        description: Path of the public key that signed the .rpm, on the control node.
         type: str
       eip_agent_resources:
-        description: The Pacemaker resources that addresses follow.
+        description: The Pacemaker resources that the floating IPs follow.
         type: list
         elements: str
       eip_agent_settings:
-        description: More lines of eip-agent.conf.
+        description: Additional settings for eip-agent.conf.
         type: dict
       eip_agent_guard:
-        description: Whether the metadata service is closed to other users.
+        description: Whether to block the instance metadata service for users other than root and the agent.
         type: bool
       eip_agent_guard_users:
-        description: Further users who may reach the metadata service.
+        description: Additional users who may access the instance metadata service.
         type: list
         elements: str
       eip_agent_pacemaker:

@@ -3,7 +3,7 @@ galaxy_info:
   role_name: eip_agent
   namespace: eip_arbiter
   author: EIP Arbiter
-  description: The agent of EIP Arbiter on the nodes of a Pacemaker cluster
+  description: Installs the EIP Arbiter agent on the nodes of a Pacemaker cluster
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

@@ -1,11 +1,11 @@
 ---
-- name: Make a folder for the guard's settings
+- name: Create the metadata guard's drop-in directory
   ansible.builtin.file:
     path: /etc/systemd/system/eip-metadata-guard.service.d
     state: directory
     mode: "0755"
 
-- name: Write the guard's settings
+- name: Write the metadata guard's list of allowed users
   ansible.builtin.copy:
     dest: /etc/systemd/system/eip-metadata-guard.service.d/users.conf
     content: |

@@ -1,6 +1,6 @@
 ---
-# In a folder that others write, such as /var/tmp, any user could swap the package before root installs it.
-- name: Make a folder that only root writes
+# In a world-writable directory such as /var/tmp, any user could replace the package before root installs it.
+- name: Create a package directory that only root can write to
   ansible.builtin.file:
     path: "{{ eip_agent_folder }}"
     state: directory
@@ -9,7 +9,7 @@
     mode: "0755"
   when: eip_agent_files != []
 
-- name: Copy the package, and the key that signed it
+- name: Copy the package and its signing key
   ansible.builtin.copy:
     src: "{{ item }}"
     dest: "{{ eip_agent_folder }}/{{ item | basename }}"
@@ -19,7 +19,7 @@
   loop: "{{ eip_agent_files }}"
   register: eip_agent_copy
 
-- name: Say that check mode skips the installation
+- name: Report that check mode skips the installation
   ansible.builtin.debug:
     msg: Check mode copies no files, so it does not test the installation of {{ eip_agent_package | basename }}.
   when: ansible_check_mode and eip_agent_copy is changed
@@ -38,8 +38,9 @@
       when: eip_agent_from_file and ansible_facts['os_family'] == 'Debian'
       notify: Restart the agent
 
-    # dnf and zypper get all arguments. By default, both refuse a file that no known key has signed.
-    - name: Install the package from a repository, or from a file elsewhere
+    # The package module passes disable_gpg_check to dnf or zypper. By default, both reject a file that is not
+    # signed with a trusted key.
+    - name: Install the package from a repository, or from a file on other distributions
       ansible.builtin.package:
         name: "{{ eip_agent_copied if eip_agent_from_file else eip_agent_package }}"
         state: present

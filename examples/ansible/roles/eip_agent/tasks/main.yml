@@ -2,7 +2,7 @@
 - name: Install the package
   ansible.builtin.import_tasks: install.yml
 
-- name: Look for the agent
+- name: Check whether the agent is installed
   ansible.builtin.stat:
     path: /usr/bin/eip-agent
   register: eip_agent_program
@@ -16,27 +16,27 @@
     mode: "0644"
   notify: Restart the agent
 
-- name: Say who may reach the metadata service
+- name: Configure the metadata guard
   ansible.builtin.import_tasks: guard.yml
   when: eip_agent_guard
 
-- name: Restart what was configured anew
+- name: Restart the services whose configuration changed
   ansible.builtin.meta: flush_handlers
 
-- name: Start the services, now and at boot
+- name: Start and enable the services
   ansible.builtin.systemd:
     name: "{{ item }}"
     enabled: true
     state: started
   loop: "{{ ['eip-metadata-guard', 'eip-agent'] if eip_agent_guard else ['eip-agent'] }}"
-  when: not eip_agent_only_planned
+  when: not eip_agent_install_skipped
 
-- name: Say that check mode skips the services
+- name: Report that check mode skips the services
   ansible.builtin.debug:
     msg: The agent is not installed yet, so check mode does not test the start of its services or the setup.
-  when: eip_agent_only_planned
+  when: eip_agent_install_skipped
 
-# Last, since a start of the resource asks the agent.
-- name: Connect Pacemaker with the agent
+# This step comes last, because the Pacemaker resource needs a running agent to start.
+- name: Configure Pacemaker
   ansible.builtin.import_tasks: pacemaker.yml
-  when: eip_agent_pacemaker and not eip_agent_only_planned
+  when: eip_agent_pacemaker and not eip_agent_install_skipped

@@ -1,7 +1,7 @@
 ---
 # Without --yes and without a terminal, setup only shows its commands. It then exits with 2 if there are any,
 # with 0 if there is nothing to change, and with 75 on a node that does not run the service.
-- name: Let the agent set Pacemaker up
+- name: Run eip-agent setup
   vars:
     eip_agent_setup_options: "{{ '--with ' ~ (eip_agent_with | quote) if eip_agent_with else '' }}"
   ansible.builtin.shell: |
@@ -14,11 +14,11 @@
     fi
     exit "$status"
   check_mode: false
-  throttle: 1 # in a cluster without a service, any node would do it
+  throttle: 1 # If no service is running yet, all nodes would otherwise apply the changes at the same time.
   register: eip_agent_setup
   changed_when: eip_agent_setup.rc == 2
   failed_when: eip_agent_setup.rc not in [0, 2, 75]
 
-- name: Show its commands and the doctor's findings
+- name: Show the output of eip-agent setup
   ansible.builtin.debug:
     msg: "{{ eip_agent_setup.stdout_lines + eip_agent_setup.stderr_lines }}"

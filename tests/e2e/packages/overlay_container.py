@@ -1,0 +1,100 @@
+"""A temporary container, without an init system, in which tests can install packages.
+
+Its file system is an overlay on the host's root, so all changes are discarded. /run starts empty,
+and there is no network.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Self
+
+from tools.lab.systemd_container import run_in_container
+
+_UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child")
+_SETUP_SCRIPT = """
+set -e
+mount -t tmpfs tmpfs "$1"
+mkdir "$1/upper" "$1/work" "$1/root"
+mount -t overlay overlay -o "lowerdir=/,upperdir=$1/upper,workdir=$1/work" "$1/root"
+mount -t tmpfs tmpfs "$1/root/run"
+mount -t proc proc "$1/root/proc"
+mount --bind /dev "$1/root/dev"
+echo ready
+exec sleep infinity
+"""
+_SYSTEMCTL = '#!/bin/sh\necho "$@" >> /run/systemctl.calls\n'
+
+
+class OverlayContainer:
+    """A context manager that creates the container on entry and destroys it on exit."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._process: subprocess.Popen[str] | None = None
+
+    def __enter__(self) -> Self:
+        self._folder.mkdir()
+        self._process = subprocess.Popen(
+            [*_UNSHARE, "--", "sh", "-c", _SETUP_SCRIPT, "sh", str(self._folder)],
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        assert self._process.stdout is not None
+        assert self._process.stdout.readline() == "ready\n"
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        assert self._process is not None
+        self._process.kill()
+        self._process.communicate()
+
+    def run(self, *command: str | Path, check: bool = True) -> subprocess.CompletedProcess[str]:
+        """Run a command as root in the container, and capture its output."""
+        assert self._process is not None
+        root = str(self._folder / "root")
+        enter = [
+            "nsenter",
+            "-t",
+            str(self._find_init_pid()),
+            "-n",
+            "-m",
+            "-p",
+            "--",
+            "chroot",
+            root,
+        ]
+        return run_in_container(enter, command, check=check)
+
+    def fake_systemd(self) -> None:
+        """Make systemd appear to be running, with a `systemctl` that only records its calls."""
+        self.path("/run/systemd/system").mkdir(parents=True)
+        self.path("/usr/bin/systemctl").unlink(missing_ok=True)
+        self.path("/usr/bin/systemctl").write_text(_SYSTEMCTL)
+        self.path("/usr/bin/systemctl").chmod(0o755)
+
+    def pop_systemctl_calls(self) -> list[str]:
+        """Return the recorded `systemctl` calls, and clear the record."""
+        calls = self.path("/run/systemctl.calls")
+        lines = calls.read_text().splitlines() if calls.exists() else []
+        calls.unlink(missing_ok=True)
+        return lines
+
+    def path(self, path: str) -> Path:
+        """Return the host path of a file in the container."""
+        return Path(f"/proc/{self._find_init_pid()}/root{self._folder}/root{path}")
+
+    def list_written_files(self) -> set[str]:
+        """Return the files that were created or modified in the container."""
+        upper = Path(f"/proc/{self._find_init_pid()}/root{self._folder}/upper")
+        return {
+            f"/{path.relative_to(upper)}"
+            for path in upper.rglob("*")
+            if path.is_symlink() or path.is_file()
+        }
+
+    def _find_init_pid(self) -> int:
+        assert self._process is not None
+        children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
+        return int(children.read_text().split()[0])
