@@ -109,7 +109,8 @@ def describe_blocker(target: Target, stack: Stack) -> str:
     if status in CREATION_FAILED_STATUSES:
         return (
             f"The first deployment of {target} failed{target.describe_failure()}, and "
-            f"CloudFormation can only delete such a stack. Run: {target.format_make_command('remove')}"
+            f"CloudFormation can only delete such a stack. "
+            f"Run: {target.format_make_command('remove')}"
         )
     if status == "DELETE_FAILED":
         return (
@@ -368,7 +369,8 @@ def _summarize_removal(target: Target, table: str, stack: Stack) -> str:
             f"  {target.format_aws_command(delete)}",
         ]
     if stack["StackStatus"] in CREATION_FAILED_STATUSES:
-        next_step = f"Fix the cause of the failure, then run: {target.format_make_command('deploy', '--guided')}"
+        retry_command = target.format_make_command("deploy", "--guided")
+        next_step = f"Fix the cause of the failure, then run: {retry_command}"
     else:
         next_step = "Your Elastic IPs and routes are unchanged."
     return "\n".join([*lines, f"{target} is removed. {next_step}"])

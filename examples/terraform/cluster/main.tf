@@ -1,5 +1,4 @@
-# Connects one Pacemaker cluster to the arbiter by tagging its resources and granting permissions to its
-# nodes.
+# Tags the resources of one Pacemaker cluster for the arbiter, and grants permissions to the nodes.
 
 terraform {
   required_version = ">= 1.3"
@@ -82,8 +81,8 @@ resource "aws_iam_role_policy_attachment" "nodes" {
       condition     = self.policy_arn == var.arbiter.node_policy_arn
       error_message = <<-TEXT
         The policy on the nodes' role does not belong to this EIP Arbiter stack. To replace the policy, run
-        this command with your module's name: terraform apply
-        -replace=module.NAME.aws_iam_role_policy_attachment.nodes
+        this command with your module's name:
+        terraform apply -replace=module.NAME.aws_iam_role_policy_attachment.nodes
       TEXT
     }
   }

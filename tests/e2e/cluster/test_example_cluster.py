@@ -175,11 +175,11 @@ def test_user_data_configures_the_node_and_prints_the_steps_that_need_systemd(
     for name, output in example.boot_logs.items():
         lines = [line for line in output.splitlines() if line.startswith(PREFIX)]
         assert lines == [
-            f"{PREFIX}the distribution's packages are here",
+            f"{PREFIX}the distribution's packages are already installed",
             *[f"{PREFIX}'{INSTALL}' failed; trying again for ten minutes"] * (name == "n1"),
             f"{PREFIX}this is {name} of web, at {ADDRESSES[name]}",
             (
-                f"{PREFIX}systemd does not run here: start {SERVICES},"
+                f"{PREFIX}systemd is not running. Start {SERVICES},"
                 f" then run: {CACHED_BOOTSTRAP} cluster"
             ),
         ], output

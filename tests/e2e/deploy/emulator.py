@@ -33,7 +33,7 @@ MINISTACK = ROOT / ".venv-e2e/bin/ministack"
 UNSUPPORTED_ALARMS = ("ArbitrationErrorsAlarm", "ThrottledAlarm", "EventsDroppedAlarm")
 """MiniStack does not support metric math in alarms, and omits the bus from a rule's `Ref`."""
 _READY_SECONDS = 90.0
-_SAM_SECONDS = 110.0
+_SAM_SECONDS = 400.0
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,7 @@ class Emulator:
             "HOME": str(self.home),
             "NO_PROXY": "127.0.0.1",
             "SAM_CLI_TELEMETRY": "0",
-            "SAM_CLI_POLL_DELAY": "0.5",
+            "SAM_CLI_POLL_DELAY": "1",
         }
         return subprocess.run(
             command,

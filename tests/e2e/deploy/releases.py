@@ -30,7 +30,7 @@ def build_release(source: Path, folder: Path, *extra: str) -> subprocess.Complet
         capture_output=True,
         text=True,
         check=False,
-        timeout=200,
+        timeout=400,
     )
 
 

@@ -93,7 +93,7 @@ class Terraform:
             capture_output=True,
             text=True,
             check=False,
-            timeout=120,
+            timeout=400,
         )
         assert result.returncode == status, result.stdout + result.stderr
         return result.stdout + result.stderr

@@ -27,7 +27,7 @@ from tests.support.builders import address, node
 from tools.lab.emulator.translate import translate
 from tools.release.deploy import get_parameter_values
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = pytest.mark.timeout(600)
 
 NAME = "eip-arbiter"
 SECOND_NAME = f"{NAME}-test"

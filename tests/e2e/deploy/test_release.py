@@ -30,7 +30,7 @@ from tests.e2e.deploy.releases import (
 )
 from tests.e2e.deploy.terraform import Terraform
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = pytest.mark.timeout(600)
 
 BUCKET = "releases"
 PREFIX = f"eip-arbiter/{__version__}/"

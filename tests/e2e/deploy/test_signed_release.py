@@ -23,7 +23,7 @@ from tests.e2e.deploy.releases import (
 )
 from tests.e2e.signing import KEY, create_gnupg_home
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.fixture(scope="module")

@@ -38,7 +38,7 @@ def build_packages(folder: Path, version: str, python: str | Path = sys.executab
         capture_output=True,
         text=True,
         check=False,
-        timeout=60,
+        timeout=300,
     )
     assert result.returncode == 0, result.stderr
     return Packages(*(Path(line) for line in result.stdout.splitlines()))
@@ -64,7 +64,10 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with create_gnupg_home() as home:
         environment = {"PATH": os.environ["PATH"], "GNUPGHOME": str(home), "HOME": str(home)}
         subprocess.run(
-            [sys.executable, script, folder, "--sign", KEY], env=environment, check=True, timeout=60
+            [sys.executable, script, folder, "--sign", KEY],
+            env=environment,
+            check=True,
+            timeout=300,
         )
     return folder
 

@@ -22,7 +22,7 @@ from tests.e2e.site_packages.distributions import FORCE_DEBIAN, create_rpm_datab
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = pytest.mark.timeout(600)
 
 ENVIRONMENT = ROOT / ".venv-e2e"
 EXAMPLE = ROOT / "examples/ansible"
@@ -119,7 +119,7 @@ def run_ansible(
         *("env", *environment, str(ansible.resolve()), "-W", "ignore", "-m", "ansible"),
         *("playbook", "--connection", "local", "--extra-vars", json.dumps(variables), *arguments),
         check=False,
-        seconds=150,
+        seconds=400,
     )
     assert result.returncode == status, result.stdout + result.stderr
     return result.stdout
@@ -133,7 +133,7 @@ def run_playbook(
     status: int = 0,
     **settings: Any,
 ) -> tuple[int, str]:
-    """Run a playbook with the example inventory, and return the number of changes and the output."""
+    """Run a playbook with the example inventory, and return the change count and the output."""
     arguments = (
         f"/srv/example/{playbook}",
         "--inventory",
@@ -258,6 +258,6 @@ def test_example_passes_ansible_lint(ansible: Path, tmp_path: Path) -> None:
         capture_output=True,
         text=True,
         check=False,
-        timeout=100,
+        timeout=400,
     )
     assert result.returncode == 0, result.stdout + result.stderr

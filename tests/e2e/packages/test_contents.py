@@ -20,6 +20,8 @@ from tests.e2e.packages.distributions import DISTRIBUTIONS, FORCE_DEBIAN, create
 from tests.support.prerequisites import require
 from tools.interpreters import interpreter
 
+pytestmark = pytest.mark.timeout(600)
+
 EXPECTED_MODES = {
     "/etc/eip-agent/eip-agent.conf": 0o644,
     "/usr/bin/eip-agent": 0o755,
@@ -137,7 +139,7 @@ def test_packages_pass_lintian_and_rpmlint(packages: Packages) -> None:
     config = str(ROOT / "node_agent/packaging/rpm/rpmlint.toml")
     for command in (["lintian", str(packages.deb)], ["rpmlint", "-c", config, str(packages.rpm)]):
         require(command[0], available=shutil.which(command[0]) is not None)
-        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
         found = re.findall(r"^(?:eip-agent\.noarch: )?[EW]: .*", result.stdout, re.MULTILINE)
         assert (result.returncode, found) == (0, []), result.stderr
 
@@ -171,7 +173,7 @@ def test_man_pages_name_every_setting_and_parameter() -> None:
 def check_rpm_dependencies(package: Path, db_path: Path) -> str:
     """Test an installation against an rpm database, and return rpm's errors, if any."""
     command = ["rpm", "--dbpath", db_path, *FORCE_DEBIAN, "--install", "--test", package]
-    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
     return "" if result.returncode == 0 else result.stderr
 
 

@@ -21,6 +21,8 @@ from tests.e2e.packages.distributions import create_rpm_database
 from tests.e2e.packages.overlay_container import OverlayContainer
 from tests.e2e.packages.test_lifecycle import CONFIG, SYSTEM_PATHS, install
 
+pytestmark = pytest.mark.timeout(600)
+
 SETTINGS = {"cluster_id": "web", "bus": "bus", "table": "table"}
 SETTING_ARGUMENTS = [f"{name}={value}" for name, value in SETTINGS.items()]
 RESTART = "restart eip-agent.service"

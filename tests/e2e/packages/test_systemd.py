@@ -20,6 +20,8 @@ from tests.e2e.packages.conftest import Packages
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer, build_install_script
 
+pytestmark = pytest.mark.timeout(600)
+
 INSTANCE_METADATA = {
     "instance_id": "i-0aaaaaaaaaaaaaaa1",
     "account_id": "123456789012",

@@ -22,7 +22,7 @@ REFUSED = "203.0.113.1:443: Connection refused"
 def build_probe_update(monkeypatch: pytest.MonkeyPatch) -> Callable[..., dict[str, Any]]:
     """Return the probe's own function that builds the DynamoDB update for its results."""
     monkeypatch.setenv("TARGETS", "127.0.0.1:1")
-    function: Callable[..., dict[str, Any]] = runpy.run_path(str(PROBE))["note"]
+    function: Callable[..., dict[str, Any]] = runpy.run_path(str(PROBE))["build_update"]
     return function
 
 

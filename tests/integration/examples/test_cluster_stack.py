@@ -213,16 +213,16 @@ def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: C
     )
     assert json.loads(settings)["Agent"] == {"Region": "eu-central-1", "UseDualStackEndpoint": True}
     takes_a_lock = [line for line in text.splitlines() if re.search("apt-get|dpkg --install", line)]
-    assert ["patiently '" in line for line in takes_a_lock] == [True, True]
+    assert ["retry '" in line for line in takes_a_lock] == [True, True]
 
 
 @pytest.mark.parametrize(("failures", "status"), [(119, 0), (120, 1)])
 def test_the_user_data_repeats_a_command_but_not_for_ever(
     classic: Classic, tmp_path: Path, failures: int, status: int
 ) -> None:
-    (function,) = re.findall(r"(?ms)^patiently\(\) \{$.*?^\}$", user_data(classic))
+    (function,) = re.findall(r"(?ms)^retry\(\) \{$.*?^\}$", user_data(classic))
     script = f"set -eu; sleep() {{ :; }}\n{function}\n"
-    script += f"patiently 'echo >> tries; [ $(wc -l < tries) -gt {failures} ]'"
+    script += f"retry 'echo >> tries; [ $(wc -l < tries) -gt {failures} ]'"
     done = subprocess.run(
         ["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60
     )

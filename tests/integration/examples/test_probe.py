@@ -137,7 +137,7 @@ def test_a_silent_address_is_given_up(here: dict[str, Any]) -> None:
         for filler in fillers:
             filler.setblocking(False)
             filler.connect_ex(address)
-        assert here["failure"](address) == f"127.0.0.1:{address[1]}: TimeoutError"
+        assert here["check_target"](address) == f"127.0.0.1:{address[1]}: TimeoutError"
         for filler in fillers:
             filler.close()
 
