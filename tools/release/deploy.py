@@ -137,10 +137,8 @@ def evaluate_deployment(
     target: Target, before: Stack, after: Stack, *, failed: bool
 ) -> tuple[bool, str]:
     """Return whether `sam deploy` succeeded, and the final message for the user."""
-    retry_command, status = (
-        target.format_make_command("deploy"),
-        after.get("StackStatus", CHANGE_SET_PENDING),
-    )
+    retry_command = target.format_make_command("deploy")
+    status = after.get("StackStatus", CHANGE_SET_PENDING)
     if message := describe_blocker(target, after):
         return False, message
     changed = any(before.get(key) != after.get(key) for key in ("StackStatus", "LastUpdatedTime"))
@@ -204,9 +202,8 @@ def remove(target: Target, ask: Callable[[str], str]) -> str:
     if is_busy(stack):
         raise CommandError(describe_blocker(target, stack))
     resources = _list_resources(target)
-    if stack[
-        "StackStatus"
-    ] != CHANGE_SET_PENDING and _IDENTIFYING_PARAMETER not in get_parameter_values(stack):
+    is_arbiter_stack = _IDENTIFYING_PARAMETER in get_parameter_values(stack)
+    if stack["StackStatus"] != CHANGE_SET_PENDING and not is_arbiter_stack:
         raise CommandError(f"{target} is not an EIP Arbiter stack. Check --stack-name in ARGS.")
     policies = resources.get("AWS::IAM::ManagedPolicy", [])
     if blockers := list(_find_removal_blockers(target, stack, resources)):
@@ -461,21 +458,18 @@ class SamDeploy:
             self.save("deploy", parameter_overrides=" ".join(_format_overrides(kept)))
             dropped, saved = ", ".join(sorted(saved.keys() - kept.keys())), kept
             print(f"Removed default and obsolete parameters from {self.file.name}: {dropped}")
-        deployed = (
-            select_custom_values(get_parameter_values(stack), old_defaults, self.defaults)
-            if old_defaults
-            else {}
-        )
+        deployed = select_custom_values(current, old_defaults, self.defaults)
         return {**self.defaults, **deployed, **saved, **explicit}
 
     def run(self, target: Target, parameters: Mapping[str, str]) -> int:
         """Run `sam deploy`, adding the options that a non-default --config-env may lack."""
         extra_options = ["--stack-name", target.name, "--region", target.region]
-        extra_options += [] if self.options["s3_bucket"] else ["--resolve-s3"]
-        extra_options += (
-            [] if self.options["capabilities"] else ["--capabilities", "CAPABILITY_IAM"]
-        )
-        extra_options += ["--confirm-changeset"] if "confirm_changeset" in self.unset else []
+        if not self.options["s3_bucket"]:
+            extra_options += ["--resolve-s3"]
+        if not self.options["capabilities"]:
+            extra_options += ["--capabilities", "CAPABILITY_IAM"]
+        if "confirm_changeset" in self.unset:
+            extra_options += ["--confirm-changeset"]
         extra_options += ["--parameter-overrides", *_format_overrides(parameters)]
         sam = [str(Path(sys.executable).with_name("sam")), "deploy", "--no-fail-on-empty-changeset"]
         return subprocess.run([*sam, *self.arguments, *extra_options], check=False).returncode

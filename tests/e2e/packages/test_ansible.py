@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.e2e.site_packages.conftest import ROOT, Packages
-from tests.e2e.site_packages.distributions import FORCE_DEBIAN, create_rpm_database
 
+from tests import ROOT
+from tests.e2e.packages.conftest import Packages
+from tests.e2e.packages.distributions import FORCE_DEBIAN, create_rpm_database
 from tests.support.prerequisites import require
 from tools.lab.systemd_container import SYSTEMD, SystemdContainer
 
