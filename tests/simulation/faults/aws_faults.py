@@ -1,4 +1,4 @@
-"""What faults do to services for long, to tags, to the table, and by a node's own keys."""
+"""AWS outages, wrong tags, loss of the state table, forged reports and route table faults."""
 
 from __future__ import annotations
 
@@ -8,25 +8,24 @@ from eip_contract.validation import MAX_COUNTER
 
 from tests.simulation.faults.basic_faults import FaultContext, Injector, Undo
 
-FLOOD_SECONDS = 0.25
+FLOOD_INTERVAL_SECONDS = 0.25
 
 
 def make_outage_injector(*kinds: str) -> Injector:
-    """Services answer nothing at all."""
+    """Return an injector that makes every call fail with the given kinds of errors."""
 
-    def begin(context: FaultContext) -> Undo | None:
+    def inject(context: FaultContext) -> Undo | None:
         error_rates = context.world.error_rates
         for kind in kinds:
             error_rates.begin(kind, 1.0)
 
-        def end() -> None:
+        def undo() -> None:
             for kind in kinds:
                 error_rates.end(kind, 1.0)
 
-        return end
+        return undo
 
-    begin.__doc__ = f"{' and '.join(kinds)}, all the time."
-    return begin
+    return inject
 
 
 def _restart_agents(context: FaultContext) -> None:
@@ -41,13 +40,15 @@ def inject_added_address(context: FaultContext) -> Undo | None:
     The operator restarts the agents either immediately or after a delay.
     """
     ec2, cluster = context.world.region.ec2, context.cluster
-    ours = {i: a for i, (owner, a) in ec2.addresses.items() if owner == cluster.cluster_id}
-    later = [i for i in ours if i in ec2.untagged]
-    if not later:
+    cluster_addresses = {
+        i: a for i, (owner, a) in ec2.addresses.items() if owner == cluster.cluster_id
+    }
+    untagged_ids = [i for i in cluster_addresses if i in ec2.untagged]
+    if not untagged_ids:
         return None
-    ec2.untagged.difference_update(later)
+    ec2.untagged.difference_update(untagged_ids)
     seconds = 0.0 if context.fault.amount < 0.7 else 20.0
-    resource = ours[later[0]].resource
+    resource = cluster_addresses[untagged_ids[0]].resource
     context.call_later(seconds, lambda: _restart_agents(context))
 
     def configure() -> None:
@@ -59,10 +60,10 @@ def inject_added_address(context: FaultContext) -> Undo | None:
 
 
 def inject_wrong_resource_tag(context: FaultContext) -> Undo | None:
-    """Somebody writes another resource's name into an address's tag, and puts it right later."""
+    """Put a wrong resource name into a floating IP's tag until the fault ends."""
     ec2, cluster_id = context.world.region.ec2, context.cluster.cluster_id
-    ours = [i for i, (owner, _) in ec2.addresses.items() if owner == cluster_id]
-    allocation_id = ours[int(context.fault.amount * len(ours))]
+    cluster_addresses = [i for i, (owner, _) in ec2.addresses.items() if owner == cluster_id]
+    allocation_id = cluster_addresses[int(context.fault.amount * len(cluster_addresses))]
     address = ec2.addresses[allocation_id][1]
     if address.resource not in context.node.resources or allocation_id in ec2.untagged:
         return None
@@ -72,16 +73,16 @@ def inject_wrong_resource_tag(context: FaultContext) -> Undo | None:
     if restarts:
         _restart_agents(context)
 
-    def end() -> None:
+    def undo() -> None:
         ec2.retagged.pop(allocation_id, None)
         if restarts:
             _restart_agents(context)
 
-    return end
+    return undo
 
 
 def inject_untag_node(context: FaultContext) -> Undo | None:
-    """A node's cluster tag is removed or mistyped for a while; its agent may be restarted."""
+    """Remove or mistype a node's cluster tag until the fault ends. The agent may also restart."""
     node, untagged = context.node, context.world.region.ec2.untagged
     if node.stays_off or node.instance_id in untagged:
         return None
@@ -93,111 +94,116 @@ def inject_untag_node(context: FaultContext) -> Undo | None:
     if restarts and node.powered and not node.peer.process.frozen:
         node.restart_agent(cleanly=True)
 
-    def end() -> None:
+    def undo() -> None:
         context.world.observer.on_tag_restored(node)
         context.world.region.ec2.wrong_cluster_tags.pop(node.instance_id, None)
         untagged.discard(node.instance_id)
         if restarts and node.powered and not node.peer.process.frozen:
             node.restart_agent(cleanly=True)
 
-    return end
+    return undo
 
 
 def inject_new_table(context: FaultContext) -> Undo | None:
-    """The table is replaced by an empty one: another stack, or a table that was lost."""
+    """Replace the state table with an empty one, as after data loss or a new deployment."""
     context.world.region.replace_table()
     return None
 
 
 def inject_forged_counter(context: FaultContext) -> Undo | None:
-    """Whoever has a node's keys reports once with the highest counters that there are."""
+    """Use a node's credentials to forge one report with the maximum counter values."""
     node = context.node
-    last = node.agent.last_report if node.agent else None
-    if last is not None:
-        forged = dataclasses.replace(last, incarnation=MAX_COUNTER, seq=MAX_COUNTER)
+    last_report = node.agent.last_report if node.agent else None
+    if last_report is not None:
+        forged = dataclasses.replace(last_report, incarnation=MAX_COUNTER, seq=MAX_COUNTER)
         context.world.region.report(forged)
     return None
 
 
 def inject_flood(context: FaultContext) -> Undo | None:
-    """Whoever has a node's keys names another cluster, or another start, in each report."""
+    """Use a node's credentials to forge reports, each with a new cluster ID or incarnation."""
     node, world = context.node, context.world
-    over: list[bool] = []
+    ended: list[bool] = []
     count = [0]
 
-    def again() -> None:
-        last = node.agent.last_report if node.agent else None
-        if over:
+    def send_report() -> None:
+        last_report = node.agent.last_report if node.agent else None
+        if ended:
             return
-        if last is not None and node.powered:
+        if last_report is not None and node.powered:
             count[0] += 1
             changes = (
                 {"cluster_id": f"other-{count[0]}"}
                 if context.fault.amount < 0.5
-                else {"incarnation": last.incarnation + count[0], "seq": 0}
+                else {"incarnation": last_report.incarnation + count[0], "seq": 0}
             )
-            world.region.report(dataclasses.replace(last, **changes))
-        world.loop.at(FLOOD_SECONDS, again)
+            world.region.report(dataclasses.replace(last_report, **changes))
+        world.loop.at(FLOOD_INTERVAL_SECONDS, send_report)
 
-    again()
+    send_report()
 
-    # Its own reports are old beside the flood's, until the agent reads that and goes on above them.
-    return lambda: over.append(True)
+    # The arbiter treats the agent's real reports as outdated until the agent reads the forged
+    # incarnation from the state and continues with a higher one.
+    return lambda: ended.append(True)
 
 
 def inject_nofailover(context: FaultContext) -> Undo | None:
-    """A node is tagged so. Its agent is restarted each time, which has the tag looked up."""
+    """Tag a node as `nofailover`, and restart its agent so that the arbiter reads the tag."""
     node, instances = context.node, context.world.region.ec2.instances
 
-    def tag(value: bool) -> None:
+    def set_tag(value: bool) -> None:
         instance = instances[node.instance_id]
-        facts = dataclasses.replace(instance.node, nofailover=value)
-        instances[node.instance_id] = dataclasses.replace(instance, node=facts)
+        tagged_node = dataclasses.replace(instance.node, nofailover=value)
+        instances[node.instance_id] = dataclasses.replace(instance, node=tagged_node)
         if node.powered and not node.is_frozen:
             node.restart_agent(cleanly=True)
 
-    tag(True)
-    return lambda: tag(False)
+    set_tag(True)
+    return lambda: set_tag(False)
 
 
 def inject_unverified_instance(context: FaultContext) -> None:
-    """A stranger is launched, and stays to the end of the run."""
+    """Launch an unverified instance, which keeps running until the end of the run."""
     (unverified,) = context.world.unverified
     node = unverified.node(context.fault)
     context.world.region.ec2.untagged.discard(node.instance_id)
     node.boot()
 
 
-# What befalls the route tables of an overlay address.
+# Faults of an overlay IP's route tables.
 
-DELETED = 0.3
+ROUTE_DELETION_PROBABILITY = 0.3
 
 
-def _table(context: FaultContext) -> tuple[str, str] | None:
-    """One table of the cluster's addresses, and the address; None without any."""
-    there = context.world.region.routes.list_tables(context.cluster.cluster_id)
-    return there[int(context.fault.amount * 997) % len(there)] if there else None
+def _choose_route_table(context: FaultContext) -> tuple[str, str] | None:
+    """Return the IDs of a route table and its overlay IP, or None if the cluster has none."""
+    tables = context.world.region.routes.list_tables(context.cluster.cluster_id)
+    return tables[int(context.fault.amount * 997) % len(tables)] if tables else None
 
 
 def inject_table_refused(context: FaultContext) -> Undo | None:
-    """EC2 refuses each change of one table, as a policy without it has it."""
-    routes, loop, found = context.world.region.routes, context.world.loop, _table(context)
-    if found is None:
+    """Make EC2 reject all changes to one route table, as if the IAM policy omitted the table."""
+    routes, loop, table = (
+        context.world.region.routes,
+        context.world.loop,
+        _choose_route_table(context),
+    )
+    if table is None:
         return None
-    table_id, _ = found
-    context.world.log(f"changes of {table_id} are refused")
+    table_id, _ = table
+    context.world.log(f"EC2 now rejects changes to {table_id}")
     routes.forbid(loop.now, table_id)
     return lambda: routes.allow(loop.now, table_id)
 
 
 def inject_manual_route_change(context: FaultContext) -> Undo | None:
-    """Somebody leads one table to another node, or deletes its route."""
-    world, found = context.world, _table(context)
-    if found is None:
+    """Point the route in one table to another node, or delete it, bypassing the arbiter."""
+    world, table = context.world, _choose_route_table(context)
+    if table is None:
         return None
-    table_id, allocation_id = found
-    to = "" if context.fault.amount < DELETED else context.node.interface_id
-    world.log(f"somebody leads {table_id} to {to or 'nowhere'}")
+    table_id, allocation_id = table
+    target = "" if context.fault.amount < ROUTE_DELETION_PROBABILITY else context.node.interface_id
+    world.log(f"manual route change in {table_id}: {target or 'deleted'}")
     lag = world.rng.uniform(0.2, world.region.metadata_lag_seconds)
-    world.region.routes.set_route_manually(world.loop.now, table_id, allocation_id, to, lag=lag)
+    world.region.routes.set_route_manually(world.loop.now, table_id, allocation_id, target, lag=lag)
     return None

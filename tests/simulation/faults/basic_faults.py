@@ -1,4 +1,8 @@
-"""What faults do: each begins in a scene, and returns what ends it, if anything has to."""
+"""Faults of nodes, networks and clocks, and operator requests.
+
+An injector starts a fault. It returns a function that ends the fault, or None if there is nothing
+to undo.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ Undo = Callable[[], Any]
 
 @dataclass(frozen=True, slots=True)
 class FaultContext:
-    """Where a fault happens."""
+    """A fault, together with the run and the cluster into which it is injected."""
 
     world: World
     cluster: SimulatedCluster
@@ -26,20 +30,20 @@ class FaultContext:
 
     @property
     def node(self) -> Node:
-        """The node that the fault is about."""
+        """The node that the fault targets."""
         return self.cluster.node(self.fault)
 
-    def call_later(self, seconds: float, act: Callable[[], Any]) -> None:
-        """Does something so much later, unless the calm has begun by then."""
+    def call_later(self, seconds: float, action: Callable[[], Any]) -> None:
+        """Run an action after a delay, unless the recovery phase has started by then."""
         loop, faults_end_at = self.world.loop, self.world.setup.faults_end_at
-        loop.at(seconds, lambda: act() if loop.now < faults_end_at else None)
+        loop.at(seconds, lambda: action() if loop.now < faults_end_at else None)
 
 
 Injector = Callable[[FaultContext], Undo | None]
 
 
 def inject_crash(context: FaultContext) -> Undo | None:
-    """Power loss; the node comes back later."""
+    """Cut a node's power, and boot the node when the fault ends."""
     node = context.node
     if not node.powered:
         return None
@@ -48,70 +52,70 @@ def inject_crash(context: FaultContext) -> Undo | None:
 
 
 def inject_stop_instance(context: FaultContext) -> Undo | None:
-    """The instance is stopped in EC2, which says so; it is started again later."""
+    """Stop an instance, publish EC2's state change events, and start the instance again later."""
     node = context.node
     if not node.powered:
         return None
     context.world.publish_instance_state(node, "stopping")
 
-    def off() -> None:
+    def power_off() -> None:
         if node.powered:
             node.cut_power()
         context.world.publish_instance_state(node, "stopped")
 
-    context.world.loop.at(1.0 + 20.0 * context.fault.amount, off)
+    context.world.loop.at(1.0 + 20.0 * context.fault.amount, power_off)
 
-    def on() -> None:
+    def power_on() -> None:
         context.world.loop.at(25.0, lambda: None if node.powered or node.stays_off else node.boot())
 
-    return on
+    return power_on
 
 
 def inject_stop_stack(context: FaultContext) -> Undo | None:
-    """A planned stop of Pacemaker and Corosync."""
+    """Stop Pacemaker and Corosync cleanly."""
     node = context.node
     if node.peer.stack != "up":
         return None
     context.cluster.pacemaker.stop(node.peer)
 
-    def back() -> None:
+    def restart() -> None:
         node.peer.leaving = False
         if node.powered and node.peer.stack == "down":
             node.start_stack()
 
-    return back
+    return restart
 
 
 def inject_kill_pacemaker(context: FaultContext) -> Undo | None:
-    """Pacemaker dies above Corosync; what it ran goes on, and systemd starts it again."""
+    """Kill Pacemaker until systemd restarts it. Corosync and the resources keep running."""
     node = context.node
     if node.peer.stack != "up":
         return None
     context.cluster.pacemaker.crash(node.peer)
 
-    def back() -> None:
+    def restart() -> None:
         if node.powered and node.peer.stack == "crashed":
             context.cluster.pacemaker.start(node.peer)
 
-    return back
+    return restart
 
 
 def inject_kill_corosync(context: FaultContext) -> Undo | None:
-    """Corosync dies under Pacemaker; somebody restarts the stack later."""
+    """Kill Corosync while Pacemaker is running, and restart both when the fault ends."""
     node = context.node
     if node.peer.stack != "up":
         return None
     context.cluster.pacemaker.lose_corosync(node.peer, "dead")
 
-    def back() -> None:
+    def restart() -> None:
         if node.powered and node.peer.stack == "dead":
             node.start_stack()
 
-    return back
+    return restart
 
 
 def inject_freeze(context: FaultContext) -> Undo | None:
-    """The whole node stands still and goes on later."""
+    """Suspend all processes of a node until the fault ends."""
     node = context.node
     if not node.powered:
         return None
@@ -120,22 +124,22 @@ def inject_freeze(context: FaultContext) -> Undo | None:
 
 
 def inject_freeze_agent(context: FaultContext) -> Undo | None:
-    """The agent alone hangs; systemd's watchdog starts it anew."""
+    """Make the agent hang until systemd's watchdog restarts it."""
     node = context.node
     if not node.powered or node.agent is None:
         return None
     agent = node.agent
     context.world.loop.freeze(agent.process)
 
-    def watchdog() -> None:
+    def restart_agent() -> None:
         if node.powered and node.agent is agent:
             node.restart_agent(cleanly=False)
 
-    return watchdog
+    return restart_agent
 
 
 def inject_restart_agent(context: FaultContext) -> Undo | None:
-    """The agent is restarted, or crashes and is started by systemd."""
+    """Restart the agent, either cleanly or as systemd does after a crash."""
     node = context.node
     if node.powered:
         node.restart_agent(cleanly=context.fault.amount < 0.5)
@@ -143,7 +147,7 @@ def inject_restart_agent(context: FaultContext) -> Undo | None:
 
 
 def disconnect_pairs(cluster: SimulatedCluster, pairs: list[tuple[str, str]]) -> Callable[[], None]:
-    """Cuts pairs of nodes from each other; returns what heals that."""
+    """Break the Corosync link of each pair of nodes, and return a function that restores them."""
     corosync = cluster.pacemaker.corosync
     for a, b in pairs:
         corosync.change_link_faults(a, b, 1)
@@ -157,7 +161,7 @@ def disconnect_pairs(cluster: SimulatedCluster, pairs: list[tuple[str, str]]) ->
     return heal
 
 
-def _split(context: FaultContext) -> list[tuple[str, str]]:
+def _choose_partition_pairs(context: FaultContext) -> list[tuple[str, str]]:
     fault, names = context.fault, context.cluster.pacemaker.names
     size = 1 + int(fault.amount * (len(names) - 1))
     start = fault.node % len(names)
@@ -166,12 +170,12 @@ def _split(context: FaultContext) -> list[tuple[str, str]]:
 
 
 def inject_partition(context: FaultContext) -> Undo | None:
-    """A group of nodes and the rest cannot hear each other."""
-    return disconnect_pairs(context.cluster, _split(context))
+    """Disconnect a group of nodes from the rest of the cluster."""
+    return disconnect_pairs(context.cluster, _choose_partition_pairs(context))
 
 
 def inject_partition_one_way(context: FaultContext) -> Undo | None:
-    """One pair of nodes is cut, the others hear both."""
+    """Disconnect two nodes from each other. All other nodes can still reach both."""
     names = context.cluster.pacemaker.names
     a = context.fault.node % len(names)
     b = (a + 1 + int(context.fault.amount * (len(names) - 1))) % len(names)
@@ -181,75 +185,76 @@ def inject_partition_one_way(context: FaultContext) -> Undo | None:
 
 
 def inject_partition_flapping(context: FaultContext) -> Undo | None:
-    """A partition that comes and goes."""
-    pairs = _split(context)
-    state: dict[str, Callable[[], None] | None] = {"heal": None, "over": None}
+    """Create and heal the same partition at random intervals."""
+    pairs = _choose_partition_pairs(context)
+    heal: Undo | None = None
+    has_ended = False
 
-    def flip() -> None:
-        if state["over"]:
+    def toggle() -> None:
+        nonlocal heal
+        if has_ended:
             return
-        heal = state["heal"]
         if heal:
             heal()
-            state["heal"] = None
+            heal = None
         else:
-            state["heal"] = disconnect_pairs(context.cluster, pairs)
-        context.world.loop.at(context.world.rng.uniform(0.2, 6.0), flip)
+            heal = disconnect_pairs(context.cluster, pairs)
+        context.world.loop.at(context.world.rng.uniform(0.2, 6.0), toggle)
 
-    flip()
-
-    def end() -> None:
-        state["over"] = end
-        if heal := state["heal"]:
+    def undo() -> None:
+        nonlocal has_ended
+        has_ended = True
+        if heal:
             heal()
 
-    return end
+    toggle()
+    return undo
 
 
 def inject_aws_unreachable(context: FaultContext) -> Undo | None:
-    """A node cannot reach AWS."""
+    """Disconnect one node from AWS."""
     node = context.node
     node.aws_disconnections += 1
 
-    def end() -> None:
+    def undo() -> None:
         node.aws_disconnections -= 1
 
-    return end
+    return undo
 
 
 def inject_aws_unreachable_for_all(context: FaultContext) -> Undo | None:
-    """No node of the cluster can reach AWS."""
+    """Disconnect all nodes of the cluster from AWS."""
     for node in context.cluster.nodes:
         node.aws_disconnections += 1
 
-    def end() -> None:
+    def undo() -> None:
         for node in context.cluster.nodes:
             node.aws_disconnections -= 1
 
-    return end
+    return undo
 
 
 def inject_node_clock(context: FaultContext) -> Undo | None:
-    """A node's wall clock jumps."""
+    """Shift a node's wall clock by up to five minutes in either direction."""
     context.node.jump_clock(600.0 * (context.fault.amount - 0.5))
     return None
 
 
 def inject_arbiter_clock(context: FaultContext) -> Undo | None:
-    """The clock of the functions is off for a while."""
+    """Shift the clock of the Lambda functions by up to 2 s until the fault ends."""
     seconds = 4.0 * (context.fault.amount - 0.5)
     context.world.jump_arbiter_clock(seconds)
     return lambda: context.world.jump_arbiter_clock(-seconds)
 
 
-CANCELLED_FROM = 0.7
-"""Orders of at least this amount are cancelled, up to 6 s after they were given."""
+CANCEL_THRESHOLD = 0.7
+"""If a fault's `amount` is above this value, the operator cancels the request within 6 s."""
 
 
 def inject_failover_request(context: FaultContext) -> Undo | None:
-    """An operator's failover, which may be taken back soon after."""
+    """Request a failover, and sometimes cancel it shortly afterward."""
     amount = context.fault.amount
-    cancel_after = 20 * (amount - CANCELLED_FROM) if amount > CANCELLED_FROM else 0.0
+    cancel_after = 20 * (amount - CANCEL_THRESHOLD) if amount > CANCEL_THRESHOLD else 0.0
     context.world.operator_failover(
         context.cluster, context.node, force=amount < 0.2, cancel_after=cancel_after
     )
@@ -257,15 +262,15 @@ def inject_failover_request(context: FaultContext) -> Undo | None:
 
 
 def inject_switchover(context: FaultContext) -> Undo | None:
-    """An operator's switchover, often to the node that runs it already, which is refused."""
+    """Request a switchover. The target is often the active node, which the arbiter refuses."""
     amount = context.fault.amount
-    cancel_after = 20 * (amount - CANCELLED_FROM) if amount > CANCELLED_FROM else 0.0
+    cancel_after = 20 * (amount - CANCEL_THRESHOLD) if amount > CANCEL_THRESHOLD else 0.0
     context.world.operator_switchover(context.cluster, context.node, cancel_after=cancel_after)
     return None
 
 
 def inject_disable(context: FaultContext) -> Undo | None:
-    """An operator disables a resource in Pacemaker, and enables it later."""
+    """Disable a resource in Pacemaker until the fault ends."""
     pacemaker = context.cluster.pacemaker
     resource = context.world.rng.choice(context.node.resources)
     pacemaker.disable(resource)
@@ -273,7 +278,7 @@ def inject_disable(context: FaultContext) -> Undo | None:
 
 
 def inject_long_stop(context: FaultContext) -> Undo | None:
-    """Nobody is to run a resource for more than a minute."""
+    """Disable the first resource for more than a minute."""
     pacemaker, amount = context.cluster.pacemaker, context.fault.amount
     resource = context.node.resources[0]
     pacemaker.disable(resource)
@@ -283,7 +288,7 @@ def inject_long_stop(context: FaultContext) -> Undo | None:
 
 
 def inject_isolated_restart(context: FaultContext) -> Undo | None:
-    """The active node loses peers and AWS, and is restarted in that solitude."""
+    """Disconnect the active node from its peers and from AWS, then restart its cluster stack."""
     cluster, loop = context.cluster, context.world.loop
     active = [n for n in cluster.nodes if queries.is_running(n, n.resources[0])]
     node = (active or [context.node])[0]
@@ -297,76 +302,76 @@ def inject_isolated_restart(context: FaultContext) -> Undo | None:
         if node.peer.stack == "up":
             cluster.pacemaker.stop(node.peer)
 
-    def back() -> None:
+    def restart() -> None:
         node.peer.leaving = False
         if node.powered and node.peer.stack == "down":
             node.start_stack()
 
     loop.at(2.0, stop)
-    loop.at(12.0 + 15.0 * context.fault.amount, back)
+    loop.at(12.0 + 15.0 * context.fault.amount, restart)
 
-    def end() -> None:
+    def undo() -> None:
         node.aws_disconnections -= 1
         context.world.observer.mark_disturbed(node)
         heal()
-        back()
+        restart()
 
-    return end
+    return undo
 
 
 def inject_delayed_claim(context: FaultContext) -> Undo | None:
-    """EventBridge keeps a claim back, and nothing newer of that node comes through before it."""
+    """Delay a standby node's claim in EventBridge, and let no newer report overtake it."""
     cluster, loop, region = context.cluster, context.world.loop, context.world.region
-    idle = [n for n in cluster.nodes if not queries.is_running(n, n.resources[0])]
-    node = (idle or [context.node])[0]
+    standby_nodes = [n for n in cluster.nodes if not queries.is_running(n, n.resources[0])]
+    node = (standby_nodes or [context.node])[0]
     context.world.observer.mark_disturbed(node)
-    ending: list[Callable[[], None]] = [
+    pending_undos: list[Callable[[], None]] = [
         disconnect_pairs(cluster, [(node.name, n.name) for n in cluster.nodes if n is not node])
     ]
-    over: list[bool] = []
+    ended: list[bool] = []
 
     def heal() -> None:
-        if ending:
-            ending.pop()()
+        if pending_undos:
+            pending_undos.pop()()
 
     def delay_claim() -> None:
-        if not over:
+        if not ended:
             region.delay_claim(node.instance_id)
 
-    # By then its first claims were refused, and the challenge is known.
+    # By this time, the arbiter has refused the node's first claims and recorded the challenge.
     loop.at(4.0 + 6.0 * context.fault.amount, delay_claim)
     loop.at(12.0 + 8.0 * context.fault.amount, heal)
 
-    def end() -> None:
-        over.append(True)
+    def undo() -> None:
+        ended.append(True)
         heal()
         region.release_reports(node.instance_id)
         context.world.observer.mark_disturbed(node)
 
-    return end
+    return undo
 
 
 def inject_interface_refused(context: FaultContext) -> Undo | None:
-    """EC2 associates nothing with a node's interface: it was replaced, or is not tagged."""
+    """Make EC2 reject moves to a node, as if its network interface were replaced or untagged."""
     refused, interface = context.world.region.ec2.refused, context.node.interface_id
     refused[interface] += 1
     return lambda: refused.subtract([interface])
 
 
 def inject_pause(context: FaultContext) -> Undo | None:
-    """An operator pauses the cluster and resumes it later; another may pause it for less."""
+    """Pause the cluster until the fault ends. A second operator may request a shorter pause."""
     context.world.operator_pause(context.cluster, again=context.fault.amount > 0.6)
     return lambda: context.world.operator_resume(context.cluster)
 
 
 def inject_stale_cancel(context: FaultContext) -> Undo | None:
-    """An operator cancels an order that is long over."""
+    """Cancel a failover request that is no longer pending."""
     context.world.operator_stale_cancel(context.cluster)
     return None
 
 
 def inject_drift(context: FaultContext) -> Undo | None:
-    """Somebody takes the address off by hand, or puts it elsewhere."""
+    """Disassociate or move a floating IP manually, bypassing the arbiter."""
     context.world.move_ip_manually(
         context.cluster, context.node, disassociate=context.fault.amount < 0.5
     )
@@ -374,10 +379,11 @@ def inject_drift(context: FaultContext) -> Undo | None:
 
 
 def make_error_injector(kind: str, low: float, high: float) -> Injector:
-    def begin(context: FaultContext) -> Undo | None:
-        level = low + (high - low) * context.fault.amount
-        context.world.error_rates.begin(kind, level)
-        return lambda: context.world.error_rates.end(kind, level)
+    """Return an injector that raises an error rate to a value between `low` and `high`."""
 
-    begin.__doc__ = f"{kind} becomes likely in the region."
-    return begin
+    def inject(context: FaultContext) -> Undo | None:
+        rate = low + (high - low) * context.fault.amount
+        context.world.error_rates.begin(kind, rate)
+        return lambda: context.world.error_rates.end(kind, rate)
+
+    return inject

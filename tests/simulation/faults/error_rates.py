@@ -1,6 +1,6 @@
-"""How bad the region is right now: probabilities of what can go wrong, by name.
+"""The current probability of each kind of AWS error.
 
-A run has a climate for all its time, and faults make weather for some of it.
+Base rates apply until the recovery phase. A fault raises a rate for as long as it lasts.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ MAX_BASE_ERROR_RATES = {
     "ec2_late": 0.02,
     "ec2_slow": 0.10,
 }
-"""The worst climate of a run; what is not named here comes with faults only."""
+"""The highest base rates that a run can have. Other kinds of errors occur only during faults."""
 
 
 @dataclass
 class ErrorRates:
-    """The probabilities in force; `error_counts` counts what they brought about."""
+    """Decides which AWS calls fail, and counts the injected errors in `error_counts`."""
 
     rng: random.Random
     base_error_rates: dict[str, float] = field(default_factory=dict)
@@ -40,44 +40,46 @@ class ErrorRates:
     last_error_at: float = 0.0
     last_fault_at: float = 0.0
     outage_at: float = 0.0
-    """When a call last met a service that takes no call at all, and that each move needs."""
-    _fronts: defaultdict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
-    _level: dict[str, float] = field(default_factory=dict)
+    """When a call last failed during a total outage of a service that every move needs."""
+    _fault_rates: defaultdict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
+    _current_rates: dict[str, float] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self._level = dict(self.base_error_rates)
+        self._current_rates = dict(self.base_error_rates)
 
     def begin(self, kind: str, probability: float) -> None:
-        """A fault raises a probability."""
-        self._fronts[kind].append(probability)
+        """Raise the rate of an error at the start of a fault."""
+        self._fault_rates[kind].append(probability)
         self._refresh(kind)
 
     def end(self, kind: str, probability: float) -> None:
-        """The fault is over."""
-        self._fronts[kind].remove(probability)
+        """Undo the matching call to `begin`."""
+        self._fault_rates[kind].remove(probability)
         self.last_fault_at = self.now()
         self._refresh(kind)
 
     def clear(self) -> None:
-        """From now on nothing goes wrong."""
-        self.base_error_rates, self._level = {}, {}
-        self._fronts.clear()
+        """Stop injecting errors, including those from the base rates."""
+        self.base_error_rates, self._current_rates = {}, {}
+        self._fault_rates.clear()
 
     def _refresh(self, kind: str) -> None:
-        self._level[kind] = max([self.base_error_rates.get(kind, 0.0), *self._fronts[kind]])
+        self._current_rates[kind] = max(
+            [self.base_error_rates.get(kind, 0.0), *self._fault_rates[kind]]
+        )
 
     @property
     def has_active_fault(self) -> bool:
-        """Whether a fault's weather is on."""
-        return any(self._fronts.values())
+        """True while any fault is raising an error rate."""
+        return any(self._fault_rates.values())
 
     def should_inject(self, kind: str) -> bool:
-        """Whether it happens this time."""
-        level = self._level.get(kind)
-        if not level or self.rng.random() >= level:
+        """Decide at random whether the current call gets this error, and record it if so."""
+        rate = self._current_rates.get(kind)
+        if not rate or self.rng.random() >= rate:
             return False
         self.error_counts[kind] += 1
         self.last_error_at = self.now()
-        if level >= 1.0 and kind in ("ec2_error", "function_error", "dynamodb_error"):
+        if rate >= 1.0 and kind in ("ec2_error", "function_error", "dynamodb_error"):
             self.outage_at = self.now()
         return True

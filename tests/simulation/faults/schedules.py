@@ -1,7 +1,7 @@
-"""Faults: what can be done to nodes, networks, the region and people's nerves, and schedules of it.
+"""The tables of all fault kinds, and the functions that build random schedules from them.
 
-A fault is a value: kind, when, for how long, on what, and a number that each kind reads in its own
-way. A run's schedule is a list of them, so that one can be dropped and the run repeated.
+A schedule is a list of plain values, so a failing run can be repeated with one fault removed. The
+recorded digests depend on the sequence of the entries in the tables, and on how their names sort.
 """
 
 from __future__ import annotations
@@ -15,7 +15,16 @@ from tests.simulation.faults import aws_faults, basic_faults, cluster_faults, ta
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """`cluster` and `node` count from 0; `amount` is from 0 to 1."""
+    """One scheduled fault.
+
+    Attributes:
+        kind: A key of `INJECTORS`.
+        at: The start time, in seconds since the start of the run.
+        seconds: The duration.
+        cluster: The zero-based index of the target cluster.
+        node: The zero-based index of the target node.
+        amount: A number from 0 to 1, from which the injector derives a variant or a severity.
+    """
 
     kind: str
     at: float
@@ -25,21 +34,20 @@ class Fault:
     amount: float
 
     def __str__(self) -> str:
-        where = f"c{self.cluster + 1}/n{self.node + 1}"
-        return (
-            f"{self.kind} at {self.at:.2f} s for {self.seconds:.2f} s on {where}, {self.amount:.3f}"
-        )
+        target = f"c{self.cluster + 1}/n{self.node + 1}"
+        return f"{self.kind} at {self.at:.2f} s for {self.seconds:.2f} s on {target}, {self.amount:.3f}"
 
 
 Kinds = Mapping[str, tuple[tuple[float, float], basic_faults.Injector]]
-"""Of each kind the shortest and longest duration in seconds, and what it does."""
+"""For each kind of fault, the minimum and maximum duration in seconds, and the injector."""
 
-SILENT = ("hangs", "fails")
+NO_OUTPUT_MODES = ("hangs", "fails")
 OUTAGES = ("ec2_outage", "function_outage", "dynamodb_outage", "pause")
-BURSTS, BURST_SECONDS = 0.5, 4.0
-AIMED_GAP_SECONDS = (50.0, 70.0)
-FEWEST, SERIAL_SECONDS = 3, 25.0
-CLEAN = (
+BURST_PROBABILITY, BURST_SECONDS = 0.5, 4.0
+TARGETED_GAP_SECONDS = (50.0, 70.0)
+MAX_ADDED_FAULTS = 3
+MAX_SERIAL_FAULT_SECONDS = 25.0
+TYPICAL_FAULTS = (
     "crash",
     "stop_instance",
     "stop_stack",
@@ -148,17 +156,17 @@ KINDS: dict[str, tuple[float, tuple[float, float], basic_faults.Injector]] = {
     "crm_resource": (
         3,
         (5.0, 60.0),
-        cluster_faults.make_tool_failure_injector("crm_resource", SILENT),
+        cluster_faults.make_tool_failure_injector("crm_resource", NO_OUTPUT_MODES),
     ),
     "corosync_tools": (
         2,
         (1.0, 40.0),
-        cluster_faults.make_tool_failure_injector("corosync-cfgtool", SILENT),
+        cluster_faults.make_tool_failure_injector("corosync-cfgtool", NO_OUTPUT_MODES),
     ),
     "quorumtool": (
         2,
         (1.0, 40.0),
-        cluster_faults.make_tool_failure_injector("corosync-quorumtool", SILENT),
+        cluster_faults.make_tool_failure_injector("corosync-quorumtool", NO_OUTPUT_MODES),
     ),
     "die": (3, (0.0, 0.0), cluster_faults.inject_permanent_power_loss),
     "holder_dies": (3, (20.0, 90.0), cluster_faults.inject_holder_dies),
@@ -190,7 +198,7 @@ KINDS: dict[str, tuple[float, tuple[float, float], basic_faults.Injector]] = {
         basic_faults.make_error_injector("metadata_error", 0.3, 1.0),
     ),
 }
-"""Weight, shortest and longest duration in seconds, and what it does."""
+"""For each kind of fault, its weight, its range of durations in seconds, and its injector."""
 
 TARGETED: Kinds = {
     "clone": ((90.0, 120.0), targeted_faults.inject_clone),
@@ -209,27 +217,27 @@ TARGETED: Kinds = {
     "request_while_disabled": ((110.0, 120.0), targeted_faults.inject_request_while_disabled),
     "restart_unseen": ((15.0, 25.0), targeted_faults.inject_restart_unseen),
 }
-"""What chance hardly ever brings: runs of their own are made of it. Durations as above."""
+"""Precisely timed sequences of faults. Some runs consist of these only."""
 
 NEEDS_THIRD_PARTY_RESOURCE = ("clone", "half_a_group", "long_partition", "restart_unseen")
-"""What needs a resource that is watched as it is."""
+"""Targeted faults that need a resource with a resource agent other than ours."""
 
 TRANSPORTS: dict[str, basic_faults.Injector] = {
     "eventbridge_dead": basic_faults.make_error_injector("event_loss", 1.0, 1.0),
     "url_dead": basic_faults.make_error_injector("url_error", 1.0, 1.0),
 }
-"""What befalls one of the two ways of a report, where there are two."""
+"""Outages of one transport, for runs that use both EventBridge and the function URL."""
 
 ROUTES: Kinds = {
     "manual_route_change": ((0.0, 0.0), aws_faults.inject_manual_route_change),
     "table_refused": ((5.0, 60.0), aws_faults.inject_table_refused),
 }
-"""What befalls overlay addresses alone. Durations as above."""
+"""Faults that apply only to overlay IPs."""
 
 PACEMAKER: Kinds = {
     "kill_pacemaker": ((0.5, 40.0), basic_faults.inject_kill_pacemaker),
 }
-"""What befalls Pacemaker and not Corosync. Durations as above."""
+"""Faults that affect Pacemaker but not Corosync."""
 
 PERSISTENT = (
     *["partition"] * 5, *["interface_refused", "failover_request", "holder_dies", "standby"] * 2,
@@ -237,7 +245,7 @@ PERSISTENT = (
     "partition_one_way", "aws_unreachable", "aws_unreachable_for_all", "switchover",
     "crm_mon", "crm_resource", "corosync_tools", "red", "reboot", "pause", "nofailover",
 )  # fmt: skip
-"""What runs with lasting faults draw from."""
+"""The choices for runs with persistent faults. Repeated entries are more likely."""
 
 WITH_UNVERIFIED_INSTANCES = (
     *["holder_dies"] * 3,
@@ -247,13 +255,13 @@ WITH_UNVERIFIED_INSTANCES = (
     "aws_unreachable",
     "partition",
 )
-"""What runs with strangers draw from."""
+"""The choices for runs with unverified instances."""
 
 INJECTORS: dict[str, basic_faults.Injector] = {
-    **{kind: act for kind, (_, _, act) in KINDS.items()},
-    **{kind: act for kind, (_, act) in TARGETED.items()},
+    **{kind: injector for kind, (_, _, injector) in KINDS.items()},
+    **{kind: injector for kind, (_, injector) in TARGETED.items()},
     **TRANSPORTS,
-    **{kind: act for kind, (_, act) in {**ROUTES, **PACEMAKER}.items()},
+    **{kind: injector for kind, (_, injector) in {**ROUTES, **PACEMAKER}.items()},
     "nofailover": aws_faults.inject_nofailover,
     "unverified_instance": aws_faults.inject_unverified_instance,
 }
@@ -262,17 +270,17 @@ INJECTORS: dict[str, basic_faults.Injector] = {
 def schedule_overlapping(
     rng: random.Random, clusters: int, nodes: int, *, begin: float, end: float, count: int
 ) -> list[Fault]:
-    """Faults at any time between, overlapping as they may."""
+    """Return `count` random faults between `begin` and `end`, which may overlap."""
     names, weights = list(KINDS), [weight for weight, _, _ in KINDS.values()]
     faults: list[Fault] = []
     for kind in rng.choices(names, weights, k=count):
         low, high = KINDS[kind][1]
         at, cluster = rng.uniform(begin, end), rng.randrange(clusters)
-        if faults and rng.random() < BURSTS:
-            # Trouble comes in company: a fault in the middle of what another one set off.
+        if faults and rng.random() < BURST_PROBABILITY:
+            # Start this fault while the cluster is still reacting to the previous one.
             at, cluster = faults[-1].at + rng.expovariate(1 / BURST_SECONDS), faults[-1].cluster
             at = at if at < end else rng.uniform(begin, end)
-        # Short ones are as likely as long ones: many races live below a few seconds.
+        # Durations are log-uniform, because many races need a fault of a few seconds or less.
         seconds = low * (high / low) ** rng.random() if low else 0.0
         seconds = min(seconds, end - at)
         faults.append(Fault(kind, at, seconds, cluster, rng.randrange(nodes), rng.random()))
@@ -280,7 +288,7 @@ def schedule_overlapping(
 
 
 def schedule_transport_outages(rng: random.Random, *, begin: float, end: float) -> list[Fault]:
-    """Each way is dead once, the other one by chance at the same time."""
+    """Return one outage for each transport. The two outages may overlap."""
     faults = []
     for kind in TRANSPORTS:
         at = rng.uniform(begin, end)
@@ -296,37 +304,37 @@ def add_faults(
     end: float,
     serial: bool,
 ) -> tuple[Fault, ...]:
-    """The same schedule with faults of these kinds, each a moment after another fault.
+    """Return the schedule with a few faults of these kinds, each shortly after an existing one.
 
-    Where one comes at a time, they take the places of others. Aimed faults and long outages are
-    left as they are.
+    In a serial schedule, the new faults replace existing ones instead. Schedules of targeted faults
+    and of long outages are returned unchanged.
     """
-    if any(fault.kind in TARGETED for fault in faults) or len(faults) < FEWEST:
+    if any(fault.kind in TARGETED for fault in faults) or len(faults) < MAX_ADDED_FAULTS:
         return faults
-    chosen = rng.sample(faults, rng.randint(1, FEWEST))
-    made = []
+    chosen = rng.sample(faults, rng.randint(1, MAX_ADDED_FAULTS))
+    added = []
     for fault in chosen:
         kind = rng.choice(sorted(kinds))
         low, high = kinds[kind][0]
         at = fault.at if serial else min(fault.at + rng.uniform(0.0, BURST_SECONDS), end)
         seconds = low * (high / low) ** rng.random() if low else 0.0
-        seconds = min(seconds, SERIAL_SECONDS if serial else end - at)
-        made.append(replace(fault, kind=kind, at=at, seconds=seconds, amount=rng.random()))
+        seconds = min(seconds, MAX_SERIAL_FAULT_SECONDS if serial else end - at)
+        added.append(replace(fault, kind=kind, at=at, seconds=seconds, amount=rng.random()))
     kept = [fault for fault in faults if not serial or fault not in chosen]
-    return tuple(sorted([*kept, *made], key=lambda fault: fault.at))
+    return tuple(sorted([*kept, *added], key=lambda fault: fault.at))
 
 
 def schedule_outage(
     rng: random.Random, nodes: int, kind: str, *, begin: float, seconds: float
 ) -> list[Fault]:
-    """Long trouble of a service, or a long pause, in which the holder dies."""
+    """Return a long AWS outage or pause, and a power loss of the holder in its first half."""
 
-    def fault(name: str, at: float, length: float) -> Fault:
+    def make_fault(name: str, at: float, length: float) -> Fault:
         return Fault(name, at, length, 0, rng.randrange(nodes), rng.random())
 
-    dies = begin + seconds * rng.random() * 0.5
-    dead = Fault("holder_dies", dies, 1.0, 0, 0, 0.5 * rng.random())
-    return [fault(kind, begin, seconds), dead]
+    power_loss_at = begin + seconds * rng.random() * 0.5
+    power_loss = Fault("holder_dies", power_loss_at, 1.0, 0, 0, 0.5 * rng.random())
+    return [make_fault(kind, begin, seconds), power_loss]
 
 
 def schedule_serial(
@@ -339,12 +347,13 @@ def schedule_serial(
     clean: bool,
     count: int,
 ) -> list[Fault]:
-    """Faults with calm between them, so that what follows is owed to one of them.
+    """Return faults with gaps between them, so that each move can be attributed to one fault.
 
-    `clean` ones are those that people fear, and last until all that follows has happened.
+    With `clean`, only typical faults are chosen, and each lasts until the cluster has finished
+    reacting to it.
     """
     faults, at = [], begin
-    names = CLEAN if clean else list(KINDS)
+    names = TYPICAL_FAULTS if clean else list(KINDS)
     for kind in rng.choices(names, [KINDS[name][0] for name in names], k=count):
         low, high = KINDS[kind][1]
         seconds = low * (high / low) ** rng.random() if low else 0.0
@@ -360,10 +369,10 @@ def schedule_serial(
 def schedule_targeted(
     rng: random.Random, nodes: int, kinds: list[str], *, begin: float
 ) -> list[Fault]:
-    """Aimed faults, one after the other, with calm between them."""
+    """Return one targeted fault of each given kind, with time to recover between them."""
     faults, at = [], begin
     for kind in kinds:
         seconds = rng.uniform(*TARGETED[kind][0])
         faults.append(Fault(kind, at, seconds, 0, rng.randrange(nodes), rng.random()))
-        at += seconds + rng.uniform(*AIMED_GAP_SECONDS)
+        at += seconds + rng.uniform(*TARGETED_GAP_SECONDS)
     return faults

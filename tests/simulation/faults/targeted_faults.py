@@ -1,6 +1,6 @@
-"""Aimed faults: what has to come within the same seconds, which chance alone hardly ever brings.
+"""Precisely timed sequences of faults that random schedules almost never produce.
 
-Each is the way in which one kind of fault came about, or would come about again.
+Each sequence reproduces the conditions of a past or potential bug.
 """
 
 from __future__ import annotations
@@ -22,127 +22,130 @@ from tests.simulation.faults.cluster_faults import (
 from tests.simulation.invariants import queries
 from tests.simulation.model.node import Node
 
-HOUR_MS, CLAIM_MS = 3_600_000, 250
-SEEN_SECONDS, STOPPED_SECONDS, HEARD_AGAIN_SECONDS = 1.5, 3.0, 12.0
-TWIN_QUIET_SECONDS, TWIN_SECONDS, HEARD_SECONDS = 4.0, 16.0, 18.0
-HELD_SECONDS, UNHEARD_SECONDS, STAMP_SECONDS = 110.0, 32.0, 1.3
-MEDDLING_SECONDS = (0.0, 25.0, 60.0)
-LONG_UNREAD_SECONDS, REFUSED_SECONDS, NEEDED_SECONDS = 36.0, 26.0, 50.0
-IDLE_SECONDS, CALL_SECONDS, OVERTAKING_SECONDS = 30.0, 0.4, 0.8
+HOUR_MS, CLAIM_INTERVAL_MS = 3_600_000, 250
+DETECTION_SECONDS, TRANSITION_SECONDS, FORGERY_RECOVERY_SECONDS = 1.5, 3.0, 12.0
+DISCONNECT_AT_SECONDS, DUPLICATE_AT_SECONDS, RECONNECT_AT_SECONDS = 4.0, 16.0, 18.0
+HOLD_REPORTS_SECONDS, DISCONNECTED_SECONDS, TIMESTAMP_MARGIN_SECONDS = 110.0, 32.0, 1.3
+MANUAL_MOVES_AT_SECONDS = (0.0, 25.0, 60.0)
+VIEW_EXPIRED_SECONDS, HEAL_AT_SECONDS, POWER_LOSS_AT_SECONDS = 36.0, 26.0, 50.0
+DISABLED_SECONDS, SLOW_EC2_SECONDS, SECOND_REQUEST_AT_SECONDS = 30.0, 0.4, 0.8
 
 
-def _plain(context: FaultContext) -> str | None:
-    """A resource that is watched as it is, without our resource agent."""
+def _find_third_party_resource(context: FaultContext) -> str | None:
+    """Return a resource that uses a resource agent other than ours, or None."""
     return next((r for r in context.node.resources if context.node.is_third_party(r)), None)
 
 
-def _cut_off(context: FaultContext, node: Node) -> Callable[[], None]:
-    """Cuts a node from all others; returns what heals that."""
+def _partition_node(context: FaultContext, node: Node) -> Callable[[], None]:
+    """Disconnect a node from its peers, and return a function that reconnects it."""
     others = [n for n in context.cluster.nodes if n is not node]
     return disconnect_pairs(context.cluster, [(node.name, n.name) for n in others])
 
 
-def _forge(context: FaultContext, node: Node, holder: Node, *, starts_anew: bool) -> None:
-    """Says for a node, by its keys, that it lost the holder an hour ago and starts the resource.
+def _send_forged_claim(
+    context: FaultContext, node: Node, holder: Node, *, new_incarnation: bool
+) -> None:
+    """Send a forged claim, which states that the node lost contact with the holder an hour ago.
 
-    In the name of a start of the agent that is yet to come, or of the one that the table knows.
+    With `new_incarnation`, the report appears to come from a restarted agent. Otherwise, it
+    continues the sequence of the report that is stored in the table.
     """
     region, resource = context.world.region, node.resources[0]
     snapshot = region.store.read(node.cluster_id)
-    known = snapshot.nodes.get(node.instance_id) if snapshot else None
-    last = node.agent.last_report if node.agent else None
-    if last is None or known is None or known.report is None:
+    stored_node = snapshot.nodes.get(node.instance_id) if snapshot else None
+    last_report = node.agent.last_report if node.agent else None
+    if last_report is None or stored_node is None or stored_node.report is None:
         return
     region.report(
         dataclasses.replace(
-            last,
-            # Those keys read the table as well.
-            incarnation=known.report.incarnation + starts_anew,
-            seq=0 if starts_anew else known.report.seq + 1,
-            next_report_within_ms=CLAIM_MS,
+            last_report,
+            # The node's credentials also let the attacker read these counters from the table.
+            incarnation=stored_node.report.incarnation + new_incarnation,
+            seq=0 if new_incarnation else stored_node.report.seq + 1,
+            next_report_within_ms=CLAIM_INTERVAL_MS,
             cause="claim",
             suspects=(Suspect(holder.reported_name, HOUR_MS),),
-            resources={**last.resources, resource: ResourceState("starting", HOUR_MS)},
+            resources={**last_report.resources, resource: ResourceState("starting", HOUR_MS)},
             awaiting=(resource,),
         )
     )
 
 
 def inject_forged_claim(context: FaultContext) -> Undo | None:
-    """Whoever has the keys of a standby says once that it lost the holder long ago, and claims.
+    """Forge one claim with a standby node's credentials, and later cut the holder's power.
 
-    By the time that the holder dies indeed, the standby's own agent is to be heard again.
+    By the time the holder fails, the arbiter must accept the standby node's real reports again.
     """
     holder = get_holder(context)
     node = next((n for n in context.cluster.nodes if n is not holder), holder)
     context.world.observer.mark_disturbed(node)
-    _forge(context, node, holder, starts_anew=True)
-    return _dies_later(context, holder, HEARD_AGAIN_SECONDS)
+    _send_forged_claim(context, node, holder, new_incarnation=True)
+    return _cut_power_later(context, holder, FORGERY_RECOVERY_SECONDS)
 
 
-def _dies_later(context: FaultContext, node: Node, seconds: float) -> Undo:
-    """A node loses power after a while; returns what brings it back."""
+def _cut_power_later(context: FaultContext, node: Node, seconds: float) -> Undo:
+    """Cut a node's power after a delay, and return a function that boots the node again."""
 
-    def dies() -> None:
+    def cut_power() -> None:
         context.world.observer.mark_disturbed(node)
         if node.powered:
             node.cut_power()
 
-    context.world.loop.at(seconds, dies)
+    context.world.loop.at(seconds, cut_power)
     return lambda: None if node.powered or node.stays_off else node.boot()
 
 
 def inject_muted_survivor(context: FaultContext) -> Undo | None:
-    """Whoever has a standby's keys says the highest counters that there are; the holder dies."""
+    """Forge a standby node's report with the maximum counters, then cut the holder's power."""
     world, holder = context.world, get_holder(context)
     node = next((n for n in context.cluster.nodes if n is not holder), holder)
-    last = node.agent.last_report if node.agent else None
-    if last is None or not holder.powered:
+    last_report = node.agent.last_report if node.agent else None
+    if last_report is None or not holder.powered:
         return None
-    world.region.report(dataclasses.replace(last, incarnation=MAX_COUNTER, seq=MAX_COUNTER))
-    return _dies_later(context, holder, SEEN_SECONDS)
+    world.region.report(dataclasses.replace(last_report, incarnation=MAX_COUNTER, seq=MAX_COUNTER))
+    return _cut_power_later(context, holder, DETECTION_SECONDS)
 
 
 def inject_forged_claims(context: FaultContext) -> Undo | None:
     """Forge four claims per second with a standby node's credentials (see docs/security.md)."""
     holder = get_holder(context)
     node = next((n for n in context.cluster.nodes if n is not holder), holder)
-    over: list[bool] = []
+    ended: list[bool] = []
 
     def repeat() -> None:
-        if not over:
-            _forge(context, node, holder, starts_anew=False)
-            context.world.loop.at(CLAIM_MS / 1000, repeat)
+        if not ended:
+            _send_forged_claim(context, node, holder, new_incarnation=False)
+            context.world.loop.at(CLAIM_INTERVAL_MS / 1000, repeat)
 
     repeat()
-    return lambda: over.append(True)
+    return lambda: ended.append(True)
 
 
 def inject_half_a_group(context: FaultContext) -> Undo | None:
-    """Of a watched group only the first members can run, for as long as this lasts."""
-    resource = _plain(context)
+    """Allow only the first members of a third-party resource group to run."""
+    resource = _find_third_party_resource(context)
     configuration = context.cluster.pacemaker.configuration
     return increment_setting(context, configuration.partial_groups, resource) if resource else None
 
 
 def inject_clone(context: FaultContext) -> Undo | None:
-    """A watched resource is a clone that runs on every node."""
-    resource = _plain(context)
+    """Turn a third-party resource into a clone that runs on every node."""
+    resource = _find_third_party_resource(context)
     configuration = context.cluster.pacemaker.configuration
     return increment_setting(context, configuration.clones, resource) if resource else None
 
 
 def inject_long_partition(context: FaultContext) -> Undo | None:
-    """The holder is cut off, and nobody stops the second copy of what is watched as it is."""
-    return _cut_off(context, get_holder(context))
+    """Partition the holder, so that a third-party resource stays active on multiple nodes."""
+    return _partition_node(context, get_holder(context))
 
 
 def inject_late_duplicate(context: FaultContext) -> Undo | None:
-    """A node gets a wrong tag and is forgotten; once it is right, an old report comes twice."""
+    """Deregister a node with a wrong tag, then fix the tag and deliver an old report again."""
     node, world = get_holder(context), context.world
-    last = node.agent.last_report if node.agent else None
+    last_report = node.agent.last_report if node.agent else None
     untagged = world.region.ec2.untagged
-    if last is None or node.instance_id in untagged or node.peer.process.frozen:
+    if last_report is None or node.instance_id in untagged or node.peer.process.frozen:
         return None
     untagged.add(node.instance_id)
     world.region.ec2.wrong_cluster_tags[node.instance_id] = "typo"
@@ -150,104 +153,107 @@ def inject_late_duplicate(context: FaultContext) -> Undo | None:
     node.restart_agent(cleanly=False)
     world.observer.mark_disturbed(node)
 
-    def fall_silent() -> None:
+    def disconnect() -> None:
         node.aws_disconnections += 1
-        world.loop.at(HEARD_SECONDS - TWIN_QUIET_SECONDS, be_heard)
+        world.loop.at(RECONNECT_AT_SECONDS - DISCONNECT_AT_SECONDS, reconnect)
 
     def deliver() -> None:
         untagged.discard(node.instance_id)
         del world.region.ec2.wrong_cluster_tags[node.instance_id]
         world.observer.on_tag_restored(node)
-        world.region.deliver_duplicate(last)
+        world.region.deliver_duplicate(last_report)
 
-    def be_heard() -> None:
+    def reconnect() -> None:
         node.aws_disconnections -= 1
         world.observer.mark_disturbed(node)
 
-    world.loop.at(TWIN_QUIET_SECONDS, fall_silent)
-    world.loop.at(TWIN_SECONDS, deliver)
+    world.loop.at(DISCONNECT_AT_SECONDS, disconnect)
+    world.loop.at(DUPLICATE_AT_SECONDS, deliver)
     return None
 
 
 def inject_held_reports(context: FaultContext) -> Undo | None:
-    """The holder dies unheard, and what EventBridge kept back of it comes while another starts."""
+    """Hold back the holder's reports, cut its power, and deliver them during the failover."""
     node, world = get_holder(context), context.world
     if not node.powered:
         return None
     world.observer.mark_disturbed(node)
-    words = world.region.hold_reports(node.instance_id)
+    held_reports = world.region.hold_reports(node.instance_id)
 
-    def fall_silent() -> None:
+    def disconnect() -> None:
         node.aws_disconnections += 1
         world.region.release_reports(node.instance_id)
-        world.loop.at(UNHEARD_SECONDS, dies)
+        world.loop.at(DISCONNECTED_SECONDS, cut_power)
 
-    def dies() -> None:
+    def cut_power() -> None:
         node.aws_disconnections -= 1
         world.observer.mark_disturbed(node)
         if node.powered:
             node.cut_power()
-        world.loop.at(STOPPED_SECONDS, next_word)
+        world.loop.at(TRANSITION_SECONDS, deliver_next_report)
 
-    def next_word() -> None:
-        if words and world.loop.now < world.setup.faults_end_at:
-            world.region.invoke(words.pop(0))
-            world.loop.at(world.setup.challenge_timeout_ms / 1000 - STAMP_SECONDS, next_word)
+    def deliver_next_report() -> None:
+        if held_reports and world.loop.now < world.setup.faults_end_at:
+            world.region.invoke(held_reports.pop(0))
+            world.loop.at(
+                world.setup.challenge_timeout_ms / 1000 - TIMESTAMP_MARGIN_SECONDS,
+                deliver_next_report,
+            )
 
-    world.loop.at(HELD_SECONDS, fall_silent)
+    world.loop.at(HOLD_REPORTS_SECONDS, disconnect)
     return lambda: None if node.powered or node.stays_off else node.boot()
 
 
 def inject_corosync_bounce(context: FaultContext) -> Undo | None:
-    """In a cut, Corosync is restarted on the holder, and `crm_mon` connects to nothing after it."""
+    """Partition the holder and restart its Corosync, after which `crm_mon` cannot connect."""
     node, pacemaker = get_holder(context), context.cluster.pacemaker
     if not queries.is_running(node, node.resources[0]):
         return None
     context.world.observer.mark_disturbed(node)
-    heal = _cut_off(context, node)
-    readable = break_tool(node, "crm_mon", "not_connected")
+    heal = _partition_node(context, node)
+    restore_crm_mon = break_tool(node, "crm_mon", "not_connected")
     pacemaker.lose_corosync(node.peer, "dead")
 
-    def back() -> None:
+    def restart() -> None:
         if node.powered and node.peer.stack == "dead":
             pacemaker.start(node.peer)
 
-    context.world.loop.at(SEEN_SECONDS, back)
+    context.world.loop.at(DETECTION_SECONDS, restart)
 
-    def end() -> None:
+    def undo() -> None:
         context.world.observer.mark_disturbed(node)
-        readable()
+        restore_crm_mon()
         heal()
 
-    return end
+    return undo
 
 
 def inject_restart_unseen(context: FaultContext) -> Undo | None:
-    """In a cut, Pacemaker starts again what it had stopped; the holder cannot read its view."""
-    resource, pacemaker = _plain(context), context.cluster.pacemaker
+    """Restart a third-party resource on a partitioned holder while its `crm_mon` is failing."""
+    resource, pacemaker = _find_third_party_resource(context), context.cluster.pacemaker
     if resource is None:
         return None
     node = get_holder(context, resource)
     context.world.observer.mark_disturbed(node)
     pacemaker.disable(resource)
-    ends: list[Callable[[], None]] = []
+    undos: list[Callable[[], None]] = []
 
-    def cut() -> None:
-        ends.extend((_cut_off(context, node), break_tool(node, "crm_mon", "fails")))
-        context.world.loop.at(SEEN_SECONDS, lambda: pacemaker.enable(resource))
+    def partition() -> None:
+        undos.extend((_partition_node(context, node), break_tool(node, "crm_mon", "fails")))
+        context.world.loop.at(DETECTION_SECONDS, lambda: pacemaker.enable(resource))
 
-    context.world.loop.at(STOPPED_SECONDS, cut)
+    context.world.loop.at(TRANSITION_SECONDS, partition)
 
-    def end() -> None:
+    def undo() -> None:
         context.world.observer.mark_disturbed(node)
-        for each in ends:
-            each()
+        for restore in undos:
+            restore()
 
-    return end
+    return undo
 
 
 def inject_drifts(context: FaultContext) -> Undo | None:
-    """Somebody takes an address off its holder again and again, and once more at the end."""
+    """Move an IP away from its holder manually several times, and again when the fault ends."""
     world, disassociate = context.world, context.fault.amount < 0.5
 
     def move_ip_manually() -> None:
@@ -255,61 +261,61 @@ def inject_drifts(context: FaultContext) -> Undo | None:
         other = next((n for n in context.cluster.nodes if n is not holder), holder)
         world.move_ip_manually(context.cluster, other, disassociate=disassociate)
 
-    for seconds in MEDDLING_SECONDS:
+    for seconds in MANUAL_MOVES_AT_SECONDS:
         world.loop.at(seconds, move_ip_manually)
     return move_ip_manually
 
 
 def inject_long_unresponsive_crm_mon(context: FaultContext) -> Undo | None:
-    """`crm_mon` has not answered on the others for so long that its view stands no more."""
+    """Break `crm_mon` on the standby nodes, and cut the holder's power once their views expire."""
     world, holder = context.world, get_holder(context)
     mode = world.rng.choice(TOOL_FAILURE_MODES)
     others = [n for n in context.cluster.nodes if n is not holder]
-    readable = [break_tool(other, "crm_mon", mode) for other in others]
-    back = _dies_later(context, holder, LONG_UNREAD_SECONDS)
+    restore_crm_mon = [break_tool(other, "crm_mon", mode) for other in others]
+    restart = _cut_power_later(context, holder, VIEW_EXPIRED_SECONDS)
 
-    def end() -> None:
-        for each in readable:
-            each()
-        back()
+    def undo() -> None:
+        for restore in restore_crm_mon:
+            restore()
+        restart()
 
-    return end
+    return undo
 
 
 def inject_needed_after_a_refusal(context: FaultContext) -> Undo | None:
-    """A cut has the starts on the other side refused; healed for a while, the holder dies."""
+    """Partition the holder until its peers' starts are refused, heal that, then cut its power."""
     holder = get_holder(context)
-    heal = _cut_off(context, holder)
-    context.world.loop.at(REFUSED_SECONDS, heal)
+    heal = _partition_node(context, holder)
+    context.world.loop.at(HEAL_AT_SECONDS, heal)
 
-    def dies() -> None:
+    def cut_power() -> None:
         context.world.observer.mark_disturbed(holder)
-        power_off_permanently(context, holder, told=False)
+        power_off_permanently(context, holder, publish_events=False)
 
-    context.world.loop.at(NEEDED_SECONDS, dies)
+    context.world.loop.at(POWER_LOSS_AT_SECONDS, cut_power)
     return None
 
 
 def inject_request_while_disabled(context: FaultContext) -> Undo | None:
-    """An operator sends a disabled resource's address to a node that has long been without it."""
+    """Request a failover for a resource that has been disabled for some time."""
     world, pacemaker, holder = context.world, context.cluster.pacemaker, get_holder(context)
     other = next((n for n in context.cluster.nodes if n is not holder), holder)
     resource = context.node.resources[0]
     pacemaker.disable(resource)
     context.call_later(
-        IDLE_SECONDS, lambda: world.operator_failover(context.cluster, other, force=False)
+        DISABLED_SECONDS, lambda: world.operator_failover(context.cluster, other, force=False)
     )
     return lambda: pacemaker.enable(resource)
 
 
 def inject_request_during_call(context: FaultContext) -> Undo | None:
-    """EC2 takes long with an order's call, and an order back comes meanwhile."""
+    """Request a failover, and request the reverse move while the slow EC2 call is in progress."""
     world, cluster, holder = context.world, context.cluster, get_holder(context)
     other = next((n for n in cluster.nodes if n is not holder), holder)
     world.error_rates.begin("ec2_slow", 1.0)
     world.operator_failover(cluster, other, force=False)
     context.call_later(
-        OVERTAKING_SECONDS, lambda: world.operator_failover(cluster, holder, force=False)
+        SECOND_REQUEST_AT_SECONDS, lambda: world.operator_failover(cluster, holder, force=False)
     )
-    world.loop.at(CALL_SECONDS, lambda: world.error_rates.end("ec2_slow", 1.0))
+    world.loop.at(SLOW_EC2_SECONDS, lambda: world.error_rates.end("ec2_slow", 1.0))
     return None

@@ -1,4 +1,7 @@
-"""No healthy standby waits while the service is down: during lasting faults, and after any run."""
+"""Invariants that the service does not stay down while a standby node could take over.
+
+They are checked during persistent faults, and with a final failover at the end of each run.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ FINAL_FAILOVER = "the final failover works"
 
 
 def is_serving(observer: Observer, node: Node) -> bool:
-    """Whether a node runs all resources, and EC2 has their addresses there."""
+    """Return True if a node runs all resources and has all of their IPs."""
     cluster = observer.get_cluster(node)
     return all(
         queries.is_running(node, resource)
@@ -28,12 +31,12 @@ def is_serving(observer: Observer, node: Node) -> bool:
 
 
 def can_serve(observer: Observer, node: Node, resource: str) -> bool:
-    """Whether neither Pacemaker, nor EC2, nor an operator keeps a resource from a healthy node."""
+    """Return True if a node is healthy, can reach the arbiter, and may run the resource."""
     return liveness.can_reach_arbiter(node) and is_eligible(observer, node, resource)
 
 
 def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
-    """The same, whether or not the node reaches AWS now."""
+    """Return True unless a node is off, or Pacemaker, EC2 or an operator rules it out."""
     pacemaker, ec2, partition = node.cluster, observer.world.region.ec2, node.peer.partition
     configuration = pacemaker.configuration
     return (
@@ -49,46 +52,46 @@ def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
 
 
 class DowntimeChecker:
-    """For how long a cluster has had no service and no new fault, though a node could serve."""
+    """Limits the downtime after the most recent fault, while any node is able to serve."""
 
     def __init__(self, observer: Observer, cluster: SimulatedCluster) -> None:
         self._observer, self._cluster, self._since = observer, cluster, 0.0
 
     def sample(self) -> None:
-        """One look."""
+        """Record a violation if the service has now been down for too long."""
         observer, nodes = self._observer, self._cluster.nodes
-        fit = [n.name for n in nodes if all(can_serve(observer, n, r) for r in n.resources)]
-        if fit and observer.faults:
+        eligible = [n.name for n in nodes if all(can_serve(observer, n, r) for r in n.resources)]
+        if eligible and observer.faults:
             observer.world.result.applied.add(SERVES_DURING_FAULTS)
-        if not fit or not observer.faults or any(is_serving(observer, node) for node in nodes):
+        if not eligible or not observer.faults or any(is_serving(observer, node) for node in nodes):
             self._since = observer.now
         elif (
             observer.now - max(self._since, observer.faults[-1].at)
             > Limit.SERVICE_DURING_FAULTS.seconds
         ):
             self._since = float("inf")
-            why = "; ".join(
+            details = "; ".join(
                 liveness.explain_outage(observer, self._cluster, nodes[0].resources[-1])
             )
             observer.record_violation(
-                f"service_during_faults: nobody does, though {fit} could: {why}"
+                f"service_during_faults: no node is serving, although {eligible} could: {details}"
             )
 
 
 def check_paused_start_fails_fast(observer: Observer, node: Node, resource: str) -> str | None:
-    """A start that a pause keeps from the address does not wait out its time."""
-    began = observer.starts[node.instance_id, resource]
-    since = max(began, observer.paused_from.get(node.cluster_id, observer.now))
+    """Check that a start that is blocked by a pause fails without waiting for its timeout."""
+    started_at = observer.starts[node.instance_id, resource]
+    since = max(started_at, observer.paused_from.get(node.cluster_id, observer.now))
     is_holder = queries.get_address(observer, node.cluster_id, resource).holder == node.instance_id
     if not observer.world.setup.persistent or is_holder:
         return None
-    is_heard = (
+    is_reachable = (
         liveness.can_reach_arbiter(node)
         and observer.disturbed_at.get(node.instance_id, 0.0) < since
     )
     if observer.now - since <= Limit.PAUSED_START.seconds:
         return None
-    if observer.allowances.allows(Allowance.NODE_UNREACHABLE, not is_heard):
+    if observer.allowances.allows(Allowance.NODE_UNREACHABLE, not is_reachable):
         return None
     return f"{node.key} waited {observer.now - since:.0f} s for {resource} in a paused cluster"
 
@@ -107,12 +110,12 @@ def run_final_failover(observer: Observer) -> None:
     if not any(can_serve(observer, node, resource) for node in others):
         return
     observer.world.result.applied.add(FINAL_FAILOVER)
-    observer.world.log(f"FAULT the next failover: {active.key} loses its power")
+    observer.world.log(f"FAULT final failover: {active.key} loses power")
     observer.world.observer.mark_disturbed(active)
     active.cut_power()
-    limit, began = Limit.SERVICE_DURING_FAULTS.seconds, observer.now
-    waited = cut_seconds = 0
-    while waited < limit + min(cut_seconds, Allowance.MOVE_CUTS_PATH.seconds):
+    limit, started_at = Limit.SERVICE_DURING_FAULTS.seconds, observer.now
+    waited = reconnect_seconds = 0
+    while waited < limit + min(reconnect_seconds, Allowance.MOVE_CUTS_PATH.seconds):
         observer.world.loop.run_until(observer.now + 1.0)
         waited += 1
         if queries.is_served(observer, cluster, resource):
@@ -121,14 +124,16 @@ def run_final_failover(observer: Observer) -> None:
             )
             return
         if not any(map(liveness.can_reach_arbiter, others)):
-            cut_seconds += any(_is_cut_by_arriving_ip(observer, node, began) for node in others)
+            reconnect_seconds += any(
+                _is_disconnected_by_arriving_ip(observer, node, started_at) for node in others
+            )
     reasons = "; ".join(liveness.explain_outage(observer, cluster, resource))
     observer.record_violation(
         f"final_failover_works: no node took over from {active.key}: {reasons}"
     )
 
 
-def _is_cut_by_arriving_ip(observer: Observer, node: Node, since: float) -> bool:
+def _is_disconnected_by_arriving_ip(observer: Observer, node: Node, since: float) -> bool:
     """Return True if the node's only problem is an Elastic IP that arrived after `since`.
 
     EC2 then releases the node's own public address, and the agent must reconnect afterward.
@@ -141,8 +146,8 @@ def _is_cut_by_arriving_ip(observer: Observer, node: Node, since: float) -> bool
         and ec2.locate(ip_change.allocation_id) == ip_change.after
         for ip_change in ec2.journal
     )
-    is_cut = (
+    is_reconnecting = (
         not node.aws_disconnections
         and observer.now < node.reconnects_at + Limit.PATH_RECONNECT.seconds
     )
-    return has_new_ip and is_cut and liveness.is_node_up(node)
+    return has_new_ip and is_reconnecting and liveness.is_node_up(node)

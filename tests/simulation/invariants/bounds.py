@@ -1,4 +1,7 @@
-"""What must stay small, or one: calls, notices, entries. Predicates as in `safety`."""
+"""Limits on call rates, alert rates, repeated claims and duplicate entries in the state.
+
+Each check returns a description of the violation, or None.
+"""
 
 from __future__ import annotations
 
@@ -24,35 +27,33 @@ CALL_LIMITS = {
 
 
 def check_no_grant_to_untagged_node(observer: Observer, old: Address, after: Address) -> str | None:
-    """No address goes to an instance that is tagged for another cluster."""
+    """Check that no IP moves to an instance that has long been tagged for another cluster."""
     since = observer.untagged_since.get(after.holder or "")
     if since is None or after.holder == old.holder:
         return None
     if observer.now - since < Limit.UNTAGGED_NODE.seconds:
         return None
-    return (
-        f"{after.rule} gave {after.resource} to a node without tag for {observer.now - since:.0f} s"
-    )
+    return f"{after.rule} gave {after.resource} to a node untagged for {observer.now - since:.0f} s"
 
 
 def check_ec2_call_rate(observer: Observer) -> str | None:
-    """Nobody makes EC2 work: so many calls of a kind for one thing of its in a minute."""
-    for (kind, who, minute), count in observer.ec2_calls.items():
+    """Check the number of EC2 calls per minute, for each kind of call and each subject."""
+    for (kind, subject, minute), count in observer.ec2_calls.items():
         if count > CALL_LIMITS[kind].per_minute:
-            return f"{count} calls of {kind} for {who or 'any address'} in minute {minute}"
+            return f"{count} calls of {kind} for {subject or 'any address'} in minute {minute}"
     return None
 
 
 def check_alert_rate(observer: Observer) -> str | None:
-    """Nobody is told the same again and again: so many notices of a kind in a minute."""
+    """Check the number of alerts per minute, for each kind of alert and each resource."""
     for (kind, cluster_id, resource, minute), count in observer.alert_counts.items():
         if count > RateLimit.ALERTS.per_minute:
-            return f"{count} of {kind!r} about {resource} of {cluster_id} in minute {minute}"
+            return f"{count} {kind!r} alerts for {resource} of {cluster_id} in minute {minute}"
     return None
 
 
 def check_addresses_are_unique(observer: Observer, cluster_id: str) -> str | None:
-    """The state has each Elastic IP once, and no two on one private address."""
+    """Check that the state lists each Elastic IP once, and each with its own private IP."""
     snapshot = observer.world.region.store.read(cluster_id)
     addresses = snapshot.addresses.values() if snapshot else ()
     ids = [address.allocation_id for address in addresses]
@@ -60,91 +61,99 @@ def check_addresses_are_unique(observer: Observer, cluster_id: str) -> str | Non
         return f"one Elastic IP is in the state of {cluster_id} twice"
     indexes = [a.private_ip_index for a in addresses if a.private_ip_index is not None]
     if len(set(indexes)) < len(indexes):
-        return f"two Elastic IPs of {cluster_id} are to be on one private address"
+        return f"two Elastic IPs of {cluster_id} are assigned to the same private IP"
     return None
 
 
 class ReportChecker:
-    """What nodes say again and again: nothing is "starting", urgent or claimed for ever."""
+    """Checks that no agent keeps reporting a start or a claim indefinitely."""
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._same: dict[str, tuple[object, float, float]] = {}
-        self._claimed: dict[tuple[str, str], float] = {}
-        self._told: set[tuple[str, str]] = set()
+        self._unchanged_claims: dict[str, tuple[object, float, float]] = {}
+        self._claiming_since: dict[tuple[str, str], float] = {}
+        self._reported: set[tuple[str, str]] = set()
         self.failed_at: dict[tuple[str, str], float] = {}
-        """By instance and resource: a Pacemaker that was started anew begins another start then."""
+        """When each start last failed. A restarted Pacemaker may immediately begin another."""
 
     def on_report_sent(self, node: Node, report: NodeReport) -> None:
-        """A report of the node's own agent leaves."""
+        """Check a report that the node's agent sent. Forged reports are not passed here."""
         for resource, state in report.resources.items():
             failed_at = self.failed_at.get((node.instance_id, resource), -math.inf)
-            lasts_ms = min(state.for_ms, (self._observer.now - failed_at) * 1000)
-            if state.state == "starting" and lasts_ms > 1000 * Limit.STARTING.seconds:
+            duration_ms = min(state.for_ms, (self._observer.now - failed_at) * 1000)
+            if state.state == "starting" and duration_ms > 1000 * Limit.STARTING.seconds:
                 self._record_violation(
-                    "start_ends_in_time", node, f"{resource} starts since {lasts_ms:.0f} ms"
+                    "start_ends_in_time", node, f"{resource} is starting for {duration_ms:.0f} ms"
                 )
-        self._judge_urgency(node, report)
+        self._check_claim_rate(node, report)
         for resource in node.resources:
-            self._judge_claim(node, report, resource)
+            self._check_third_party_claim(node, report, resource)
 
-    def _judge_urgency(self, node: Node, report: NodeReport) -> None:
-        """A claim that is the same for long, against the same grants, is repeated more rarely."""
+    def _check_claim_rate(self, node: Node, report: NodeReport) -> None:
+        """Check that an agent lowers its report rate if its claim and the grants do not change."""
         terms = tuple(
             queries.get_address(self._observer, node.cluster_id, name).term
             for name in report.awaiting
         )
         suspects = tuple(suspect.node_name for suspect in report.suspects)
         status = node.agent.status if node.agent else None
-        # What it reads of the state for the first time is news to it.
-        reads = None if status is None else tuple(map(status.addresses.get, report.awaiting))
-        same = (report.awaiting, suspects, report.incarnation, terms, reads)
+        # An agent that reads a changed state may return to the urgent rate.
+        known_addresses = (
+            None if status is None else tuple(map(status.addresses.get, report.awaiting))
+        )
+        claim = (report.awaiting, suspects, report.incarnation, terms, known_addresses)
         now = self._observer.now
-        before, since, said_at = self._same.get(node.instance_id, (None, now, now))
-        # While none of its reports left, whom it could not reach may have come and gone.
-        if before != same or now - said_at > Limit.CLAIM_GAP.seconds:
+        previous_claim, since, last_sent_at = self._unchanged_claims.get(
+            node.instance_id, (None, now, now)
+        )
+        # During a gap in the reports, the suspects may have changed and changed back.
+        if previous_claim != claim or now - last_sent_at > Limit.CLAIM_GAP.seconds:
             since = now
-        self._same[node.instance_id] = (same, since, now)
-        # Between two reports that arrived it may have given up and begun again.
+        self._unchanged_claims[node.instance_id] = (claim, since, now)
+        # Between two reports, the start may have failed and been retried.
         youngest_ms = min((report.resources[name].for_ms for name in report.awaiting), default=0)
-        lasts = min(now - since, youngest_ms / 1000)
+        duration = min(now - since, youngest_ms / 1000)
         urgent = report.awaiting and report.next_report_within_ms < 1000 * Limit.FAST_REPORT.seconds
-        if urgent and lasts > Limit.URGENT_CLAIM.seconds:
+        if urgent and duration > Limit.URGENT_CLAIM.seconds:
             self._record_violation(
                 "urgent_claim_slows_down",
                 node,
-                f"claims {report.awaiting} urgently for {lasts:.0f} s",
+                f"claims {report.awaiting} urgently for {duration:.0f} s",
             )
 
-    def _judge_claim(self, node: Node, report: NodeReport, resource: str) -> None:
-        """What is watched as it is, and runs on the holder in sight as well, is not claimed."""
+    def _check_third_party_claim(self, node: Node, report: NodeReport, resource: str) -> None:
+        """Check that a node does not claim a third-party resource that it sees on the holder."""
         observer, key = self._observer, (node.instance_id, resource)
         holder = queries.get_address(observer, node.cluster_id, resource).holder
-        beside = holder not in (None, node.instance_id) and resource in report.awaiting
+        is_challenging = holder not in (None, node.instance_id) and resource in report.awaiting
         if (
-            not beside
+            not is_challenging
             or not node.is_third_party(resource)
-            or not self._in_sight(node, report, holder, resource)
+            or not self._sees_holder_running(node, report, holder, resource)
         ):
-            self._claimed.pop(key, None)
+            self._claiming_since.pop(key, None)
             return
-        since = self._claimed.setdefault(key, observer.now)
+        since = self._claiming_since.setdefault(key, observer.now)
         if observer.now - since > Limit.CLAIM_BESIDE_ACTIVE_NODE.seconds:
             self._record_violation(
-                "no_claim_against_visible_holder", node, f"{resource}, which {holder} runs in sight"
+                "no_claim_against_visible_holder",
+                node,
+                f"claims {resource}, which member {holder} runs",
             )
 
-    def _in_sight(self, node: Node, report: NodeReport, holder: str | None, resource: str) -> bool:
+    def _sees_holder_running(
+        self, node: Node, report: NodeReport, holder: str | None, resource: str
+    ) -> bool:
         if node.peer.pending:
-            return False  # It joins: until then its Pacemaker does not show what others run.
-        there = self._observer.node(holder or "")
-        if there.peer.unprobed or node.peer.unprobed:
-            return False  # Its Pacemaker has just started, and does not show yet what runs there.
+            return False  # A node that is still joining cannot see its peers' resources.
+        holder_node = self._observer.node(holder or "")
+        if holder_node.peer.unprobed or node.peer.unprobed:
+            return False  # Pacemaker has just started and has not probed the resources yet.
         lost = [suspect.node_name for suspect in report.suspects]
-        seen = there.name in report.pacemaker.members and there.name not in lost
-        return seen and queries.is_running(there, resource)
+        is_member = holder_node.name in report.pacemaker.members and holder_node.name not in lost
+        return is_member and queries.is_running(holder_node, resource)
 
-    def _record_violation(self, judge: str, node: Node, what: str) -> None:
-        if (judge, node.instance_id) not in self._told:
-            self._told.add((judge, node.instance_id))
-            self._observer.record_violation(f"{judge}: {node.key}: {what}")
+    def _record_violation(self, check_name: str, node: Node, details: str) -> None:
+        if (check_name, node.instance_id) not in self._reported:
+            self._reported.add((check_name, node.instance_id))
+            self._observer.record_violation(f"{check_name}: {node.key}: {details}")

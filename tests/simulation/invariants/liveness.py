@@ -1,4 +1,4 @@
-"""What must not last: judged while faults go on, and in the calm at a run's end.
+"""Time limits for outages after the faults end, and for running a resource without its IP.
 
 The limits and the allowances are in `tools.lab.limits`.
 """
@@ -24,53 +24,53 @@ NEVER = -1e9
 
 
 class RecoveryChecker:
-    """In the calm: how long each resource is without service once its cluster is whole.
+    """Limits how long a resource stays unhealthy in the recovery phase, once its cluster is ready.
 
-    A cluster is whole while every node that is to be there is up and in one membership, its DC
-    acts, and the agents serve. Corosync's token, the election and a joining node's own operations
-    are Pacemaker's time, and end there.
+    A cluster is ready when all expected nodes are up and in one membership, its DC is active, and
+    all agents are running. Corosync's token timeout, the DC election and the probes of a joining
+    node come before that point, so they do not count against the arbiter.
     """
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._whole_since: dict[str, float] = {}
+        self._ready_since: dict[str, float] = {}
         self._outages: dict[tuple[str, str], Deadline] = {}
-        self._nameless: dict[tuple[str, str], float] = {}
-        self._freed_at: dict[str, float] = {}
-        self._told: set[tuple[str, str]] = set()
+        self._unregistered_since: dict[tuple[str, str], float] = {}
+        self._manually_repaired_at: dict[str, float] = {}
+        self._reported: set[tuple[str, str]] = set()
         self.longest = 0.0
 
     def step(self) -> None:
-        """One look."""
+        """Check every resource of each cluster that is ready."""
         observer = self._observer
         for cluster in observer.world.clusters:
             if not is_cluster_ready(observer, cluster):
-                self._whole_since.pop(cluster.cluster_id, None)
-                self._forget(cluster)
+                self._ready_since.pop(cluster.cluster_id, None)
+                self._close_outages(cluster)
                 continue
-            self._whole_since.setdefault(cluster.cluster_id, observer.now)
+            self._ready_since.setdefault(cluster.cluster_id, observer.now)
             for resource in queries.list_enabled_resources(cluster):
-                self._judge(cluster, resource)
+                self._check_resource(cluster, resource)
 
-    def _forget(self, cluster: SimulatedCluster) -> None:
+    def _close_outages(self, cluster: SimulatedCluster) -> None:
         for key in [key for key in self._outages if key[0] == cluster.cluster_id]:
             self._outages.pop(key).close(self._observer.allowances)
 
-    def _judge(self, cluster: SimulatedCluster, resource: str) -> None:
+    def _check_resource(self, cluster: SimulatedCluster, resource: str) -> None:
         observer, key = self._observer, (cluster.cluster_id, resource)
         problem = queries.find_problem(observer, cluster, resource)
         if problem is None:
             if key in self._outages:
                 self._outages.pop(key).close(observer.allowances)
             return
-        self._terminate_for_a_stranger(cluster, resource)
+        self._terminate_dead_members_if_needed(cluster, resource)
         limit = Limit.HEARTBEAT.seconds + Limit.START.seconds
         outage = self._outages.setdefault(key, Deadline(observer.now, limit))
         outage.seen_at = observer.now
-        if self._waits_for_tags(cluster, key):
+        if self._is_waiting_for_tags(cluster, key):
             outage.restarts[Allowance.TAG_REFRESH] = observer.now
             return
-        if self._waits_for_a_person(cluster, resource):
+        if self._wait_for_manual_repair(cluster, resource):
             outage.restarts[Allowance.MANUAL_REPAIR] = observer.now
             return
         waited = outage.elapsed_seconds(observer.allowances)
@@ -81,11 +81,11 @@ class RecoveryChecker:
             self._find_extensions(cluster, resource),
             key=lambda allowances: sum(allowance.seconds for allowance in allowances),
         )
-        if outage.is_missed(observer.allowances) and key not in self._told:
-            self._told.add(key)
-            why = "; ".join(explain_outage(observer, cluster, resource))
+        if outage.is_missed(observer.allowances) and key not in self._reported:
+            self._reported.add(key)
+            details = "; ".join(explain_outage(observer, cluster, resource))
             observer.record_violation(
-                f"recovery_is_in_time: {problem} for {waited:.0f} s after all was whole: {why}"
+                f"recovery_is_in_time: {problem} for {waited:.0f} s in a ready cluster: {details}"
             )
 
     def _find_extensions(self, cluster: SimulatedCluster, resource: str) -> tuple[Allowance, ...]:
@@ -101,7 +101,7 @@ class RecoveryChecker:
             and queries.is_served(observer, cluster, resource),
             Allowance.ROUTE_VISIBILITY: resource in overlays,
             Allowance.REQUEST_BAN: queries.has_request_ban(observer, cluster, resource),
-            Allowance.REUSED_REPORT_NUMBER: any(map(self._is_behind_its_counter, cluster.nodes)),
+            Allowance.REUSED_REPORT_NUMBER: any(map(self._has_outdated_incarnation, cluster.nodes)),
             Allowance.NEW_ACTIVE_NODE: queries.has_holder_died_during_move(
                 observer, cluster, resource
             ),
@@ -117,78 +117,92 @@ class RecoveryChecker:
             *[Allowance.ROUTE_REPAIR] * reconciler_runs,
         )
 
-    def _is_behind_its_counter(self, node: Node) -> bool:
-        heard = self._observer.last_reports.get(node.instance_id)
-        return heard is not None and heard.report.incarnation > node.incarnation
+    def _has_outdated_incarnation(self, node: Node) -> bool:
+        received = self._observer.last_reports.get(node.instance_id)
+        return received is not None and received.report.incarnation > node.incarnation
 
-    def _waits_for_tags(self, cluster: SimulatedCluster, key: tuple[str, str]) -> bool:
-        """Whether the state does not know yet what a tag says that was put right.
+    def _is_waiting_for_tags(self, cluster: SimulatedCluster, key: tuple[str, str]) -> bool:
+        """Return True while the arbiter may not have noticed a corrected tag yet.
 
-        The watch compares addresses each minute, and asks about as often for a node without a tag.
+        The reconciler reads the tags of floating IPs every minute. Untagged nodes are checked about
+        as often.
         """
         snapshot = self._observer.world.region.store.read(key[0])
-        living = {node.instance_id for node in cluster.nodes if not node.stays_off}
-        known = snapshot and key[1] in snapshot.addresses and living <= snapshot.nodes.keys()
-        if known:
-            self._nameless.pop(key, None)
+        survivors = {node.instance_id for node in cluster.nodes if not node.stays_off}
+        is_registered = (
+            snapshot and key[1] in snapshot.addresses and survivors <= snapshot.nodes.keys()
+        )
+        if is_registered:
+            self._unregistered_since.pop(key, None)
             return False
-        since = self._nameless.setdefault(key, self._observer.now)
+        since = self._unregistered_since.setdefault(key, self._observer.now)
         return self._observer.now - since < Allowance.TAG_REFRESH.seconds
 
-    def _waits_for_a_person(self, cluster: SimulatedCluster, resource: str) -> bool:
-        """Whether a new table found the address on a server outside the cluster, a minute ago.
+    def _wait_for_manual_repair(self, cluster: SimulatedCluster, resource: str) -> bool:
+        """Act as the operator if an IP is outside the cluster; return True during the repair.
 
-        The arbiter must leave it there. A person reads the refusal, and takes it off that server.
+        After the table is replaced, the arbiter may find the IP on an untagged instance, and must
+        leave it there. The operator sees the refusal and disassociates the IP.
         """
         observer, region = self._observer, self._observer.world.region
         address = queries.get_address(observer, cluster.cluster_id, resource)
-        outside = {n.interface_id for n in cluster.nodes if n.instance_id in region.ec2.untagged}
-        is_refused = any(answer.reason == IN_USE_ELSEWHERE for answer in address.replies.values())
-        is_refused |= address.is_foreign and cluster.nodes[0].is_third_party(
-            resource
-        )  # it gets no answer
-        it = address.allocation_id
-        if is_refused and outside & address.targets_excluding(()) and it not in self._freed_at:
-            self._freed_at[it] = observer.now
+        untagged_interfaces = {
+            n.interface_id for n in cluster.nodes if n.instance_id in region.ec2.untagged
+        }
+        is_refused = any(reply.reason == IN_USE_ELSEWHERE for reply in address.replies.values())
+        # The arbiter does not reply to claims for third-party resources.
+        is_refused |= address.is_foreign and cluster.nodes[0].is_third_party(resource)
+        allocation_id = address.allocation_id
+        if (
+            is_refused
+            and untagged_interfaces & address.targets_excluding(())
+            and allocation_id not in self._manually_repaired_at
+        ):
+            self._manually_repaired_at[allocation_id] = observer.now
             observer.world.move_ip_manually(
                 cluster, cluster.nodes[0], disassociate=True, resource=resource
             )
-        return observer.now - self._freed_at.get(it, NEVER) < Allowance.MANUAL_REPAIR.seconds
+        return (
+            observer.now - self._manually_repaired_at.get(allocation_id, NEVER)
+            < Allowance.MANUAL_REPAIR.seconds
+        )
 
-    def _terminate_for_a_stranger(self, cluster: SimulatedCluster, resource: str) -> None:
-        """All members died before a report could say that the survivors had met one of them.
+    def _terminate_dead_members_if_needed(self, cluster: SimulatedCluster, resource: str) -> None:
+        """Act as the operator if all surviving nodes are refused as unverified instances.
 
-        Nothing tells these from a copy. A person reads the refusal, and terminates the dead.
+        This happens if all verified members fail before any report lists them together with a
+        survivor. The arbiter cannot distinguish the survivors from a cloned cluster, so the
+        operator must terminate the failed instances.
         """
         observer = self._observer
         address = queries.get_address(observer, cluster.cluster_id, resource)
         dead = {node.instance_id for node in cluster.nodes if node.stays_off}
-        living = {node.instance_id for node in cluster.nodes} - dead
-        if living != {i for i, answer in address.replies.items() if answer.reason == UNVERIFIED}:
+        survivors = {node.instance_id for node in cluster.nodes} - dead
+        if survivors != {i for i, reply in address.replies.items() if reply.reason == UNVERIFIED}:
             return
-        met = [{i, *heard.report.peers} for i, heard in observer.last_reports.items()]
-        if not any(each & dead and each & living for each in met):
+        memberships = [{i, *received.report.peers} for i, received in observer.last_reports.items()]
+        if not any(each & dead and each & survivors for each in memberships):
             observer.world.region.ec2.terminated |= dead
-            self._freed_at.setdefault(address.allocation_id, observer.now)
+            self._manually_repaired_at.setdefault(address.allocation_id, observer.now)
 
     def check_moves(self) -> None:
-        """Once a cluster is whole, one move of the arbiter's own accord brings an address home."""
+        """Check the number of automatic moves of each IP since its cluster became ready."""
         observer = self._observer
         for allocation_id, (cluster_id, _) in observer.world.region.ec2.addresses.items():
-            if cluster_id in self._whole_since:
+            if cluster_id in self._ready_since:
                 observer.check(
-                    check_one_move_after_recovery, allocation_id, self._whole_since[cluster_id]
+                    check_one_move_after_recovery, allocation_id, self._ready_since[cluster_id]
                 )
 
 
 def check_one_move_after_recovery(
     observer: Observer, allocation_id: str, since: float
 ) -> str | None:
-    """Check that the arbiter moved an IP at most once after its cluster became whole."""
+    """Check that the arbiter moved an IP at most once after its cluster became ready."""
     ledger = observer.allowances
     cluster_id, address = observer.world.region.ec2.addresses[allocation_id]
-    # One grant may land twice, as when tags change its private address meanwhile.
-    found = (
+    # One grant can cause two moves, for example if a tag changes the private IP. Count it once.
+    automatic_moves = (
         (at, rule)
         for at, rule, ip_change in observer.moves
         if ip_change.allocation_id == allocation_id
@@ -200,14 +214,16 @@ def check_one_move_after_recovery(
             Allowance.DELAYED_CLAIM, (allocation_id, ip_change.term) in observer.granted_to_dead
         )
     )
-    moves = list(dict.fromkeys(found))
-    # A start that is granted just before its time is over fails; the next one follows.
-    late = ledger.extra_seconds(Allowance.LATE_GRANT)
-    late += ledger.extra_seconds(Allowance.ROUTE_VISIBILITY, address.private_ip_index is None)
+    moves = list(dict.fromkeys(automatic_moves))
+    # A start that is granted just before its timeout fails, which causes one more move.
+    late_grant_seconds = ledger.extra_seconds(Allowance.LATE_GRANT)
+    late_grant_seconds += ledger.extra_seconds(
+        Allowance.ROUTE_VISIBILITY, address.private_ip_index is None
+    )
     rules = [
         rule
         for (at, rule), (before, _) in zip(moves, [(NEVER, ""), *moves], strict=False)
-        if rule != "R061" or at - before >= late
+        if rule != "R061" or at - before >= late_grant_seconds
     ]
     if len(rules) <= 1:
         return None
@@ -216,7 +232,7 @@ def check_one_move_after_recovery(
 
 
 def is_cluster_ready(observer: Observer, cluster: SimulatedCluster) -> bool:
-    """Whether nothing of a cluster is still on its way up."""
+    """Return True if all remaining nodes are healthy and in one partition that can act."""
     nodes = [node for node in cluster.nodes if not node.stays_off]
     names = {node.name for node in nodes}
     partition = nodes[0].peer.partition
@@ -224,73 +240,73 @@ def is_cluster_ready(observer: Observer, cluster: SimulatedCluster) -> bool:
         all(is_healthy(node) and node.peer.partition is partition for node in nodes)
         and set(partition.members) == names
         and not partition.waits_for
-        # Until Pacemaker has looked at all that runs, it begins nothing.
+        # Pacemaker starts no action until it has probed all resources.
         and not any(node.peer.unprobed for node in nodes)
         and observer.now >= partition.ready_at
     )
 
 
 def is_healthy(node: Node) -> bool:
-    """Whether a node's power, Pacemaker and agent, and its way to AWS, are all there."""
-    heard = (
+    """Return True if a node is up and has had time to reconnect to AWS."""
+    is_connected = (
         not node.is_disconnected
         and node.loop.now >= node.reconnects_at + Limit.PATH_RECONNECT.seconds
     )
-    return is_node_up(node) and heard
+    return is_node_up(node) and is_connected
 
 
 def is_node_up(node: Node) -> bool:
     """Return True if a node has power, and its Pacemaker and its agent work."""
     peer, agent = node.peer, node.agent
     up = node.powered and peer.stack == "up" and not peer.process.frozen
-    serves = agent is not None and agent.is_serving and not agent.process.frozen
-    return up and not peer.pending and not peer.leaving and serves
+    is_agent_up = agent is not None and agent.is_serving and not agent.process.frozen
+    return up and not peer.pending and not peer.leaving and is_agent_up
 
 
 def explain_outage(observer: Observer, cluster: SimulatedCluster, resource: str) -> Iterator[str]:
-    """Who waits for what."""
+    """Yield the facts that may explain an outage, for use in a violation message."""
     region = observer.world.region
     snapshot = region.store.read(cluster.cluster_id)
     address = queries.get_address(observer, cluster.cluster_id, resource)
     if snapshot and resource in snapshot.addresses:
         decision = decide(snapshot, resource, region.policy, region.clock_ms())
-        yield f"the arbiter says {decision.rule}: {decision.message}"
+        yield f"the arbiter decides {decision.rule}: {decision.message}"
     if address.request:
-        yield f"an order to {address.request.target[-2:]} stands"
+        yield f"a failover request to {address.request.target} is pending"
     for node in cluster.nodes:
-        here = node.peer.resources[resource]
+        local_state = node.peer.resources[resource]
         if node.stays_off:
-            yield f"{node.name} is gone for good"
+            yield f"{node.name} is permanently down"
             continue
-        wanted = node.peer.partition.cib.move_constraints.get(resource)
-        if wanted and wanted[1] and wanted[2] > observer.now:
-            left = f"{wanted[2] - observer.now:.0f} s"
-            yield f"{node.name} knows that a move bans {wanted[1]} for {left}"
+        constraint = node.peer.partition.cib.move_constraints.get(resource)
+        if constraint and constraint[1] and constraint[2] > observer.now:
+            remaining = f"{constraint[2] - observer.now:.0f} s"
+            yield f"{node.name} has a constraint against {constraint[1]} for {remaining}"
         if (resource, node.name) in node.peer.partition.cib.failures:
             yield f"{node.name} is banned by a failure"
-        if here.role != "Stopped" or here.busy:
-            yield f"{node.name} has it {here.role}{', failed' if here.failed else ''}"
-        newest = snapshot.nodes.get(node.instance_id) if snapshot else None
-        if newest and newest.report and newest.report.incarnation > node.incarnation:
-            yield f"{node.name} is not heard: the table knows a later start of it"
+        if local_state.role != "Stopped" or local_state.busy:
+            yield f"{node.name} has the role {local_state.role}{', failed' if local_state.failed else ''}"
+        stored_node = snapshot.nodes.get(node.instance_id) if snapshot else None
+        if stored_node and stored_node.report and stored_node.report.incarnation > node.incarnation:
+            yield f"{node.name} is ignored: its incarnation is outdated"
 
 
 class LostIpChecker:
-    """While faults go on: conditions that nobody's order and no outage excuses for so long."""
+    """Limits how long a node keeps running a resource whose IP was granted to another node."""
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
         self._deadlines: dict[tuple[str, str], Deadline] = {}
-        self._looked_at: dict[tuple[str, str], float] = {}
+        self._sampled_at: dict[tuple[str, str], float] = {}
 
     def sample(self, cluster: SimulatedCluster, resource: str, running: Iterable[Node]) -> None:
-        """One look at one resource, of which these nodes run copies."""
+        """Update and check the deadlines of the nodes in `running`, which run the resource."""
         observer = self._observer
         address = queries.get_address(observer, cluster.cluster_id, resource)
         running = list(running)
         holder = next((n for n in cluster.nodes if n.instance_id == address.holder), None)
-        looked_at = self._looked_at.get((cluster.cluster_id, resource), observer.now)
-        self._looked_at[cluster.cluster_id, resource] = observer.now
+        sampled_at = self._sampled_at.get((cluster.cluster_id, resource), observer.now)
+        self._sampled_at[cluster.cluster_id, resource] = observer.now
         is_settled = address.phase is Phase.SETTLED and holder is not None
         must_stop = is_settled and cluster.pacemaker.configuration.manages(resource)
         suspension = Allowance.PAUSED if observer.is_paused(cluster) else None
@@ -312,7 +328,7 @@ class LostIpChecker:
             if deadline := self._deadlines.get(key):
                 deadline.seen_at = observer.now
                 if suspension:
-                    deadline.suspend(suspension, looked_at, observer.now)
+                    deadline.suspend(suspension, sampled_at, observer.now)
                 else:
                     self._check_deadline(deadline, node, resource)
 
@@ -323,20 +339,17 @@ class LostIpChecker:
             deadline.restarts[Allowance.NODE_UNREACHABLE] = observer.now
         elif deadline.is_missed(observer.allowances):
             limit = deadline.limit_seconds
-            deadline.limit_seconds = float("inf")  # one violation is enough
-            why = "; ".join(explain_outage(observer, observer.get_cluster(node), resource))
+            deadline.limit_seconds = float("inf")  # Report the violation only once.
+            details = "; ".join(explain_outage(observer, observer.get_cluster(node), resource))
             observer.record_violation(
-                f"resource_stops_without_ip: {resource} of {node.key} for {limit:.0f} s: {why}"
+                f"resource_stops_without_ip: {resource} of {node.key} for {limit:.0f} s: {details}"
             )
 
 
 def can_reach_arbiter(node: Node) -> bool:
-    """Whether a node's agent works and reaches AWS."""
+    """Return True if a node is healthy, is connected to AWS, and has its cluster tag."""
     untagged = node.instance_id in node.region.ec2.untagged
     return is_healthy(node) and not node.is_disconnected and not untagged
-
-
-# A deadline for a condition that lasts, with the allowances that extend it.
 
 
 @dataclass

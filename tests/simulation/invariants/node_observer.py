@@ -1,4 +1,4 @@
-"""What nodes and faults tell of a run: each is noted, and judged where it can be at once."""
+"""The hooks through which nodes and faults report events to the invariant checks."""
 
 from __future__ import annotations
 
@@ -39,16 +39,16 @@ def check_release_is_reported(
 
 
 class NodeObserver(Observer):
-    """Notes of what runs where, of what a node says of it, and of what disturbs it."""
+    """Records and checks the resource actions, the reports and the faults of each node."""
 
     def on_start(self, node: Node, resource: str) -> None:
-        """Pacemaker runs the resource agent's start."""
+        """Record that Pacemaker has invoked the resource agent's start action."""
         self.starts[node.instance_id, resource] = self.now
 
     def on_action_finished(
         self, node: Node, resource: str, action: str, code: int, *, marked: bool
     ) -> None:
-        """The resource agent ended an action."""
+        """Record and check the result of a resource agent action."""
         self.world.log(f"{node.key}: {action} {resource} -> {code}")
         self.record("ocf-action", node=node.key, resource=resource, action=action, exit=code)
         if action == "stop" and code == 0:
@@ -76,20 +76,20 @@ class NodeObserver(Observer):
             self.check(service.check_monitor_succeeds_with_ip, node, resource)
 
     def on_stop_requested(self, node: Node, resource: str) -> None:
-        """The resource agent told the agent that it stops: what needs the address has ended."""
+        """Record the beginning of a stop action. Dependent services have already stopped."""
         self.not_running.setdefault((node.instance_id, resource), self.now)
 
     def on_resource_stopped(self, node: Node, resource: str) -> None:
-        """Pacemaker stopped a copy; one that had failed was not its own will."""
+        """Record a stop as planned, unless the resource had failed."""
         if not node.peer.resources[resource].failed:
             self.planned_stops[node.instance_id, resource] = self.now
 
     def on_report_sent(self, node: Node, report: NodeReport) -> None:
-        """A node's report leaves; noted is what really runs there by then."""
+        """Record a report, together with the resources that are actually running on its node."""
         self._record_report(node, report)
         key = (report.instance_id, report.incarnation, report.seq)
         if self._sent_reports.get(key) != report:
-            # Whoever has the node's keys may have used its numbers before.
+            # A forged report may already have used this incarnation and sequence number.
             if key in self._sent_reports:
                 self.reused_report_keys.add(key)
             self._sent_reports[key] = report
@@ -102,7 +102,7 @@ class NodeObserver(Observer):
                 for r in node.resources
                 if r in report.resources
                 and queries.is_running(node, r)
-                # The resource agent has told that it stops, a moment before Pacemaker has it so.
+                # The agent learns about a stop shortly before Pacemaker records it.
                 and (node.instance_id, r) not in self.not_running
             ]
             if running and not node.cluster.configuration.unhealthy[node.name]:
@@ -133,13 +133,13 @@ class NodeObserver(Observer):
         return has_started or bool(report.failing and has_recovered)
 
     def on_reboot(self, node: Node) -> None:
-        """A node that is well is shut down; what it runs is stopped, and that has to be said."""
+        """Schedule a check that a healthy node reports its stopped resources as it shuts down."""
         running = [
             r for r in node.resources if queries.is_running(node, r) and not node.is_third_party(r)
         ]
-        # An agent whose settings do not name a resource says nothing of it.
-        named = [r for r in running if r in node.watched]
-        managed = [r for r in named if node.cluster.configuration.manages(r)]
+        # An agent reports only the resources that its settings list.
+        watched = [r for r in running if r in node.watched]
+        managed = [r for r in watched if node.cluster.configuration.manages(r)]
         if not managed or not liveness.can_reach_arbiter(node):
             return
         incarnation = node.incarnation
@@ -151,37 +151,37 @@ class NodeObserver(Observer):
         self.world.loop.at(3.5, check_releases)
 
     def on_fault_start(self, cluster: SimulatedCluster, fault: Fault) -> None:
-        """A fault begins."""
+        """Record the start of a fault."""
         self.faults.append(fault)
         if any(public_ips.is_reconnecting_after_move(node) for node in cluster.nodes):
             self.faults_during_reconnect.add(fault)
-        self._disturb(cluster, fault)
+        self._mark_affected_nodes(cluster, fault)
 
     def on_fault_end(self, cluster: SimulatedCluster, fault: Fault) -> None:
-        """A fault is over."""
-        self._disturb(cluster, fault)
+        """Record the end of a fault."""
+        self._mark_affected_nodes(cluster, fault)
 
-    def _disturb(self, cluster: SimulatedCluster, fault: Fault) -> None:
-        """Notes whose reports a fault touches; a cut of the ring touches nobody's."""
+    def _mark_affected_nodes(self, cluster: SimulatedCluster, fault: Fault) -> None:
+        """Mark the nodes whose reports the fault affects. A Corosync partition affects none."""
         if fault.kind in safety.FAULTS_NOT_AFFECTING_REPORTS:
             return
-        every = fault.kind == "aws_unreachable_for_all"
-        for node in cluster.nodes if every else [cluster.node(fault)]:
+        affects_all = fault.kind == "aws_unreachable_for_all"
+        for node in cluster.nodes if affects_all else [cluster.node(fault)]:
             self.mark_disturbed(node)
 
     def mark_disturbed(self, node: Node) -> None:
-        """Something touches a node's reports."""
+        """Record that a fault may be delaying or blocking this node's reports."""
         self.disturbed_at[node.instance_id] = self.now
 
     def on_instance_stopping(self, node: Node) -> None:
-        """EC2 says that an instance goes; an agent may count further than its start began."""
-        newest = max((n for who, n, _ in self.sent_at if who == node.instance_id), default=0)
+        """Record EC2's stop event with the agent's incarnation, which can grow while it runs."""
+        newest = max((n for sender, n, _ in self.sent_at if sender == node.instance_id), default=0)
         self.stopping_instances[node.instance_id] = max(node.incarnation, newest)
 
     def on_tag_removed(self, node: Node) -> None:
-        """A node's cluster tag was taken away."""
+        """Record that a node has lost its cluster tag."""
         self.untagged_since[node.instance_id] = self.now
 
     def on_tag_restored(self, node: Node) -> None:
-        """A node's cluster tag was given back."""
+        """Record that a node has its cluster tag again."""
         self.untagged_since.pop(node.instance_id, None)

@@ -1,7 +1,8 @@
-"""What really happened in a run, noted as it happens; `safety` judges it.
+"""The record of what actually happened in a run, which the invariant checks evaluate.
 
-Truth is the modelled EC2's journal, the modelled nodes, and what the store took in and when in true
-time. The arbiter's own state is looked at only to know which grant was in force.
+The evidence comes from the simulated EC2's journal, the simulated nodes, and the writes to the
+store, all timed by the simulation's clock. The arbiter's own state is used only to determine which
+grant was current.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ NEVER = -1e9
 
 @dataclass(frozen=True, slots=True)
 class ReceivedReport:
-    """A report that the store took in, and when in true time the arbiter had it."""
+    """A stored report, and the simulation time at which the arbiter received it."""
 
     at: float
     report: NodeReport
@@ -50,32 +51,32 @@ class Grant:
 
 @dataclass
 class Observer:
-    """Notes of one run."""
+    """The evidence and the violations of one run."""
 
     world: World
     violations: list[str] = field(default_factory=list)
     allowances: AllowanceLedger = field(default_factory=AllowanceLedger)
     last_reports: dict[str, ReceivedReport] = field(default_factory=dict)
     last_claims: dict[tuple[str, str], ReceivedReport] = field(default_factory=dict)
-    """The last claim of each node for each resource: nothing else is a holder's answer."""
+    """The last claim by instance ID and resource. Only a claim defends against a challenge."""
 
     recent_reports: deque[NodeReport] = field(default_factory=lambda: deque(maxlen=60))
     grants: dict[tuple[str, int], Grant] = field(default_factory=dict)
-    """By allocation and term: a tag may give an address another name meanwhile."""
+    """Grants by allocation ID and term. The resource name is no key, since a tag can change it."""
 
     call_decisions: dict[tuple[str, int], list[CallDecision]] = field(default_factory=dict)
     """The commits that allowed an EC2 call, by allocation ID and term."""
 
     starts: dict[tuple[str, str], float] = field(default_factory=dict)
     not_running: dict[tuple[str, str], float] = field(default_factory=dict)
-    """Since when the resource agent says so; Pacemaker's stop may come later."""
+    """When the resource agent reported a stop or failure. Pacemaker may record it later."""
 
     accepted_requests: dict[str, float] = field(default_factory=dict)
     _sent_reports: dict[tuple[str, int, int], NodeReport] = field(default_factory=dict)
     reused_report_keys: set[tuple[str, int, int]] = field(default_factory=set)
 
     stopping_instances: dict[str, int] = field(default_factory=dict)
-    """Instances that EC2 said go away, with the incarnation that their agents had."""
+    """The agent's incarnation on each instance that EC2 reported as stopping or terminating."""
 
     canceled_requests: set[str] = field(default_factory=set)
     paused_from: dict[str, float] = field(default_factory=dict)
@@ -92,95 +93,95 @@ class Observer:
 
     recovered_at: dict[str, float] = field(default_factory=dict)
     ran_when_sent: dict[tuple[str, int, int], frozenset[str]] = field(default_factory=dict)
-    """The resources that ran unharmed where and when it left."""
+    """For each report, the resources that were running and healthy when the node sent it."""
 
     changed_just_before: set[tuple[tuple[str, int, int], str]] = field(default_factory=set)
     """Reports and resources of `ran_when_sent` whose state the agent may not have polled yet."""
 
     last_granted: dict[str, tuple[float, str | None]] = field(default_factory=dict)
-    """By allocation: when, and who had it before."""
+    """The time of the last grant and the previous holder, by allocation ID."""
 
     moves: list[tuple[float, str, AssociationChange]] = field(default_factory=list)
     newest_report_ids: dict[str, tuple[int, int]] = field(default_factory=dict)
-    """The newest report of each node that ever came in."""
+    """The highest incarnation and sequence number ever stored for each node."""
 
     replaced_at: float = float("-inf")
-    """When the table was replaced last."""
+    """When the state table was last replaced."""
 
     planned_stops: dict[tuple[str, str], float] = field(default_factory=dict)
-    """When Pacemaker last stopped a copy that was well, by its own will."""
+    """When Pacemaker last stopped a healthy resource, by instance ID and resource."""
 
     faults_during_reconnect: set[Fault] = field(default_factory=set)
     starts_failed_during_reconnect: set[tuple[str, str]] = field(default_factory=set)
-    """Nodes whose start gave up while its own move kept the grant from it, with the resource."""
+    """Instance ID and resource of starts that failed while a move disconnected the node."""
 
     moved_by_pacemaker: set[tuple[str, int]] = field(default_factory=set)
-    """Grants that only followed such a stop: allocation and term."""
+    """Allocation ID and term of the grants that followed a stop in `planned_stops`."""
 
     moved_during_reconnect: set[tuple[str, int]] = field(default_factory=set)
     """Grants that took the IP from a node in `starts_failed_during_reconnect`."""
 
     granted_to_dead: set[tuple[str, int]] = field(default_factory=set)
 
-    _arrived: set[tuple[str, int]] = field(default_factory=set)
-    """Grants of overlay addresses that were carried out once."""
+    _completed_overlay_grants: set[tuple[str, int]] = field(default_factory=set)
+    """Grants of overlay IPs whose move has completed at least once."""
 
     _clusters_with_duplicates: set[str] = field(default_factory=set)
     untagged_since: dict[str, float] = field(default_factory=dict)
     ec2_calls: Counter[tuple[str, str, int]] = field(default_factory=Counter)
     alert_counts: Counter[tuple[str, str, str, int]] = field(default_factory=Counter)
     old_grants: dict[tuple[str, int], Grant] = field(default_factory=dict)
-    """Of a table that was replaced: what was under way may still land."""
+    """Grants from a replaced table. Their EC2 calls may still take effect."""
 
     def __post_init__(self) -> None:
         self.report_checker = bounds.ReportChecker(self)
 
     @property
     def now(self) -> float:
-        """True time."""
+        """The simulation time in seconds, which no clock fault affects."""
         return self.world.loop.now
 
     def record(self, kind: str, /, **fields: Field) -> None:
         """Add an event to the run's event log, and so to its digest."""
         self.world.event_log.record(self.now, kind, **fields)
 
-    def check(self, judge: Callable[..., str | None], *arguments: Any) -> None:
+    def check(self, invariant: Callable[..., str | None], *arguments: Any) -> None:
         """Evaluate an invariant, and record its violation or the allowances that it needed.
 
         The invariant may be called several times, so it must not change anything.
         """
-        for problem in self.allowances.evaluate(lambda: [judge(self, *arguments)]):
-            self.record_violation(f"{judge.__name__.removeprefix('check_')}: {problem}")
+        for problem in self.allowances.evaluate(lambda: [invariant(self, *arguments)]):
+            self.record_violation(f"{invariant.__name__.removeprefix('check_')}: {problem}")
 
     def record_violation(self, text: str) -> None:
-        """Notes a violation."""
+        """Record a violation. The text must start with the name of the check and a colon."""
         self.world.log(f"VIOLATION {text}")
         self.violations.append(f"{self.now:.3f} s: {text}")
 
     def node(self, instance_id: str) -> Node:
-        """The node of an instance."""
+        """Return the node with this instance ID."""
         clusters = self.world.clusters + self.world.unverified
         return next(n for c in clusters for n in c.nodes if n.instance_id == instance_id)
 
     def get_cluster(self, node: Node) -> SimulatedCluster:
-        """The cluster of a node."""
+        """Return the Corosync cluster that the node belongs to."""
         return next(c for c in self.world.clusters + self.world.unverified if node in c.nodes)
 
     def is_unverified(self, node: Node) -> bool:
-        """Whether a node has the tag of a cluster that it is no member of."""
+        """Return True if the node is tagged for a cluster of which it is not a member."""
         return any(node in cluster.nodes for cluster in self.world.unverified)
 
     def is_paused(self, cluster: SimulatedCluster) -> bool:
-        """Whether the state says so now, whatever an operator was told."""
+        """Return True if the stored state is paused, whichever response the operator received."""
         snapshot = self.world.region.store.read(cluster.cluster_id)
         now_ms = (self.now + EPOCH_SECONDS) * 1000
         return snapshot is not None and snapshot.paused_until_ms > now_ms
 
     def clock_error(self, since: float) -> float:
-        """By how much the arbiter's clock may have misjudged a duration that began then."""
+        """Return the arbiter's maximum error, in seconds, in measuring the time since `since`."""
         clock_skews = self.world.setup.clock_skews
-        apart = max(clock_skews) - min(clock_skews) if clock_skews else 0.0
-        error = apart + math.fsum(seconds for at, seconds in self.clock_jumps if at >= since)
+        max_skew = max(clock_skews) - min(clock_skews) if clock_skews else 0.0
+        error = max_skew + math.fsum(seconds for at, seconds in self.clock_jumps if at >= since)
         return error if self.allowances.allows(Allowance.CLOCK_ERROR, error) else 0.0
 
     def is_move_excused(self, ip_change: AssociationChange) -> bool:

@@ -1,4 +1,4 @@
-"""What is true in a run, whoever knows it: questions that invariants and figures ask."""
+"""Queries about the actual state of a run, for the invariant checks and the statistics."""
 
 from __future__ import annotations
 
@@ -17,13 +17,14 @@ if TYPE_CHECKING:
     from tests.simulation.world import SimulatedCluster
 
 
-REAL_QUORUM = ("majority", "device")
+EXCLUSIVE_QUORUM_MODES = ("majority", "device")
 
 
 def is_claim(report: NodeReport, resource: str) -> bool:
-    """Whether a report is a claim of a healthy node.
+    """Return True if the report is a healthy node's claim for the resource.
 
-    A start is Pacemaker's own word, for a while also where its view cannot be read.
+    Only Pacemaker starts a resource, so "starting" counts for a limited time even if the agent
+    cannot read Pacemaker's state.
     """
     state = report.resources.get(resource)
     if state is None or report.failing:
@@ -34,28 +35,28 @@ def is_claim(report: NodeReport, resource: str) -> bool:
 
 
 def has_partial_group(node: Node) -> bool:
-    """Whether a member of this node's group has failed there and does not run."""
+    """Return True if a member of the resource group has failed on this node and is not running."""
     failures, group = node.peer.partition.cib.failures, node.cluster.configuration.group
     return any((each, node.name) in failures and not is_running(node, each) for each in group)
 
 
 def is_running(node: Node, resource: str) -> bool:
-    """Whether this node really runs the resource."""
-    here = node.peer.resources[resource]
-    if here.survived_crash:
+    """Return True if the resource is actually running on this node, whatever the node reports."""
+    local_state = node.peer.resources[resource]
+    if local_state.survived_crash:
         return node.powered and not node.peer.process.frozen
     return (
         node.powered
         and not node.peer.process.frozen
         and node.peer.stack == "up"
-        and here.role == "Started"
-        and not here.failed
-        and not here.busy
+        and local_state.role == "Started"
+        and not local_state.failed
+        and not local_state.busy
     )
 
 
 def is_misplaced(observer: Observer, cluster: SimulatedCluster, resource: str) -> bool:
-    """Whether some node runs the resource, and the address is with none that does."""
+    """Return True if the resource is running, but only on nodes that do not have its IP."""
     running = [node for node in cluster.nodes if is_running(node, resource)]
     return is_elsewhere(observer, cluster, resource, running)
 
@@ -63,37 +64,37 @@ def is_misplaced(observer: Observer, cluster: SimulatedCluster, resource: str) -
 def is_elsewhere(
     observer: Observer, cluster: SimulatedCluster, resource: str, running: list[Node]
 ) -> bool:
-    """Whether the address is with none of the nodes that run the resource, if any does."""
+    """Return True if `running` is not empty and none of its nodes has the resource's IP."""
     if not running:
         return False
     address = get_address(observer, cluster.cluster_id, resource)
-    where = observer.world.region.ec2.locate(address.allocation_id) if address else None
-    return where is None or where.interface_id not in [node.interface_id for node in running]
+    location = observer.world.region.ec2.locate(address.allocation_id) if address else None
+    return location is None or location.interface_id not in [node.interface_id for node in running]
 
 
 def is_everything_healthy(observer: Observer) -> bool:
-    """Whether nothing is wrong anywhere."""
+    """Return True if no enabled resource in any cluster has a problem."""
     return next(iter(list_problems(observer)), None) is None
 
 
 def list_enabled_resources(cluster: SimulatedCluster) -> list[str]:
-    """The resources that are to run."""
+    """Return the resources that are configured in Pacemaker and not disabled."""
     configuration = cluster.pacemaker.configuration
-    off = configuration.disabled | configuration.absent
-    return [resource for resource in cluster.nodes[0].resources if resource not in off]
+    excluded = configuration.disabled | configuration.absent
+    return [resource for resource in cluster.nodes[0].resources if resource not in excluded]
 
 
 def list_problems(observer: Observer) -> list[str]:
-    found = (
+    problems = (
         find_problem(observer, cluster, resource)
         for cluster in observer.world.clusters
         for resource in list_enabled_resources(cluster)
     )
-    return [problem for problem in found if problem]
+    return [problem for problem in problems if problem]
 
 
 def find_problem(observer: Observer, cluster: SimulatedCluster, resource: str) -> str | None:
-    """What is wrong with a resource's service, or None."""
+    """Return a description of the resource's problem, or None if the resource is healthy."""
     name = f"{cluster.cluster_id} {resource}"
     running = [node for node in cluster.nodes if is_running(node, resource)]
     busy = any(
@@ -105,80 +106,84 @@ def find_problem(observer: Observer, cluster: SimulatedCluster, resource: str) -
         return f"{name} runs on {[node.name for node in running]}, busy: {busy}"
     address = get_address(observer, cluster.cluster_id, resource)
     if address.request:
-        return f"{name} is still to be switched over"
+        return f"{name} has a pending failover request"
     if is_misplaced(observer, cluster, resource):
-        return f"{name} is not where {running[0].key} runs it"
+        return f"{name} runs on {running[0].key}, which does not have the IP"
     if address.holder != running[0].instance_id or address.phase is not Phase.SETTLED:
         return f"{name} is held by {address.holder}"
     return None
 
 
 def has_request_ban(observer: Observer, cluster: SimulatedCluster, resource: str) -> bool:
-    """Whether the ban that an order's target asked for has yet to lapse."""
+    """Return True if a ban that was created for a failover request has not expired yet."""
     resource = (cluster.pacemaker.configuration.group or [resource])[0]
-    leases = filter(
+    constraints = filter(
         None, (node.peer.partition.cib.move_constraints.get(resource) for node in cluster.nodes)
     )
-    return any(banned and observer.now < until for _, banned, until in leases)
+    return any(banned and observer.now < until for _, banned, until in constraints)
 
 
 def is_served(observer: Observer, cluster: SimulatedCluster, resource: str) -> bool:
-    """Whether one copy runs, and EC2 has the address there."""
+    """Return True if exactly one node runs the resource, and that node has the IP."""
     running = [node for node in cluster.nodes if is_running(node, resource)]
     return len(running) == 1 and not is_misplaced(observer, cluster, resource)
 
 
 def has_drifted(observer: Observer, cluster: SimulatedCluster, resource: str) -> bool:
-    """Whether the state has it with the node that runs it, and EC2 alone does not."""
+    """Return True if the arbiter and Pacemaker agree on the active node, but EC2 differs."""
     address = get_address(observer, cluster.cluster_id, resource)
     running = [node.instance_id for node in cluster.nodes if is_running(node, resource)]
-    with_it = running == [address.holder] and address.phase is Phase.SETTLED
-    return with_it and is_misplaced(observer, cluster, resource)
+    is_settled_on_active = running == [address.holder] and address.phase is Phase.SETTLED
+    return is_settled_on_active and is_misplaced(observer, cluster, resource)
 
 
 def list_overlay_resources(observer: Observer, cluster: SimulatedCluster) -> list[str]:
-    """The resources with an overlay address, of which only the watch can tell that it is away."""
-    ours = observer.world.region.ec2.addresses.values()
-    return [a.resource for c, a in ours if c == cluster.cluster_id and a.private_ip_index is None]
+    """Return the resources with an overlay IP, whose drift only the reconciler can detect."""
+    addresses = observer.world.region.ec2.addresses.values()
+    return [
+        a.resource for c, a in addresses if c == cluster.cluster_id and a.private_ip_index is None
+    ]
 
 
 def has_holder_died_during_move(
     observer: Observer, cluster: SimulatedCluster, resource: str
 ) -> bool:
-    """Whether the holder is dead, and hardly a word of it came through since its grant."""
+    """Return True if the holder is powered off and last reported around the time of its grant."""
     address = get_address(observer, cluster.cluster_id, resource)
     holder = next((n for n in cluster.nodes if n.instance_id == address.holder), None)
-    heard = observer.last_reports.get(address.holder or "")
-    if holder is None or heard is None or holder.powered:
+    received = observer.last_reports.get(address.holder or "")
+    if holder is None or received is None or holder.powered:
         return False
     granted_at, _ = observer.last_granted.get(address.allocation_id, (0.0, None))
-    until_the_grant = granted_at - Limit.MOVE_DEADLINE.seconds
-    return until_the_grant < heard.at < granted_at + Limit.REPORT_DURING_MOVE.seconds
+    window_start = granted_at - Limit.MOVE_DEADLINE.seconds
+    return window_start < received.at < granted_at + Limit.REPORT_DURING_MOVE.seconds
 
 
 def list_holders(observer: Observer) -> list[tuple[str, str, str | None, int]]:
-    """Every address with its holder and term, and where EC2 has it."""
-    found = []
+    """Return the cluster ID, current network interface, holder and term of each floating IP."""
+    holders = []
     for allocation_id, (cluster_id, address) in observer.world.region.ec2.addresses.items():
-        where = observer.world.region.ec2.locate(allocation_id)
-        now = get_address(observer, cluster_id, address.resource)
-        found.append((cluster_id, where.interface_id if where else "", now.holder, now.term))
-    return found
+        location = observer.world.region.ec2.locate(allocation_id)
+        stored = get_address(observer, cluster_id, address.resource)
+        holders.append(
+            (cluster_id, location.interface_id if location else "", stored.holder, stored.term)
+        )
+    return holders
 
 
 def count_moves_per_fault(observer: Observer) -> list[int]:
-    """Moves of the arbiter's own accord between each fault and the next, of one address."""
+    """Return, for each fault, the highest number of moves of any one IP before the next fault."""
     times = [fault.at for fault in observer.faults] + [float("inf")]
     pairs = itertools.pairwise(times)
-    return [max(moves_between(observer, *pair).values(), default=0) for pair in pairs]
+    return [max(_count_moves_between(observer, *pair).values(), default=0) for pair in pairs]
 
 
-def moves_between(observer: Observer, begin: float, end: float) -> Counter[str]:
+def _count_moves_between(observer: Observer, begin: float, end: float) -> Counter[str]:
     return Counter(m.allocation_id for at, _, m in observer.moves if begin <= at < end)
 
 
 def list_locations(observer: Observer, allocation_id: str) -> list[tuple[float, str]]:
-    """Since when EC2 had an address where, by its allocation."""
+    """Return the time and the new network interface of each change to an IP in EC2."""
     return [
         (ip_change.at, ip_change.after.interface_id if ip_change.after else "")
         for ip_change in observer.world.region.ec2.journal
@@ -195,11 +200,11 @@ def get_address(observer: Observer, cluster_id: str, resource: str) -> Address:
 
 
 def get_address_by_allocation(observer: Observer, cluster_id: str, allocation_id: str) -> Address:
-    """What the state says of an address, by whatever name a tag gave it."""
+    """Return an IP's stored state by allocation ID, since a tag may change its resource name."""
     snapshot = observer.world.region.store.read(cluster_id)
-    known = snapshot.addresses.values() if snapshot else ()
+    stored_addresses = snapshot.addresses.values() if snapshot else ()
     tagged = observer.world.region.ec2.addresses[allocation_id][1]
-    return next((a for a in known if a.allocation_id == allocation_id), tagged)
+    return next((a for a in stored_addresses if a.allocation_id == allocation_id), tagged)
 
 
 def only_claimant_has_quorum(observer: Observer, old: Address, after: Address) -> bool:
@@ -210,14 +215,14 @@ def only_claimant_has_quorum(observer: Observer, old: Address, after: Address) -
     return (
         claimant is not None
         and holder is not None
-        and claimant.report.pacemaker.quorum_mode in REAL_QUORUM
+        and claimant.report.pacemaker.quorum_mode in EXCLUSIVE_QUORUM_MODES
         and claimant.report.pacemaker.quorate
         and not holder.report.pacemaker.quorate
     )
 
 
 def is_requested_move(observer: Observer, old: Address, after: Address) -> bool:
-    """Whether an order sends an address to its new holder, or the rest of its group went first."""
+    """Return True if a move follows a failover request, or another IP of the same group."""
     node = observer.node(after.holder or "")
     group = [get_address(observer, node.cluster_id, r) for r in node.cluster.configuration.group]
     return any(a.request and a.request.target == after.holder for a in (old, *group)) or any(

@@ -1,4 +1,4 @@
-"""Who sees a whole run: the region, the nodes, the operators, and how it ends."""
+"""The observer that drives a run through its fault phase, recovery phase and final checks."""
 
 from __future__ import annotations
 
@@ -19,62 +19,60 @@ if TYPE_CHECKING:
 
 
 class RunObserver(RegionObserver, NodeObserver):
-    """Notes of one run from all who take part, and its verdict."""
+    """Combines the events from AWS, the nodes and the operators, and evaluates the run."""
 
     def on_clock_jump(self, seconds: float) -> None:
-        """The arbiter's clock was set."""
+        """Record a jump of the arbiter's clock."""
         self.clock_jumps.append((self.now, abs(seconds)))
         self.region_disturbed_at = self.now
 
-    def on_request_response(self, order_id: str, verb: str, answer: Any) -> None:
-        """An operator was answered."""
+    def on_request_response(self, request_id: str, action: str, response: Any) -> None:
+        """Count the outcome of a failover request, and reject an unhandled exception."""
         if self.world.region.uses_replaced_table:
-            return  # the table that took it was lost meanwhile
-        outcome = answer.get("outcome") if isinstance(answer, dict) else type(answer).__name__
-        self.world.result.counts[f"order {verb} {outcome}"] += 1
-        if not isinstance(answer, dict) and outcome != "Killed":
+            return  # The table that stored the request has been replaced.
+        outcome = response.get("outcome") if isinstance(response, dict) else type(response).__name__
+        self.world.result.counts[f"order {action} {outcome}"] += 1
+        if not isinstance(response, dict) and outcome != "Killed":
             self.record_violation(
-                f"operator_gets_response: {verb} of {order_id} ended with {answer!r}"
+                f"operator_gets_response: {action} of {request_id} ended with {response!r}"
             )
 
     def on_pause_response(
-        self, cluster: SimulatedCluster, requested_at: float, answer: Any
+        self, cluster: SimulatedCluster, requested_at: float, response: Any
     ) -> None:
-        """An operator was answered that a cluster is paused."""
-        overtaken = requested_at <= self.resumed_at.get(cluster.cluster_id, NEVER)
-        paused = isinstance(answer, dict) and answer.get("outcome") == "paused"
-        of_old = (
-            self.world.region.uses_replaced_table
-        )  # a table that was replaced since it was asked
-        if paused and not overtaken and not of_old and self.is_paused(cluster):
+        """Record the start of a pause if the response confirms it and it is still in effect."""
+        was_resumed = requested_at <= self.resumed_at.get(cluster.cluster_id, NEVER)
+        paused = isinstance(response, dict) and response.get("outcome") == "paused"
+        is_from_replaced_table = self.world.region.uses_replaced_table
+        if paused and not was_resumed and not is_from_replaced_table and self.is_paused(cluster):
             self.paused_from[cluster.cluster_id] = self.now
 
     def on_resume_request(self, cluster: SimulatedCluster) -> None:
-        """An operator asks to resume a cluster."""
+        """Stop treating a cluster as paused as soon as an operator asks to resume it."""
         self.paused_from.pop(cluster.cluster_id, None)
         self.resumed_at[cluster.cluster_id] = self.now
 
     def run(self) -> None:
-        """Faults, then calm until all is well and stays so."""
+        """Run the faults, wait until all clusters stay healthy, and run the final checks."""
         world = self.world
         sampler = Sampler(self)
         world.loop.at(1.0, sampler.sample)
         world.loop.run_until(world.setup.faults_end_at)
-        well_since: float | None = None
+        healthy_since: float | None = None
         recovery = liveness.RecoveryChecker(self)
         while self.now < world.setup.faults_end_at + Limit.HEALTHY.seconds:
             world.loop.run_until(self.now + 1.0)
             recovery.step()
             if queries.is_everything_healthy(self):
-                well_since = self.now if well_since is None else well_since
-                if self.now - well_since >= service.STABLE_SECONDS:
+                healthy_since = self.now if healthy_since is None else healthy_since
+                if self.now - healthy_since >= service.STABLE_SECONDS:
                     break
             else:
-                well_since = None
-        if well_since is None:
+                healthy_since = None
+        if healthy_since is None:
             self.check(service.check_cluster_recovers)
         else:
-            world.result.settle_seconds = well_since - world.setup.faults_end_at
+            world.result.settle_seconds = healthy_since - world.setup.faults_end_at
             world.result.recovery.append(recovery.longest)
             recovery.check_moves()
             self._replay_old_reports()
@@ -86,60 +84,56 @@ class RunObserver(RegionObserver, NodeObserver):
         if service.are_moves_checked(self):
             world.result.applied.add(service.ONE_MOVE_PER_FAULT)
         sampler.finish()
-        if well_since is not None:
+        if healthy_since is not None:
             availability.run_final_failover(self)
 
     def _replay_old_reports(self) -> None:
-        """I5: reports of long ago change nothing."""
+        """Deliver superseded reports again, and check that they change nothing."""
         world = self.world
         before = queries.list_holders(self)
         for report in list(self.recent_reports):
-            if (report.incarnation, report.seq) < self._newest(report):
+            if (report.incarnation, report.seq) < self._get_last_report_id(report):
                 world.region.deliver(report)
         world.loop.run_until(self.now + 5.0)
         self.check(service.check_replay_changes_nothing, before)
 
-    def _newest(self, report: NodeReport) -> tuple[int, int]:
-        heard = self.last_reports.get(
-            report.instance_id
-        )  # of a node with a forged counter none was
-        return (heard.report.incarnation, heard.report.seq) if heard else (0, 0)
-
-
-# What is looked at each half second of a run: where addresses are, and what lasts too long.
+    def _get_last_report_id(self, report: NodeReport) -> tuple[int, int]:
+        # If a node's counters were forged, the arbiter may have stored none of its reports.
+        received = self.last_reports.get(report.instance_id)
+        return (received.report.incarnation, received.report.seq) if received else (0, 0)
 
 
 class Sampler:
-    """Samples where addresses are against where Pacemaker runs their resources."""
+    """Periodically compares the location of each IP with the nodes that run its resource."""
 
     STEP_SECONDS = 0.5
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._wrong: Counter[int] = Counter()
-        self._lasting = liveness.LostIpChecker(observer)
-        self._unserved = availability.DowntimeChecker(observer, observer.world.clusters[0])
+        self._misplaced_samples: Counter[int] = Counter()
+        self._lost_ip_checker = liveness.LostIpChecker(observer)
+        self._downtime_checker = availability.DowntimeChecker(observer, observer.world.clusters[0])
 
     def sample(self) -> None:
-        """One look; comes again by itself."""
+        """Take one sample, check the time limits, and schedule the next sample."""
         observer = self._observer
         for cluster in observer.world.clusters:
             for resource in queries.list_enabled_resources(cluster):
                 running = [node for node in cluster.nodes if queries.is_running(node, resource)]
                 if queries.is_elsewhere(observer, cluster, resource, running):
-                    self._wrong[len(observer.faults)] += 1
-                self._lasting.sample(cluster, resource, running)
+                    self._misplaced_samples[len(observer.faults)] += 1
+                self._lost_ip_checker.sample(cluster, resource, running)
         if observer.world.setup.persistent and observer.now < observer.world.setup.faults_end_at:
-            self._unserved.sample()
+            self._downtime_checker.sample()
         observer.world.loop.at(self.STEP_SECONDS, self.sample)
 
     def finish(self) -> None:
-        """Puts figures by fault into the result, where one fault came at a time."""
+        """Add per-fault statistics to the result, if the run had one fault at a time."""
         observer = self._observer
         if not observer.world.setup.serial:
             return
         result = observer.world.result
         for number in range(1, len(observer.faults) + 1):
-            result.misplaced_seconds.append(self._wrong[number] * self.STEP_SECONDS)
+            result.misplaced_seconds.append(self._misplaced_samples[number] * self.STEP_SECONDS)
         for count in queries.count_moves_per_fault(observer):
             result.moves_per_fault[count] += 1

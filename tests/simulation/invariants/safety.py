@@ -1,7 +1,8 @@
-"""The invariants of the design, one predicate each, with its sentence.
+"""Safety invariants for grants, EC2 associations and routes.
 
-A predicate returns None, or what is wrong. It is judged by the modelled EC2's journal and the
-model's truth: true time, what nodes really run, which reports really arrived.
+Each check returns a description of the violation, or None. The checks rely on what actually
+happened in the simulation: EC2's journal, the simulation's clock, the resources that ran on each
+node, and the reports that arrived.
 """
 
 from __future__ import annotations
@@ -70,16 +71,15 @@ FAULTS_NOT_AFFECTING_REPORTS = (
     "table_refused",
     "unverified_instance",
 )
-"""Faults that touch no node's reports; weather is judged apart."""
+"""Faults that do not mark their node as disturbed. `ErrorRates` tracks AWS errors separately."""
 
-BY_HAND = -2
 NEVER = -1e9
 
 
 def check_terms_increase(
     observer: Observer, cluster_id: str, old: Address, after: Address
 ) -> str | None:
-    """Terms only grow, and each stands for one grant."""
+    """Check that terms never decrease, and that no term is granted twice."""
     if after.term < old.term:
         return f"{cluster_id} {after.resource}: term {old.term} went back to {after.term}"
     if after.term == old.term and after.holder not in (old.holder, None):
@@ -92,65 +92,68 @@ def check_terms_increase(
 def check_settled_ip_was_associated(
     observer: Observer, cluster_id: str, resource: str
 ) -> str | None:
-    """A grant is settled only after EC2 had the address on its holder's interface.
+    """Check that a move is marked as finished only if EC2 had the IP on the holder.
 
-    Or until a hand or a call that landed after its time took it away, so shortly before that EC2's
-    descriptions still said so. Of an overlay address that is true of each of its tables.
+    It is also enough that the IP was there until an external change so recent that EC2 still
+    described the old location. For an overlay IP, the check applies to each route table.
     """
-    now, region = get_address(observer, cluster_id, resource), observer.world.region
-    if now.holder is None:
+    current, region = get_address(observer, cluster_id, resource), observer.world.region
+    if current.holder is None:
         return None
-    interface = observer.node(now.holder).interface_id
-    whole = [
+    interface = observer.node(current.holder).interface_id
+    ip_changes = [
         ip_change
         for ip_change in region.ec2.journal
-        if ip_change.allocation_id == now.allocation_id
+        if ip_change.allocation_id == current.allocation_id
     ]
-    journals = region.routes.journals(now.allocation_id) or [whole]
-    if all(_was_put(observer, now, interface, journal) for journal in journals):
+    journals = region.routes.journals(current.allocation_id) or [ip_changes]
+    if all(
+        _was_associated_since_grant(observer, current, interface, journal) for journal in journals
+    ):
         return None
-    return f"{resource} is settled on {interface} by term {now.term}, where EC2 never had it"
+    return f"{resource} is settled on {interface} in term {current.term}, but never arrived"
 
 
-def _was_put(
-    observer: Observer, now: Address, interface: str, journal: list[AssociationChange]
+def _was_associated_since_grant(
+    observer: Observer, current: Address, interface: str, journal: list[AssociationChange]
 ) -> bool:
-    """Whether these changes had it there since the grant in force."""
-    grant = observer.grants.get((now.allocation_id, now.term))
-    was_at = [(each.at, each.after.interface_id if each.after else "") for each in journal]
-    earlier = [where for at, where in was_at if grant is None or at <= grant.at]
-    later = [where for at, where in was_at if grant is not None and at > grant.at]
+    """Return True if the journal has the IP on the interface at any time since the grant."""
+    grant = observer.grants.get((current.allocation_id, current.term))
+    locations = [(each.at, each.after.interface_id if each.after else "") for each in journal]
+    earlier = [location for at, location in locations if grant is None or at <= grant.at]
+    later = [location for at, location in locations if grant is not None and at > grant.at]
     taken_from = [
         ip_change.before.interface_id
         for ip_change in journal
-        if is_external_change(observer, now, ip_change)
+        if is_external_change(observer, current, ip_change)
         and ip_change.before
         and observer.allowances.covers(Allowance.STALE_DESCRIPTION, observer.now - ip_change.at)
     ]
     return interface in [*earlier[-1:], *later, *taken_from]
 
 
-def is_external_change(observer: Observer, now: Address, ip_change: AssociationChange) -> bool:
-    """Whether a hand moved it, a call that landed after its time, or one of a table before."""
+def is_external_change(observer: Observer, current: Address, ip_change: AssociationChange) -> bool:
+    """Return True for a manual change, an overdue call, or a call based on a replaced table."""
     late = ip_change.at - ip_change.requested_at > Limit.MOVE_DEADLINE.seconds
-    # Two tables count their terms alike, so the term alone does not tell them apart.
-    of_old = (
-        ip_change.term > now.term or ip_change.requested_at < observer.replaced_at < ip_change.at
+    # A new table reuses the terms of the old one, so the term alone does not identify the table.
+    is_from_replaced_table = (
+        ip_change.term > current.term
+        or ip_change.requested_at < observer.replaced_at < ip_change.at
     )
-    unforeseen = ip_change.term == MANUAL_CHANGE_TERM or late or of_old
-    return unforeseen and ip_change.allocation_id == now.allocation_id
+    is_external = ip_change.term == MANUAL_CHANGE_TERM or late or is_from_replaced_table
+    return is_external and ip_change.allocation_id == current.allocation_id
 
 
 def check_reporting_holder_keeps_ip(observer: Observer, old: Address, after: Address) -> str | None:
-    """An address never leaves a holder that keeps answering, orders and quorum apart.
+    """Check that a holder with a recent claim loses its IP only by request or loss of quorum.
 
-    "Keeps answering" is what the store took in: its last report claims and is younger than the
-    answer time, in true time less what the arbiter's clock was set meanwhile.
+    A claim is recent if it is the holder's last stored report and is younger than the challenge
+    timeout, allowing for the error of the arbiter's clock.
     """
     if old.holder in (None, after.holder) or is_requested_move(observer, old, after):
         return None
-    heard = observer.last_reports.get(old.holder or "")
-    if heard is None or not is_claim(heard.report, old.resource):
+    received = observer.last_reports.get(old.holder or "")
+    if received is None or not is_claim(received.report, old.resource):
         return None
     if only_claimant_has_quorum(observer, old, after):
         return None
@@ -158,44 +161,45 @@ def check_reporting_holder_keeps_ip(observer: Observer, old: Address, after: Add
         Allowance.INSTANCE_STOPPING, old.holder in observer.stopping_instances
     ):
         return None
-    silence = observer.now - heard.at + observer.clock_error(heard.at) + ROUNDING_SECONDS
+    silence = observer.now - received.at + observer.clock_error(received.at) + ROUNDING_SECONDS
     if silence >= observer.world.setup.challenge_timeout_ms / 1000:
         return None
-    return f"{after.rule} took {old.resource} off {old.holder}, which claimed {silence:.2f} s ago"
+    return f"{after.rule} took {old.resource} from {old.holder}, which claimed {silence:.2f} s ago"
 
 
 def check_holder_timed_out_before_claim(
     observer: Observer, old: Address, after: Address
 ) -> str | None:
-    """By R070 only: the holder had been silent for long enough when the claim was sent.
+    """Check that, in a timeout failover (R070), the claim was sent after the holder timed out.
 
-    EventBridge's stamp has whole seconds, which is the error that a claim is given. A holder's
-    claim counts from when it came in, unless it has said since for how long it cannot tell.
+    EventBridge timestamps have a resolution of one second, so that much error is allowed. The
+    timeout starts when the holder's last claim arrived. If the holder has since reported that the
+    resource's state became unknown before then, it starts at that earlier time.
     """
     holder = observer.last_claims.get((old.holder or "", old.resource))
     claim = observer.last_reports.get(after.holder or "")
     if after.rule != "R070" or holder is None or claim is None:
         return None
     last, since = observer.last_reports[holder.report.instance_id], holder.at
-    now = last.report.resources.get(old.resource)
-    if now and now.state == "unknown":
-        since = min(since, last.at - now.for_ms / 1000)
+    current = last.report.resources.get(old.resource)
+    if current and current.state == "unknown":
+        since = min(since, last.at - current.for_ms / 1000)
     report = claim.report
     sent_at = observer.sent_at[report.instance_id, report.incarnation, report.seq]
     silence = sent_at - since + observer.clock_error(since) + ROUNDING_SECONDS
     silence += observer.allowances.extra_seconds(Allowance.EVENT_TIMESTAMP)
     if silence >= observer.world.setup.challenge_timeout_ms / 1000:
         return None
-    return f"R070 took {old.resource} off {old.holder}, which claimed {-silence:.2f} s after it"
+    return f"R070 took {old.resource} from {old.holder} after only {silence:.2f} s without a claim"
 
 
 def check_healthy_holder_keeps_ip(observer: Observer, old: Address, after: Address) -> str | None:
-    """A holder that runs the resource and whose reports nothing disturbed keeps its address."""
+    """Check that a holder keeps its IP if it runs the resource and can report normally."""
     if old.holder in (None, after.holder) or is_requested_move(observer, old, after):
         return None
     holder = observer.node(old.holder or "")
-    serves = is_running(holder, old.resource) and not has_partial_group(holder)
-    if not serves or only_claimant_has_quorum(observer, old, after):
+    is_serving = is_running(holder, old.resource) and not has_partial_group(holder)
+    if not is_serving or only_claimant_has_quorum(observer, old, after):
         return None
     if holder.cluster.configuration.unhealthy[holder.name] > 0:
         return None
@@ -206,20 +210,22 @@ def check_healthy_holder_keeps_ip(observer: Observer, old: Address, after: Addre
         error_rates.last_error_at,
         _get_unknown_state_time(observer, holder, old.resource),
     )
-    # One whose claim is kept back may have got the address since, by what it said before.
-    unheard = holder.is_disconnected or observer.world.region.is_delaying_claim(holder.instance_id)
-    unheard = unheard or holder.agent is None or holder.agent.process.frozen
+    # A node whose claim is being delayed may have become the holder through an earlier claim.
+    is_unreachable = holder.is_disconnected or observer.world.region.is_delaying_claim(
+        holder.instance_id
+    )
+    is_unreachable = is_unreachable or holder.agent is None or holder.agent.process.frozen
     if (
         ledger.covers(Allowance.RECENT_FAULT, observer.now - disturbed_at)
         or ledger.allows(Allowance.AWS_FAULT, error_rates.has_active_fault)
-        or ledger.allows(Allowance.AGENT_STARTING, _has_yet_to_look(holder))
-        or ledger.allows(Allowance.NODE_UNREACHABLE, unheard)
+        or ledger.allows(Allowance.AGENT_STARTING, _lacks_pacemaker_view(holder))
+        or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
         or ledger.allows(
             Allowance.INSTANCE_STOPPING, holder.instance_id in observer.stopping_instances
         )
     ):
         return None
-    return f"{after.rule} took {old.resource} off {holder.key}, which runs it undisturbed"
+    return f"{after.rule} took {old.resource} from {holder.key}, which is healthy and runs it"
 
 
 def _get_unknown_state_time(observer: Observer, node: Node, resource: str) -> float:
@@ -232,18 +238,22 @@ def _get_unknown_state_time(observer: Observer, node: Node, resource: str) -> fl
     return received.at if received and reported and reported.state == "unknown" else 0.0
 
 
-def _has_yet_to_look(node: Node) -> bool:
-    """Whether an agent has just started, and has no view yet that could stand for one it misses."""
+def _lacks_pacemaker_view(node: Node) -> bool:
+    """Return True if the agent has no view of Pacemaker to fall back on, as after a restart."""
     report = node.agent.last_report if node.agent else None
-    return report is None or any(it.state == "unknown" for it in report.resources.values())
+    return report is None or any(
+        resource.state == "unknown" for resource in report.resources.values()
+    )
 
 
 def check_repaired_ip_had_drifted(observer: Observer, old: Address, after: Address) -> str | None:
-    """What is put right was wrong: not where the grant's own call put it, bad weather apart."""
+    """Check that a repaired IP (R080) had drifted, unless a fault excuses the repair."""
     if after.rule != "R080":
         return None
     ip_changes = [
-        x for x in observer.world.region.ec2.journal if x.allocation_id == old.allocation_id
+        change
+        for change in observer.world.region.ec2.journal
+        if change.allocation_id == old.allocation_id
     ]
     if not ip_changes or ip_changes[-1].term != old.term or may_repair_redundantly(observer):
         return None
@@ -252,7 +262,7 @@ def check_repaired_ip_had_drifted(observer: Observer, old: Address, after: Addre
     was_frozen = observer.node(after.holder or "").frozen_at > granted_at
     if observer.allowances.allows(Allowance.REPAIR_AFTER_FREEZE, was_frozen):
         return None
-    return f"R080 put {old.resource} right, which lay where term {old.term} put it"
+    return f"R080 repaired {old.resource}, which had not moved since the call of term {old.term}"
 
 
 def may_repair_redundantly(observer: Observer) -> bool:
@@ -264,88 +274,95 @@ def may_repair_redundantly(observer: Observer) -> bool:
 
 
 def check_association_has_grant(observer: Observer, ip_change: AssociationChange) -> str | None:
-    """EC2 has an address only where some grant put it."""
+    """Check that the arbiter associates an IP only with the holder of the call's term."""
     if ip_change.after is None:
         return None
     _, address = observer.world.region.ec2.addresses[ip_change.allocation_id]
     key = (ip_change.allocation_id, ip_change.term)
-    of_old = key in observer.old_grants and observer.old_grants[key].holder is not None
+    is_from_replaced_table = (
+        key in observer.old_grants and observer.old_grants[key].holder is not None
+    )
     if observer.allowances.allows(
-        Allowance.REPLACED_TABLE_CALL, of_old or observer.world.region.uses_replaced_table
+        Allowance.REPLACED_TABLE_CALL,
+        is_from_replaced_table or observer.world.region.uses_replaced_table,
     ):
         return None
     grant = observer.grants.get(key)
     if grant is None or grant.holder is None:
-        return f"{address.resource} was associated under term {ip_change.term}, which is no grant"
+        return f"{address.resource} was associated under term {ip_change.term}, without a grant"
     if observer.node(grant.holder).interface_id != ip_change.after.interface_id:
-        return f"{address.resource} of term {ip_change.term} landed on another node's interface"
+        return f"{address.resource} of term {ip_change.term} went to a node without the grant"
     return None
 
 
 def check_no_grant_while_paused(
     observer: Observer, before: ClusterState, old: Address, after: Address
 ) -> str | None:
-    """Nothing is granted while an operator has the cluster paused, orders excepted."""
+    """Check that the only grants in a paused cluster are those that an operator requested."""
     since = observer.paused_from.get(before.cluster_id)
     if since is None or is_requested_move(observer, old, after):
         return None
-    return f"{after.rule} granted {after.resource}, paused {observer.now - since:.1f} s ago"
+    return f"{after.rule} granted {after.resource} {observer.now - since:.1f} s into a pause"
 
 
 def check_call_meets_deadline(
     observer: Observer, invocation: Invocation, allocation_id: str
 ) -> str | None:
-    """AssociateAddress is called only while the deadline of what was read covers the call.
+    """Check that AssociateAddress is called only if it can finish before the move's deadline.
 
-    A resumed move has a new deadline from when it was read.
+    The time counts from when the invocation read the state, since a resumed move gets a new
+    deadline.
     """
-    known = invocation.address(allocation_id)
-    if known is None or invocation.snapshot is None:
+    address = invocation.address(allocation_id)
+    if address is None or invocation.snapshot is None:
         return "an address was associated without having been read"
-    late = observer.now - invocation.snapshot_at - observer.clock_error(invocation.snapshot_at)
+    elapsed = observer.now - invocation.snapshot_at - observer.clock_error(invocation.snapshot_at)
     allowed = Limit.MOVE_DEADLINE.seconds - Limit.EC2_CALL.seconds
-    if late <= allowed + observer.allowances.extra_seconds(Allowance.CALL_START):
+    if elapsed <= allowed + observer.allowances.extra_seconds(Allowance.CALL_START):
         return None
-    return f"term {known.term} was put to EC2 {late:.1f} s after it was read"
+    return f"EC2 was called for term {address.term} {elapsed:.1f} s after the state was read"
 
 
 def check_holder_is_not_disassociated(
     observer: Observer, ip_change: AssociationChange
 ) -> str | None:
-    """Only the association that a move leaves behind is ever removed.
+    """Check that the arbiter never disassociates a settled IP from its holder.
 
-    A call that EC2 carries out long after its client gave up may find that association granted
-    again; nothing can prevent that, and R080 puts it right, which I6 judges.
+    If EC2 applies a call long after the client timed out, the same node may have become the holder
+    again. The arbiter cannot prevent that. R080 repairs it, and the recovery checks verify the
+    repair.
     """
-    if ip_change.after is not None or ip_change.before is None or ip_change.term == BY_HAND:
+    if (
+        ip_change.after is not None
+        or ip_change.before is None
+        or ip_change.term == MANUAL_CHANGE_TERM
+    ):
         return None
     if _is_late(observer, ip_change, Allowance.LATE_DISASSOCIATION):
         return None
     cluster_id, address = observer.world.region.ec2.addresses[ip_change.allocation_id]
-    now = get_address_by_allocation(observer, cluster_id, ip_change.allocation_id)
-    if now.holder is None or now.term == 0:
+    current = get_address_by_allocation(observer, cluster_id, ip_change.allocation_id)
+    if current.holder is None or current.term == 0:
         return None
-    owner = observer.world.region.ec2.instances[now.holder].node.interface_id
-    if ip_change.before.interface_id == owner and now.phase is Phase.SETTLED:
-        return f"{address.resource} was taken off its holder of term {now.term}"
+    owner = observer.world.region.ec2.instances[current.holder].node.interface_id
+    if ip_change.before.interface_id == owner and current.phase is Phase.SETTLED:
+        return f"{address.resource} was removed from the holder of term {current.term}"
     return None
 
 
 def check_no_call_after_later_grant(observer: Observer, ip_change: AssociationChange) -> str | None:
-    """A call never lands after a later grant was settled, unless EC2 itself was late with it."""
+    """Check that no call takes effect after a later move has finished, unless EC2 delayed it."""
     if ip_change.after is None or _is_late(observer, ip_change, Allowance.LATE_ASSOCIATION):
         return None
     cluster_id, address = observer.world.region.ec2.addresses[ip_change.allocation_id]
-    now = get_address_by_allocation(observer, cluster_id, ip_change.allocation_id)
-    if now.term <= ip_change.term or now.phase is Phase.MOVING:
+    current = get_address_by_allocation(observer, cluster_id, ip_change.allocation_id)
+    if current.term <= ip_change.term or current.phase is Phase.MOVING:
         return None
     if observer.allowances.allows(
         Allowance.REPLACED_TABLE_CALL, observer.world.region.uses_replaced_table
     ):
         return None
-    return (
-        f"{address.resource} was moved by term {ip_change.term} after term {now.term} was settled"
-    )
+    return f"{address.resource} moved in term {ip_change.term} after term {current.term} settled"
 
 
 def _is_late(observer: Observer, ip_change: AssociationChange, allowance: Allowance) -> bool:
@@ -356,13 +373,15 @@ def _is_late(observer: Observer, ip_change: AssociationChange, allowance: Allowa
 
 
 def check_report_is_for_own_cluster(observer: Observer, report: NodeReport) -> str | None:
-    """A node speaks for its own cluster only."""
+    """Check that the arbiter stores a report only for the cluster that its sender belongs to."""
     owner = observer.world.region.ec2.instances[report.instance_id].cluster_id
-    return None if owner == report.cluster_id else f"{report.instance_id} spoke for another cluster"
+    if owner == report.cluster_id:
+        return None
+    return f"a report from {report.instance_id} was stored for another cluster"
 
 
 def check_ip_stays_in_cluster(observer: Observer, ip_change: AssociationChange) -> str | None:
-    """An address is never put on another cluster's node."""
+    """Check that an IP never moves to a node of another cluster."""
     if ip_change.after is None:
         return None
     ec2 = observer.world.region.ec2
@@ -375,40 +394,50 @@ def check_ip_stays_in_cluster(observer: Observer, ip_change: AssociationChange) 
 def check_reconnecting_holder_keeps_ip(
     observer: Observer, before: ClusterState, old: Address, after: Address
 ) -> str | None:
-    """A holder is not taken for dead while a move to it, of any address, has cut its way to AWS.
+    """Check that a holder does not time out while an arriving IP interrupts its access to AWS.
 
-    One that had long been silent when that move was settled, as by a second try, may be; so may one
-    that spoke since, and was made mute by something else. Nor is it known that a move which EC2 has
-    not answered has cut anything.
+    A timeout is allowed in three cases. The holder had stopped reporting long before the move
+    finished, for example because the move was retried. Or the holder reported after the move, so
+    the outage has another cause. Or EC2 has not confirmed the move, so the arbiter cannot know
+    about the interruption.
     """
     unsettled = old.phase is not Phase.SETTLED
     if after.rule != "R070" or old.holder in (None, after.holder) or unsettled:
         return None
     holder = observer.node(old.holder or "")
-    there = [each for each in before.addresses.values() if each.holder == old.holder]
-    last = max((a for a in there if a.phase is Phase.SETTLED), key=lambda a: a.changed_at_ms)
+    held_addresses = [each for each in before.addresses.values() if each.holder == old.holder]
+    last = max(
+        (a for a in held_addresses if a.phase is Phase.SETTLED), key=lambda a: a.changed_at_ms
+    )
     held_ms = after.changed_at_ms - last.changed_at_ms
-    mute = is_reconnecting_after_move(holder) and held_ms < 1000 * Limit.PATH_CUT.seconds
-    if not mute or not _lives_with(holder, old.resource) or _has_long_waited(observer, after):
+    is_reconnecting = is_reconnecting_after_move(holder) and held_ms < 1000 * Limit.PATH_CUT.seconds
+    if (
+        not is_reconnecting
+        or not _is_starting_or_running(holder, old.resource)
+        or _has_claimant_waited_too_long(observer, after)
+    ):
         return None
-    heard = observer.last_reports.get(holder.instance_id)
+    received = observer.last_reports.get(holder.instance_id)
     granted_at, _ = observer.last_granted.get(last.allocation_id, (0.0, None))
-    long_ago = observer.now - held_ms / 1000 - Limit.MOVE_DEADLINE.seconds
-    long_ago += Allowance.EVENT_TIMESTAMP.seconds
-    if heard is None or not long_ago <= heard.at <= granted_at + Limit.REPORT_DURING_MOVE.seconds:
+    window_start = observer.now - held_ms / 1000 - Limit.MOVE_DEADLINE.seconds
+    window_start += Allowance.EVENT_TIMESTAMP.seconds
+    if (
+        received is None
+        or not window_start <= received.at <= granted_at + Limit.REPORT_DURING_MOVE.seconds
+    ):
         return None
-    what = f"{held_ms} ms after {last.resource} came there"
-    return f"R070 took {old.resource} off {holder.key}, {what}"
+    timing = f"{held_ms} ms after {last.resource} arrived"
+    return f"R070 took {old.resource} from {holder.key}, {timing}"
 
 
-def _lives_with(node: Node, resource: str) -> bool:
-    """Whether all is well with a node that starts or runs this, but for its way."""
-    here, up = node.peer.resources[resource], node.powered and node.peer.stack == "up"
-    runs = not here.failed and (here.busy or here.role == "Started")
+def _is_starting_or_running(node: Node, resource: str) -> bool:
+    """Return True if a node is up and starts or runs the resource, even without access to AWS."""
+    local_state, up = node.peer.resources[resource], node.powered and node.peer.stack == "up"
+    runs = not local_state.failed and (local_state.busy or local_state.role == "Started")
     return up and runs and node.agent is not None and not node.is_frozen
 
 
-def _has_long_waited(observer: Observer, after: Address) -> bool:
+def _has_claimant_waited_too_long(observer: Observer, after: Address) -> bool:
     claim = observer.last_reports.get(after.holder or "")
     state = claim.report.resources[after.resource] if claim else None
     if state is None or state.state != "starting":
@@ -417,36 +446,36 @@ def _has_long_waited(observer: Observer, after: Address) -> bool:
     return observer.allowances.allows(allowance, state.for_ms >= 1000 * allowance.seconds)
 
 
-# The invariants that only overlay addresses have; `safety` and `service` judge them as well.
+# Additional invariants for overlay IPs. All other checks apply to overlay IPs as well.
 #
 # Each route table needs its own call, so each route change is checked like an association.
 # All tables together determine where the IP is.
 
 
 def check_route_is_declared(observer: Observer, cluster_id: str, change: RouteChange) -> str | None:
-    """A route changes only where its table's tags declare it for the cluster of the grant."""
+    """Check that a route is changed only for the cluster that its table's tags declare."""
     owner = observer.world.region.routes.owner(change.table_id, change.destination)
     if cluster_id and owner == cluster_id:
         return None
-    said = f"is declared for {owner}" if owner else "is declared for nobody"
-    return f"{cluster_id} changed {change.destination} of {change.table_id}, which {said}"
+    route = f"{change.destination} in {change.table_id}"
+    return f"{cluster_id} changed {route}, which is declared for {owner or 'no cluster'}"
 
 
 def check_repaired_route_had_drifted(
     observer: Observer, old: Address, after: Address
 ) -> str | None:
     """Check that a repaired route had drifted, unless an AWS fault excuses the repair."""
-    is_again = (old.phase, after.phase) == (Phase.SETTLED, Phase.MOVING)
-    if old.private_ip_index is not None or not is_again or old.holder is None:
+    is_repair = (old.phase, after.phase) == (Phase.SETTLED, Phase.MOVING)
+    if old.private_ip_index is not None or not is_repair or old.holder is None:
         return None
     ec2 = observer.world.region.ec2
-    changed_at = [x.at for x in ec2.journal if x.allocation_id == old.allocation_id]
-    # What EC2 tells may be from before a change.
-    seen_late = observer.now - changed_at[-1] < 2 * observer.allowances.extra_seconds(
+    changed_at = [change.at for change in ec2.journal if change.allocation_id == old.allocation_id]
+    # EC2 is eventually consistent, so it may still describe the route from before a change.
+    may_be_stale = observer.now - changed_at[-1] < 2 * observer.allowances.extra_seconds(
         Allowance.STALE_DESCRIPTION
     )
-    where, holder = ec2.locate(old.allocation_id), observer.node(old.holder)
-    is_away = where is None or where.interface_id != holder.interface_id
-    if is_away or seen_late or may_repair_redundantly(observer):
+    location, holder = ec2.locate(old.allocation_id), observer.node(old.holder)
+    has_drifted = location is None or location.interface_id != holder.interface_id
+    if has_drifted or may_be_stale or may_repair_redundantly(observer):
         return None
-    return f"{old.resource} was moved back to {holder.key}, where all its tables led"
+    return f"{old.resource} was repaired although all its routes pointed to {holder.key}"

@@ -1,6 +1,6 @@
-"""Invariants of the service: it comes back in time, by one move for a fault, where it was granted.
+"""Invariants of the service: it starts only with a grant, and recovers with few moves.
 
-As in `safety`, a predicate returns None, or what is wrong.
+Each check returns a description of the violation, or None.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ONE_MOVE_PER_FAULT = "one move for a fault"
 STABLE_SECONDS = 20.0
 """A run ends once everything has been healthy for this long."""
 
-SEVERAL_IN_ONE = (
+COMPOUND_FAULTS = (
     "partition_flapping",
     "long_stop",
     "delayed_claim",
@@ -43,82 +43,87 @@ SEVERAL_IN_ONE = (
 def check_replay_changes_nothing(
     observer: Observer, before: list[tuple[str, str, str | None, int]]
 ) -> str | None:
-    """Old reports, delivered again, change nothing; what tags add meanwhile is no change."""
+    """Check that replaying old reports changed no IP. IPs without an earlier grant are ignored."""
     pairs = zip(before, list_holders(observer), strict=True)
     changed = [(old, new) for old, new in pairs if old[-1] and old != new]
     return f"replayed reports changed {changed}" if changed else None
 
 
 def check_cluster_recovers(observer: Observer) -> str | None:
-    """Once faults end, the address is on the node that Pacemaker runs it on, and only one does."""
-    return f"not well {Limit.HEALTHY.seconds:.0f} s after all faults: " + "; ".join(
-        problem for problem in list_problems(observer)
-    )
+    """Return the violation for a run that did not become healthy after all faults had ended."""
+    problems = "; ".join(list_problems(observer))
+    return f"still unhealthy {Limit.HEALTHY.seconds:.0f} s after the last fault: {problems}"
 
 
 def check_dead_holder_is_replaced(observer: Observer, node: Node, resource: str) -> str | None:
-    """No start is refused for want of a grant while the holder was dead all that time, or stopped.
+    """Check that a start did not time out while the holder was down or had stopped the resource.
 
-    Nor does it give up between its grant and the settlement. Judged where the control plane was
-    well and in reach, the start waited in full, and no operator had a hand in it.
+    A start must also not fail between its grant and the end of the move. The check applies only if
+    AWS was healthy and reachable, the start waited for its full timeout, and no operator
+    intervened.
     """
     address = get_address(observer, node.cluster_id, resource)
-    began, ledger = observer.starts[node.instance_id, resource], observer.allowances
+    started_at, ledger = observer.starts[node.instance_id, resource], observer.allowances
     full_wait = observer.world.setup.start_seconds - Limit.START_RESERVE.seconds
-    if observer.now - began < full_wait or address.holder is None:
+    if observer.now - started_at < full_wait or address.holder is None:
         return None
     holder = observer.node(address.holder or "")
     others = [n for n in observer.get_cluster(node).nodes if n not in (node, holder)]
     is_contested = any(n.peer.resources[resource].busy for n in others)
-    if is_contested or _is_start_disturbed(observer, node, address, began):
+    if is_contested or _is_start_disturbed(observer, node, address, started_at):
         return None
     if holder is node:
-        # Just before the end, unless the holder before fell silent when this start was nearly over.
+        # A grant may arrive too late for the move to finish, but only if the previous holder failed
+        # after this start began.
         granted_for = observer.now - observer.grants[address.allocation_id, address.term].at
-        _, before = observer.last_granted[address.allocation_id]
+        _, previous_holder = observer.last_granted[address.allocation_id]
         move_seconds = ledger.extra_seconds(Allowance.MOVE_IN_PROGRESS)
-        if before and before != node.instance_id:
-            dead_since = observer.node(before).get_halt_time()
-            granted_for += move_seconds if dead_since <= began else 0.0
-        gave_up = (
-            f"{node.key} gave {resource} up before its grant of term {address.term} was settled"
-        )
-        return gave_up if granted_for >= move_seconds else None
-    if holder.get_halt_time() <= began:
-        return f"{node.key} was refused {resource}, whose holder {holder.key} stands still"
-    there = holder.peer.resources[resource]
-    # What goes on by itself is shown as stopped until Pacemaker has looked at it.
-    stopped = there.role == "Stopped" and there.since <= began and not there.survived_crash
+        if previous_holder and previous_holder != node.instance_id:
+            dead_since = observer.node(previous_holder).get_halt_time()
+            granted_for += move_seconds if dead_since <= started_at else 0.0
+        violation = f"{resource} failed to start on {node.key} despite grant {address.term}"
+        return violation if granted_for >= move_seconds else None
+    if holder.get_halt_time() <= started_at:
+        return f"{node.key} was refused {resource}, although holder {holder.key} is down"
+    holder_state = holder.peer.resources[resource]
+    # A resource that survived a Pacemaker crash appears as stopped until it is probed.
+    stopped = (
+        holder_state.role == "Stopped"
+        and holder_state.since <= started_at
+        and not holder_state.survived_crash
+    )
     if stopped and holder.peer.stack in ("up", "down"):
         return f"{node.key} was refused {resource}, which its holder {holder.key} had stopped"
     return None
 
 
-def _is_start_disturbed(observer: Observer, node: Node, address: Address, began: float) -> bool:
+def _is_start_disturbed(
+    observer: Observer, node: Node, address: Address, started_at: float
+) -> bool:
     """Return True if an allowance excuses the failure of a start that began at this time."""
     ledger, error_rates, region = (
         observer.allowances,
         observer.world.error_rates,
         observer.world.region,
     )
-    troubled_at = max(
+    last_fault_at = max(
         error_rates.last_error_at,
         error_rates.last_fault_at,
         observer.disturbed_at.get(node.instance_id, 0),
     )
     is_unreachable = (
         node.is_disconnected
-        or node.reconnects_at > began  # it may have claimed for a moment only
+        or node.reconnects_at > started_at  # The node may have had little time to claim.
         or region.is_delaying_claim(node.instance_id)
     )
     has_aws_fault = (
         error_rates.has_active_fault
         or region.ec2.refused[node.interface_id]
-        or region.routes.refused_until(address.allocation_id) > began
-        or address.throttled  # EC2's rate limit may make it wait for longer than a start can
+        or region.routes.refused_until(address.allocation_id) > started_at
+        or address.throttled  # EC2's rate limit can delay a move beyond the start timeout.
     )
     return (
-        ledger.covers(Allowance.RECENT_FAULT, began - troubled_at)
+        ledger.covers(Allowance.RECENT_FAULT, started_at - last_fault_at)
         or ledger.allows(Allowance.AWS_FAULT, has_aws_fault)
         or ledger.allows(Allowance.NODE_UNREACHABLE, is_unreachable)
         or ledger.allows(
@@ -140,17 +145,17 @@ def are_moves_checked(observer: Observer) -> bool:
 def _is_compound(observer: Observer, fault: Fault) -> bool:
     """Return True if an allowance treats this fault as several faults."""
     allows = observer.allowances.allows
-    return allows(Allowance.COMPOUND_FAULT, fault.kind in SEVERAL_IN_ONE) or allows(
+    return allows(Allowance.COMPOUND_FAULT, fault.kind in COMPOUND_FAULTS) or allows(
         Allowance.MOVE_AFTER_PATH_CUT, fault in observer.faults_during_reconnect
     )
 
 
 def check_one_move_per_fault(observer: Observer) -> str | None:
-    """One fault causes at most one move of the arbiter's own accord, its end included.
+    """Check that the start and end of a fault together cause at most one automatic move per IP.
 
-    A move that only follows Pacemaker's stop of a copy that was well is Pacemaker's own, and an
-    order's is its operator's. Nor does one count that takes the address off nobody. What is several
-    faults in one is not judged; nor is a run whose climate adds faults of its own.
+    A move does not count if it follows Pacemaker's planned stop of a healthy resource, if an
+    operator requested it, or if the IP was not associated before. Compound faults are skipped, and
+    so are runs with base error rates, because those errors are additional faults.
     """
     if not observer.world.setup.serial or observer.world.setup.base_error_rates:
         return None
@@ -158,75 +163,90 @@ def check_one_move_per_fault(observer: Observer) -> str | None:
         if fault is None or _is_compound(observer, fault):
             continue
         until = next_fault.at if next_fault else float("inf")
-        own: dict[str, list[str]] = {}
+        automatic_moves: dict[str, list[str]] = {}
         for at, rule, ip_change in observer.moves:
             moved = ip_change.before and ip_change.after and not observer.is_move_excused(ip_change)
             if fault.at <= at < until and rule != "R020" and moved:
-                own.setdefault(ip_change.allocation_id, []).append(f"{rule} at {at:.1f}")
-        for moves in own.values():
+                automatic_moves.setdefault(ip_change.allocation_id, []).append(
+                    f"{rule} at {at:.1f}"
+                )
+        for moves in automatic_moves.values():
             if len(moves) > 1:
-                return f"{len(moves)} moves ({', '.join(moves)} s) of {fault}"
+                return f"{len(moves)} moves ({', '.join(moves)} s) were caused by {fault}"
     return None
 
 
 def check_start_succeeds_with_ip(observer: Observer, node: Node, resource: str) -> str | None:
-    """No start fails long after EC2 put its address here: the metadata service tells so.
+    """Check that a start did not fail after the metadata service had time to show the IP.
 
-    Nobody else may have it by now, and it must have been elsewhere while the start waited. An agent
-    that has not read the state since it began does not know which address is meant. Of an overlay
-    address only the state tells, which a node without a way to AWS cannot read.
+    The check applies if the IP arrived during the start and is still on the node. An agent that has
+    never read the state is exempt, because it does not know which IP to expect. An overlay IP does
+    not appear in the metadata, so a node that cannot reach AWS cannot learn of its arrival.
     """
     address = get_address(observer, node.cluster_id, resource)
     ec2, error_rates = observer.world.region.ec2, observer.world.error_rates
-    where, began = ec2.locate(address.allocation_id), observer.starts[node.instance_id, resource]
-    here = where is not None and where.interface_id == node.interface_id
-    ours = here and address.holder == node.instance_id and address.phase is Phase.SETTLED
-    journal = [x for x in ec2.journal if x.allocation_id == address.allocation_id]
-    put = [x.at for x in journal if x.is_move]
-    if not ours or not put or put[-1] <= began + Limit.FIRST_METADATA_READ.seconds:
+    location, started_at = (
+        ec2.locate(address.allocation_id),
+        observer.starts[node.instance_id, resource],
+    )
+    has_ip = location is not None and location.interface_id == node.interface_id
+    is_settled_here = (
+        has_ip and address.holder == node.instance_id and address.phase is Phase.SETTLED
+    )
+    journal = [change for change in ec2.journal if change.allocation_id == address.allocation_id]
+    change_times = [change.at for change in journal if change.is_move]
+    if (
+        not is_settled_here
+        or not change_times
+        or change_times[-1] <= started_at + Limit.FIRST_METADATA_READ.seconds
+    ):
         return None
     ledger = observer.allowances
     is_overlay = address.private_ip_index is None
-    cut_at = max(node.reconnects_at, observer.disturbed_at.get(node.instance_id, NEVER))
+    disconnected_at = max(node.reconnects_at, observer.disturbed_at.get(node.instance_id, NEVER))
     has_read_state = node.agent is not None and node.agent.status is not None
     if (
-        observer.now - put[-1] <= ledger.extra_seconds(Allowance.METADATA_LAG)
-        or (is_overlay and ledger.covers(Allowance.RECENT_OUTAGE, observer.now - cut_at))
+        observer.now - change_times[-1] <= ledger.extra_seconds(Allowance.METADATA_LAG)
+        or (is_overlay and ledger.covers(Allowance.RECENT_OUTAGE, observer.now - disconnected_at))
         or ledger.allows(Allowance.NODE_UNREACHABLE, is_overlay and node.is_disconnected)
         or ledger.allows(
-            Allowance.AWS_FAULT, error_rates.has_active_fault or error_rates.last_error_at > began
+            Allowance.AWS_FAULT,
+            error_rates.has_active_fault or error_rates.last_error_at > started_at,
         )
         or ledger.allows(Allowance.AGENT_STARTING, not has_read_state)
         or ledger.allows(Allowance.REPLACED_TABLE_CALL, observer.world.region.uses_replaced_table)
     ):
         return None
-    return f"{node.key} gave {resource} up {observer.now - put[-1]:.1f} s after EC2 put it there"
+    seconds = observer.now - change_times[-1]
+    return f"{resource} failed to start on {node.key} {seconds:.1f} s after the IP arrived"
 
 
 def check_monitor_succeeds_with_ip(observer: Observer, node: Node, resource: str) -> str | None:
-    """A monitor says that the address is gone only where it is, or where another was granted it.
+    """Check that a monitor action did not fail on a node that has both the grant and the IP.
 
-    The metadata service's lag is forgiven: it may still show what was put right a moment ago.
+    A failure just after a repair is allowed, because the metadata service lags behind EC2.
     """
     address = get_address(observer, node.cluster_id, resource)
-    where = observer.world.region.ec2.locate(address.allocation_id)
-    here = where is not None and where.interface_id == node.interface_id
-    if not here or address.holder != node.instance_id:
+    location = observer.world.region.ec2.locate(address.allocation_id)
+    has_ip = location is not None and location.interface_id == node.interface_id
+    if not has_ip or address.holder != node.instance_id:
         return None
-    put = [
-        x.at for x in observer.world.region.ec2.journal if x.allocation_id == address.allocation_id
+    change_times = [
+        change.at
+        for change in observer.world.region.ec2.journal
+        if change.allocation_id == address.allocation_id
     ]
-    if observer.allowances.covers(Allowance.METADATA_LAG, observer.now - put[-1]):
+    if observer.allowances.covers(Allowance.METADATA_LAG, observer.now - change_times[-1]):
         return None
-    return f"{node.key} was told that {resource} is lost, which it holds"
+    return f"the monitor of {resource} failed on {node.key}, which has the grant and the IP"
 
 
 def check_start_has_grant(observer: Observer, node: Node, resource: str) -> str | None:
-    """A start succeeds only where the address was granted, or was until a moment ago.
+    """Check that a start succeeded only on a node that has the grant or has only just lost it.
 
-    Where the state cannot be read, or nobody takes in what the node says, the metadata service's
-    word counts, which lags, and does not know who put the address there. An invocation may still
-    answer with a table that was replaced.
+    If the agent cannot read the state or its reports do not arrive, it relies on the metadata
+    service, which lags and does not show who moved the IP. A Lambda invocation may also still
+    respond with the state from a table that has been replaced.
     """
     address = get_address(observer, node.cluster_id, resource)
     if address.holder == node.instance_id:
@@ -249,20 +269,20 @@ def check_start_has_grant(observer: Observer, node: Node, resource: str) -> str 
         )
     ):
         return None
-    return f"{node.key} started {resource}, which {address.holder} holds by term {address.term}"
+    return f"{node.key} started {resource}, which {address.holder} holds in term {address.term}"
 
 
 def _may_trust_metadata(observer: Observer, node: Node, address: Address) -> bool:
     """Return True if an allowance lets this start rely on the metadata service alone."""
     ledger, ec2 = observer.allowances, observer.world.region.ec2
-    heard = observer.last_reports.get(node.instance_id)
-    unheard = (
+    received = observer.last_reports.get(node.instance_id)
+    is_unreachable = (
         node.is_disconnected
-        or heard is None
-        or observer.now - heard.at > Limit.UNANSWERED_CLAIM.seconds
+        or received is None
+        or observer.now - received.at > Limit.UNANSWERED_CLAIM.seconds
     )
     had_ip_until = _find_last_association(observer, node, address)
-    if unheard and ledger.covers(Allowance.METADATA_LAG, observer.now - had_ip_until):
+    if is_unreachable and ledger.covers(Allowance.METADATA_LAG, observer.now - had_ip_until):
         return True
     arrivals = [
         ip_change.at
@@ -271,9 +291,9 @@ def _may_trust_metadata(observer: Observer, node: Node, address: Address) -> boo
         and ip_change.after
         and ip_change.after.interface_id == node.interface_id
     ]
-    is_shown = ec2.addresses[address.allocation_id][1].ip in node.metadata_ips()
+    is_in_metadata = ec2.addresses[address.allocation_id][1].ip in node.metadata_ips()
     since = max(arrivals, default=NEVER)
-    return is_shown and ledger.covers(Allowance.IP_MOVED_EXTERNALLY, observer.now - since)
+    return is_in_metadata and ledger.covers(Allowance.IP_MOVED_EXTERNALLY, observer.now - since)
 
 
 def _was_frozen_with_ip(observer: Observer, node: Node, address: Address) -> bool:
@@ -302,12 +322,12 @@ def _was_frozen_with_ip(observer: Observer, node: Node, address: Address) -> boo
 
 def _find_last_association(observer: Observer, node: Node, address: Address) -> float:
     """Return the last time at which EC2 had the IP on this node, or `NEVER`."""
-    places = [*list_locations(observer, address.allocation_id), (observer.now, "")]
+    locations = [*list_locations(observer, address.allocation_id), (observer.now, "")]
     return max(
         (
             until
-            for (_, where), (until, _) in itertools.pairwise(places)
-            if where == node.interface_id
+            for (_, location), (until, _) in itertools.pairwise(locations)
+            if location == node.interface_id
         ),
         default=NEVER,
     )
