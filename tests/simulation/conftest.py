@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.simulation.cases import parametrize_cases
 from tests.simulation.world import GC_THRESHOLDS
 
 
@@ -16,3 +17,8 @@ def _reduce_garbage_collection() -> Iterator[None]:
     gc.set_threshold(*GC_THRESHOLDS)
     yield
     gc.set_threshold(*thresholds)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Run only the first case of each scenario in this folder."""
+    parametrize_cases(metafunc, exhaustive=False)

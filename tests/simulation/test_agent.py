@@ -18,6 +18,8 @@ from tests.simulation.setups import Overlay
 from tests.simulation.world import run
 from tests.support.agent.records import with_fields
 
+SEEDS = (1, 2, 3)
+
 
 def wait_for_report(sim: ScriptedRun, node: Node) -> float:
     """Advance to the node's next report, and return the time."""
@@ -95,7 +97,6 @@ def test_scenario_can_change_the_view_that_an_agent_reports() -> None:
     assert sim.world.observer.last_reports[node.instance_id].report.followed == ("eip",)
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
 def test_report_that_cannot_be_sent_is_repeated_within_a_second(seed: int) -> None:
     """The failure itself must wake the main loop, which otherwise sleeps for up to 5 s."""
     sim = ScriptedRun(seed, has_function_url=False)

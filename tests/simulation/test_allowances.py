@@ -32,7 +32,7 @@ def list_violated_checks(sim: ScriptedRun) -> list[str]:
     return [violation.split(": ")[1] for violation in sim.world.observer.violations]
 
 
-# Where the limits come from.
+# The source of the limits.
 
 
 @pytest.mark.parametrize("module", CHECK_MODULES, ids=lambda path: path.stem)
@@ -58,7 +58,7 @@ def test_every_allowance_in_the_table_is_granted_by_a_check() -> None:
     assert granted == set(Allowance.__members__)
 
 
-# What counts as used.
+# Counting the allowances that were used.
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_ledger_counts_an_allowance_only_if_the_check_needed_it(
 def test_recovery_check_counts_the_allowance_of_an_outage_once(
     seconds: int, violated: list[str], used: dict[str, int]
 ) -> None:
-    """An operator takes the IP off the active node. Only the check's clock runs meanwhile."""
+    """An operator disassociates the IP. The clock then advances, but only the checker runs."""
     sim = ScriptedRun(1)
     world = sim.world
     recovery = liveness.RecoveryChecker(world.observer)
@@ -173,7 +173,7 @@ def end_start(sim: ScriptedRun, node: Node) -> list[str]:
     return list_violated_checks(sim)
 
 
-def test_start_without_the_ip_is_rejected_after_a_fault_that_is_no_freeze() -> None:
+def test_start_without_the_ip_is_rejected_after_a_fault_other_than_a_freeze() -> None:
     sim = ScriptedRun(1)
     (standby,) = sim.others
     sim.world.observer.on_start(standby, "eip")
@@ -217,11 +217,11 @@ def test_start_is_accepted_if_the_node_had_the_ip_when_it_froze() -> None:
 # A failover that takes 35 s while the surviving node cannot reach AWS for 20 s.
 
 
-def cut_path_by_the_move(_stage: ScriptedRun, node: Node) -> None:
+def disconnect_by_move(_sim: ScriptedRun, node: Node) -> None:
     node.reconnects_at = node.loop.now + 20
 
 
-def cut_network(sim: ScriptedRun, node: Node) -> None:
+def disconnect_by_network_fault(sim: ScriptedRun, node: Node) -> None:
     node.aws_disconnections = 1
     sim.world.loop.at(20, lambda: setattr(node, "aws_disconnections", 0))
 
@@ -248,14 +248,14 @@ def run_slow_failover(
     availability.run_final_failover(sim.world.observer)
 
 
-def test_slow_failover_is_accepted_if_the_move_cut_the_path_to_aws() -> None:
+def test_slow_failover_is_accepted_if_the_move_disconnected_the_node() -> None:
     sim = ScriptedRun(1)
-    run_slow_failover(sim, cut_path_by_the_move)
+    run_slow_failover(sim, disconnect_by_move)
     assert list_violated_checks(sim) == []
     assert sim.world.observer.allowances.used["move_cuts_path"] == 1
 
 
-@pytest.mark.parametrize("fault", [cut_network, hang_agent])
+@pytest.mark.parametrize("fault", [disconnect_by_network_fault, hang_agent])
 def test_slow_failover_is_rejected_if_the_node_is_unreachable_for_another_reason(
     fault: Callable[[ScriptedRun, Node], None],
 ) -> None:
@@ -264,8 +264,8 @@ def test_slow_failover_is_rejected_if_the_node_is_unreachable_for_another_reason
     assert list_violated_checks(sim) == ["final_failover_works"]
 
 
-def test_slow_failover_is_rejected_if_the_path_was_cut_before_the_ip_arrived() -> None:
+def test_slow_failover_is_rejected_if_the_node_disconnected_before_the_ip_arrived() -> None:
     sim = ScriptedRun(1)
-    sim.world.loop.at(0.1, lambda: cut_path_by_the_move(sim, sim.others[0]))
-    run_slow_failover(sim, lambda _stage, _node: None)
+    sim.world.loop.at(0.1, lambda: disconnect_by_move(sim, sim.others[0]))
+    run_slow_failover(sim, lambda _sim, _node: None)
     assert list_violated_checks(sim) == ["final_failover_works"]

@@ -1,4 +1,4 @@
-"""Faults that last: a healthy standby does not wait while the service is down."""
+"""During a persistent fault, the service does not stay down if a standby node can take over."""
 
 from __future__ import annotations
 
@@ -13,41 +13,36 @@ from tests.simulation.model.node import Node
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.setups import Overlay
 
-
-@pytest.fixture(params=[1, 2])
-def seed(request: pytest.FixtureRequest) -> int:
-    return int(request.param)
-
-
-GIVES_UP: dict[str, tuple[Callable[[ScriptedRun], None], float]] = {
+HOLDER_FAULTS: dict[str, tuple[Callable[[ScriptedRun], None], float]] = {
     "standby": (ScriptedRun.set_standby_mode, 10),
-    "cluster stop": (lambda it: it.cluster.pacemaker.stop(it.active.peer), 10),
-    "Corosync dies": (lambda it: it.cluster.pacemaker.lose_corosync(it.active.peer, "dead"), 15),
-    "power loss": (lambda it: it.active.cut_power(), 15),
+    "cluster stop": (lambda sim: sim.cluster.pacemaker.stop(sim.active.peer), 10),
+    "Corosync dies": (lambda sim: sim.cluster.pacemaker.lose_corosync(sim.active.peer, "dead"), 15),
+    "power loss": (lambda sim: sim.active.cut_power(), 15),
 }
+"""Faults that end the service on the holder, each with the maximum downtime in seconds."""
 
 
-@pytest.mark.parametrize("how", GIVES_UP)
-def test_the_refused_node_takes_over_when_the_holder_gives_up(seed: int, how: str) -> None:
-    sim, (give_up, most) = ScriptedRun(seed), GIVES_UP[how]
+@pytest.mark.variants(fault=HOLDER_FAULTS)
+def test_refused_node_takes_over_when_the_holder_stops_serving(seed: int, fault: str) -> None:
+    sim, (inject, max_downtime) = ScriptedRun(seed), HOLDER_FAULTS[fault]
     sim.partition_active()
     assert sim.advance(30) == 0
-    give_up(sim)
-    assert 0 < sim.advance(30) <= most
+    inject(sim)
+    assert 0 < sim.advance(30) <= max_downtime
 
 
-@pytest.mark.parametrize("how", ["cluster stop", "power loss"])
-def test_members_without_their_tags_serve_on_and_fail_over(seed: int, how: str) -> None:
+@pytest.mark.variants(fault=["power loss", "cluster stop"])
+def test_untagged_members_keep_serving_and_can_fail_over(seed: int, fault: str) -> None:
     sim = ScriptedRun(seed)
     sim.ec2.untagged.update(node.instance_id for node in sim.cluster.nodes)
     assert sim.advance(300) == 0
     assert sim.is_serving(sim.active)
-    GIVES_UP[how][0](sim)
+    HOLDER_FAULTS[fault][0](sim)
     assert sim.advance(30) <= 10
     assert sim.is_serving(sim.others[0])
 
 
-def test_a_service_that_is_restarted_in_a_split_brain_keeps_its_address(seed: int) -> None:
+def test_service_keeps_its_ip_when_restarted_in_a_split_brain(seed: int) -> None:
     sim = ScriptedRun(seed)
     sim.partition_active()
     sim.advance(30)
@@ -59,8 +54,8 @@ def test_a_service_that_is_restarted_in_a_split_brain_keeps_its_address(seed: in
     assert sim.term == term
 
 
-@pytest.mark.parametrize("paused", [False, True])
-def test_a_group_follows_an_order_for_one_of_its_addresses(seed: int, paused: bool) -> None:
+@pytest.mark.variants(paused=[True, False])
+def test_whole_group_follows_a_failover_request_for_one_of_its_ips(seed: int, paused: bool) -> None:
     sim = ScriptedRun(seed, group=True)
     if paused:
         sim.world.operator_pause(sim.cluster)
@@ -80,38 +75,40 @@ OBSTACLES: dict[str, tuple[Callable[[Configuration, Node], object], bool]] = {
     ),
     "maintenance": (lambda cib, _: setattr(cib, "maintenance", 1), False),
     "unmanaged": (lambda cib, _: cib.unmanaged.update(["eip"]), False),
-    "EC2 refuses": (lambda _, node: node.region.ec2.refused.update([node.interface_id]), False),
-    "no way to AWS": (lambda _, node: setattr(node, "aws_disconnections", 1), False),
+    "EC2 rejects": (lambda _, node: node.region.ec2.refused.update([node.interface_id]), False),
+    "AWS unreachable": (lambda _, node: setattr(node, "aws_disconnections", 1), False),
 }
-"""What keeps a node from serving, and whether `force` lifts it."""
+"""Conditions that keep a node from serving, and whether `force` overrides each."""
 
 
-@pytest.mark.parametrize("obstacle", OBSTACLES)
-def test_an_order_is_served_or_harms_nothing(seed: int, obstacle: str) -> None:
-    sim, (put, is_lifted) = ScriptedRun(seed, group=True), OBSTACLES[obstacle]
+@pytest.mark.variants(obstacle=OBSTACLES)
+def test_failover_request_to_a_blocked_node_completes_or_changes_nothing(
+    seed: int, obstacle: str
+) -> None:
+    sim, (add_obstacle, is_overridden) = ScriptedRun(seed, group=True), OBSTACLES[obstacle]
     target, term = sim.others[0], sim.term
-    put(sim.cluster.pacemaker.configuration, target)
+    add_obstacle(sim.cluster.pacemaker.configuration, target)
     sim.cluster.pacemaker.on_configuration_changed()
-    # So soon that the arbiter has not heard of the obstacle.
+    # Send the request before any report has informed the arbiter of the obstacle.
     sim.world.operator_failover(sim.cluster, target, force=False)
     assert (sim.advance(35), sim.term) == (0, term)
     sim.world.operator_failover(sim.cluster, target, force=True)
-    assert sim.advance(25) <= 5 * is_lifted
-    assert (sim.is_serving(target), sim.term) == (is_lifted, term + is_lifted)
+    assert sim.advance(25) <= 5 * is_overridden
+    assert (sim.is_serving(target), sim.term) == (is_overridden, term + is_overridden)
     assert operators.check_request_outcome_is_recorded(sim.world.observer) is None
 
 
-def test_the_old_node_serves_again_when_the_target_dies_in_the_move(seed: int) -> None:
+def test_old_holder_serves_again_when_the_target_dies_during_the_move(seed: int) -> None:
     sim = ScriptedRun(seed)
     sim.world.operator_failover(sim.cluster, sim.others[0], force=False)
     assert any(sim.advance(0.5) for _ in range(30))
     sim.world.observer.mark_disturbed(sim.others[0])
     sim.others[0].cut_power()
-    assert sim.advance(40) <= 25  # the lease, and the time that a new holder has to speak
+    assert sim.advance(40) <= 25  # The ban's lifetime plus the grace period of a new holder.
 
 
-@pytest.mark.parametrize("dies", [False, True], ids=["EC2 refuses", "the target dies"])
-def test_an_order_that_fails_in_a_pause_is_undone(seed: int, dies: bool) -> None:
+@pytest.mark.variants(dies=[False, True])
+def test_failed_failover_request_is_rolled_back_during_a_pause(seed: int, dies: bool) -> None:
     sim = ScriptedRun(seed)
     target, term = sim.others[0], sim.term
     sim.world.operator_pause(sim.cluster)
@@ -128,7 +125,7 @@ def test_an_order_that_fails_in_a_pause_is_undone(seed: int, dies: bool) -> None
     assert (sim.is_serving(sim.active), sim.term) == (True, term + 2)
 
 
-def test_an_order_leaves_an_independent_service_alone(seed: int) -> None:
+def test_failover_request_does_not_move_an_independent_service(seed: int) -> None:
     sim = ScriptedRun(seed, addresses=2)
     sim.partition_active()
     sim.advance(30)
@@ -138,20 +135,19 @@ def test_an_order_leaves_an_independent_service_alone(seed: int) -> None:
     assert len(set(queries.list_holders(sim.world.observer)) - set(before)) == 1
 
 
-@pytest.mark.parametrize("mute_seconds", [3.5, 4.0, 5.0])
-def test_a_group_does_not_part_when_its_holder_is_heard_again(
-    seed: int, mute_seconds: float
+@pytest.mark.variants(disconnected_seconds=[4.0, 3.5, 5.0])
+def test_group_stays_together_when_its_holder_reconnects_during_failover(
+    seed: int, disconnected_seconds: float
 ) -> None:
     sim = ScriptedRun(seed, group=True)
     sim.partition_active()
-    sim.active.aws_disconnections += 1
-    sim.world.observer.mark_disturbed(sim.active)
-    sim.advance(mute_seconds)
+    sim.disconnect_active()
+    sim.advance(disconnected_seconds)
     sim.active.aws_disconnections -= 1
     assert sim.advance(40) <= 10
 
 
-def test_the_third_node_serves_when_ec2_refuses_the_second(seed: int) -> None:
+def test_third_node_serves_when_ec2_rejects_the_second(seed: int) -> None:
     sim = ScriptedRun(seed, 3)
     sim.ec2.refused[sim.others[0].interface_id] += 1
     term = sim.term
@@ -160,7 +156,7 @@ def test_the_third_node_serves_when_ec2_refuses_the_second(seed: int) -> None:
     assert sim.term == term + 2
 
 
-def test_a_copy_without_its_address_makes_way_for_a_node_that_comes_back(seed: int) -> None:
+def test_service_without_its_ip_moves_to_a_node_that_becomes_available(seed: int) -> None:
     sim = ScriptedRun(seed)
     sim.ec2.refused[sim.others[0].interface_id] += 1
     sim.set_standby_mode()
@@ -170,27 +166,27 @@ def test_a_copy_without_its_address_makes_way_for_a_node_that_comes_back(seed: i
     assert sim.advance(40) <= 10
 
 
-def test_the_service_runs_on_where_ec2_refuses_every_node(seed: int) -> None:
+def test_service_stays_on_one_node_when_ec2_rejects_every_node(seed: int) -> None:
     sim = ScriptedRun(seed, 3)
     sim.ec2.refused.update(node.interface_id for node in sim.cluster.nodes)
     sim.active.cut_power()
     sim.advance(40)
-    (runs,), term = [node for node in sim.others if queries.is_running(node, "eip")], sim.term
+    (running,), term = [node for node in sim.others if queries.is_running(node, "eip")], sim.term
     sim.advance(330)
-    assert (queries.is_running(runs, "eip"), sim.term) == (True, term)
+    assert (queries.is_running(running, "eip"), sim.term) == (True, term)
 
 
-def test_of_two_nodes_that_ec2_refuses_the_one_that_is_mended_serves(seed: int) -> None:
+def test_service_moves_to_the_node_that_ec2_stops_rejecting(seed: int) -> None:
     sim = ScriptedRun(seed, 3)
     sim.ec2.refused.update(node.interface_id for node in sim.others)
     sim.active.cut_power()
     sim.advance(40)
     (idle,) = [node for node in sim.others if not queries.is_running(node, "eip")]
     sim.ec2.refused[idle.interface_id] -= 1
-    assert sim.advance(100) <= 80  # the per-minute check finds it
+    assert sim.advance(100) <= 80  # The reconciler notices the change within a minute.
 
 
-def test_the_service_runs_on_where_ec2_refuses_one_route_table(seed: int) -> None:
+def test_service_keeps_running_when_ec2_rejects_one_route_table(seed: int) -> None:
     sim = ScriptedRun(seed, 3, overlay=Overlay((0,), 4, True))
     routes, term = sim.world.region.routes, sim.term
     routes.forbid(sim.world.loop.now, routes.list_tables(sim.cluster.cluster_id)[2][0])
@@ -200,8 +196,8 @@ def test_the_service_runs_on_where_ec2_refuses_one_route_table(seed: int) -> Non
     assert sim.term == term + 1
 
 
-@pytest.mark.parametrize("seconds", [12, 20, 30])
-def test_an_outage_of_aws_in_a_split_brain_moves_nothing(seed: int, seconds: int) -> None:
+@pytest.mark.variants(seconds=[20, 12, 30])
+def test_aws_outage_in_a_split_brain_causes_no_move(seed: int, seconds: int) -> None:
     sim = ScriptedRun(seed)
     sim.partition_active()
     sim.advance(30)
@@ -212,18 +208,20 @@ def test_an_outage_of_aws_in_a_split_brain_moves_nothing(seed: int, seconds: int
     assert (sim.advance(20), sim.term) == (0, term)
 
 
-def test_a_tag_that_was_just_removed_keeps_no_node_from_serving(seed: int) -> None:
+def test_node_takes_over_just_after_its_nofailover_tag_was_removed(seed: int) -> None:
     sim = ScriptedRun(seed)
     (other,), instances = sim.others, sim.ec2.instances
-    plain = instances[other.instance_id]
-    instances[other.instance_id] = replace(plain, node=replace(plain.node, nofailover=True))
+    original = instances[other.instance_id]
+    instances[other.instance_id] = replace(original, node=replace(original.node, nofailover=True))
     sim.advance(65)
-    instances[other.instance_id] = plain
+    instances[other.instance_id] = original
     sim.set_standby_mode()
     assert sim.advance(30) <= 10
 
 
-def test_an_order_in_a_pause_takes_the_group_from_a_holder_without_pacemaker(seed: int) -> None:
+def test_forced_failover_during_a_pause_moves_a_group_from_a_holder_without_pacemaker(
+    seed: int,
+) -> None:
     sim = ScriptedRun(seed, group=True)
     sim.world.operator_pause(sim.cluster)
     sim.advance(1)
@@ -235,8 +233,8 @@ def test_an_order_in_a_pause_takes_the_group_from_a_holder_without_pacemaker(see
     assert sim.advance(30) <= 15
 
 
-def test_a_node_that_has_the_address_keeps_serving_though_ec2_refuses_the_call(seed: int) -> None:
-    """As after a call that moved it and got no reply."""
+def test_node_with_the_ip_keeps_serving_although_ec2_rejects_the_move(seed: int) -> None:
+    """The same state results if an earlier call moved the IP but its response was lost."""
     sim = ScriptedRun(seed)
     (other,) = sim.others
     sim.ec2.refused[other.interface_id] += 1
@@ -248,7 +246,7 @@ def test_a_node_that_has_the_address_keeps_serving_though_ec2_refuses_the_call(s
     assert (sim.advance(30), sim.is_serving(other)) == (0, True)
 
 
-def test_the_third_node_serves_when_nobody_hears_the_second(seed: int) -> None:
+def test_third_node_serves_when_the_second_cannot_reach_aws(seed: int) -> None:
     sim = ScriptedRun(seed, 3)
     second, third = sim.others
     second.aws_disconnections += 1
@@ -258,8 +256,8 @@ def test_the_third_node_serves_when_nobody_hears_the_second(seed: int) -> None:
     assert sim.is_serving(third)
 
 
-@pytest.mark.parametrize("tag", ["", "typo"])
-def test_a_holder_without_its_tag_wins_a_split_brain(seed: int, tag: str) -> None:
+@pytest.mark.variants(tag=["typo", ""])
+def test_untagged_holder_keeps_its_ip_in_a_split_brain(seed: int, tag: str) -> None:
     sim = ScriptedRun(seed)
     sim.ec2.untagged.add(sim.active.instance_id)
     sim.ec2.wrong_cluster_tags[sim.active.instance_id] = tag
@@ -271,20 +269,22 @@ def test_a_holder_without_its_tag_wins_a_split_brain(seed: int, tag: str) -> Non
     assert (sim.advance(40), sim.term) == (0, term)
 
 
-@pytest.mark.parametrize("third_is", ["cut off", "on standby", "without an agent"])
-def test_a_start_waits_for_a_person_if_no_other_node_can_serve(seed: int, third_is: str) -> None:
-    """`break-glass` gives the person a minute to move the address."""
+@pytest.mark.variants(third_node=["unreachable", "in standby mode", "without an agent"])
+def test_start_waits_for_a_manual_move_if_no_other_node_can_serve(
+    seed: int, third_node: str
+) -> None:
+    """The operator has one minute to move the IP with `break-glass`."""
     sim = ScriptedRun(seed, 3)
     (second, third), pacemaker = sim.others, sim.cluster.pacemaker
     second.aws_disconnections += 1
-    third.aws_disconnections += third_is == "cut off"
-    pacemaker.configuration.standby[third.name] += third_is == "on standby"
-    if third_is == "without an agent" and third.agent:
+    third.aws_disconnections += third_node == "unreachable"
+    pacemaker.configuration.standby[third.name] += third_node == "in standby mode"
+    if third_node == "without an agent" and third.agent:
         third.aws_disconnections += 1
         sim.world.loop.freeze(third.agent.process)
     sim.advance(40)
     sim.active.cut_power()
-    if third_is == "without an agent":  # its attribute still says that it is heard
+    if third_node == "without an agent":  # Its node attribute still shows it as reachable.
         sim.advance(120)
         del second.peer.partition.cib.failures["eip", second.name]
         pacemaker.on_configuration_changed()
@@ -294,7 +294,7 @@ def test_a_start_waits_for_a_person_if_no_other_node_can_serve(seed: int, third_
     assert sim.is_serving(second)
 
 
-def test_half_a_group_does_not_wait_for_its_crashed_pacemaker(seed: int) -> None:
+def test_partially_started_group_fails_over_when_its_pacemaker_crashes(seed: int) -> None:
     sim = ScriptedRun(seed, group=True)
     (other,) = sim.others
     sim.set_standby_mode()

@@ -1,6 +1,7 @@
-"""The node's lease and the arbiter's count together, under random faults: never two votes.
+"""The quorum device never gives its vote to both partitions of a two-node cluster.
 
-Corosync, Pacemaker and the network are fakes. The real ones are in tests/e2e/cluster.
+These tests run the agent's lease logic against the arbiter's vote decision. Corosync, Pacemaker and
+the network are fakes; tests/e2e/cluster uses the real ones.
 """
 
 from __future__ import annotations
@@ -38,46 +39,52 @@ from tests.simulation.product import (
 from tests.support.builders import NOW, POLICY, address, instance_id, node, node_report
 from tools.lab.limits import Allowance, Limit
 
-SEEDS = int(os.environ.get("VOTE_SEEDS", "12"))
-KINDS = ("ring", "power", "hung", "restart", "sends", "hears", "failed", "mend")
-TICK, FAULTS_SECONDS, CALM_SECONDS = 0.25, 200, 60
+RANDOM_RUNS = int(os.environ.get("VOTE_SEEDS", "12"))
+FAULT_KINDS = ("ring", "power", "hung", "restart", "can_send", "can_receive", "failed", "reconnect")
+TICK_SECONDS, FAULTS_SECONDS, RECOVERY_SECONDS = 0.25, 200, 60
 
 
 @dataclass
 class Machine:
-    """A node. Its fake Corosync counts the last poll for the device's time-out, in that ring."""
+    """A node whose fake Corosync counts a vote until the device times out or the ring changes."""
 
     number: int
     ring: int = 4
-    whole: bool = True
+    sees_peer: bool = True
     lease: Lease = field(default_factory=Lease)
     status: ClusterStatus | None = None
-    order: tuple[int, int] = (1, 0)
-    sent: tuple[object, float] = (None, NEVER)
-    counted_until: float = NEVER
+    report_id: tuple[int, int] = (1, 0)
+    last_sent: tuple[object, float] = (None, NEVER)
+    vote_expires_at: float = NEVER
     powered: bool = True
     hung: bool = False
-    sends: bool = True
-    hears: bool = True
+    can_send: bool = True
+    can_receive: bool = True
     failed: bool = False
+
+    def restart_agent(self) -> None:
+        self.lease, self.status, self.hung = Lease(), None, False
+        self.report_id = (self.report_id[0] + 1, 0)
 
 
 class World:
-    """Two nodes, the arbiter, and messages that are late, out of order or lost."""
+    """Two nodes and the arbiter, on a network that delays, reorders and drops messages."""
 
     def __init__(self, seed: int) -> None:
-        self.random = random.Random(seed)  # noqa: S311 - a run is to be repeated
-        self.now, self.cut_at, self.store = 0.0, 0.0, MemoryStore()
+        self.random = random.Random(seed)  # noqa: S311 - runs must be reproducible
+        self.now, self.ring_changed_at, self.store = 0.0, 0.0, MemoryStore()
         self.machines, self.rings = (Machine(1), Machine(2)), itertools.count(8, 4)
-        self.due: list[tuple[float, int, Callable[[], object]]] = []
-        self.ids, self.last_actions = itertools.count(), Counter[str]()
-        # How long both nodes have had quorum, and for how long in total they may.
+        self.queue: list[tuple[float, int, Callable[[], object]]] = []
+        self.ids, self.vote_states = itertools.count(), Counter[str]()
+        # The total time for which both nodes have had quorum, and the limit for that time.
         self.overlap_seconds = self.overlap_limit_seconds = 0.0
-        self.slow, self.late = 0.0, self.random.choice((0.2, 2.0, 15.0))
-        # A few kinds in each run: all at once undo each other before a lease has run out.
-        self.kinds, self.pause = ["aws", *self.random.sample(KINDS, 3)], self.random.choice((3, 15))
+        self.min_delay_seconds, self.jitter_seconds = 0.0, self.random.choice((0.2, 2.0, 15.0))
+        # Use only a few kinds per run. With all kinds, the faults would undo each other before a
+        # lease could expire.
+        self.kinds = ["aws", *self.random.sample(FAULT_KINDS, 3)]
+        self.fault_interval_seconds = self.random.choice((3, 15))
         if self.random.random() < 0.7:
-            self.join(whole=False)
+            self.form_ring(sees_peer=False)
         for number in (1, 2):
             self.store.register("web", node(number, None), (address(),))
 
@@ -87,179 +94,193 @@ class World:
 
     @property
     def quorate(self) -> list[int]:
-        """Who is alone, and has the vote."""
-        return [m.number for m in self.machines if not m.whole and self.now < m.counted_until]
+        """The numbers of the partitioned nodes that have the quorum device's vote."""
+        return [
+            machine.number
+            for machine in self.machines
+            if not machine.sees_peer and self.now < machine.vote_expires_at
+        ]
 
-    def later(self, act: Callable[[], object]) -> None:
-        delay = self.slow + self.late * self.random.random() ** 4
-        heapq.heappush(self.due, (self.now + delay, next(self.ids), act))
+    def call_later(self, action: Callable[[], object]) -> None:
+        delay = self.min_delay_seconds + self.jitter_seconds * self.random.random() ** 4
+        heapq.heappush(self.queue, (self.now + delay, next(self.ids), action))
 
     def run(self, seconds: float, *, faults: bool) -> None:
-        for _ in range(int(seconds / TICK)):
-            self.now += TICK
-            if faults and self.random.random() < TICK / self.pause:
-                self.fault(self.random.choice(self.machines))
-            while self.due and self.due[0][0] <= self.now:
-                heapq.heappop(self.due)[2]()
+        for _ in range(int(seconds / TICK_SECONDS)):
+            self.now += TICK_SECONDS
+            if faults and self.random.random() < TICK_SECONDS / self.fault_interval_seconds:
+                self.inject_fault(self.random.choice(self.machines))
+            while self.queue and self.queue[0][0] <= self.now:
+                heapq.heappop(self.queue)[2]()
             for machine in self.machines:
                 if machine.powered and not machine.hung:
                     self.step(machine)
-            self.overlap_seconds += TICK * (len(self.quorate) > 1)
+            self.overlap_seconds += TICK_SECONDS * (len(self.quorate) > 1)
             assert self.overlap_seconds <= self.overlap_limit_seconds, f"two votes at {self.now} s"
 
-    def fault(self, m: Machine) -> None:
+    def inject_fault(self, machine: Machine) -> None:
         kind = self.random.choice(self.kinds)
         if kind == "ring" and all(each.powered for each in self.machines):
-            self.join(whole=not m.whole)
+            self.form_ring(sees_peer=not machine.sees_peer)
         elif kind == "power":
-            self.switch(m)
-        elif kind == "restart" or (kind == "hung" and m.hung):
-            m.lease, m.status, m.order, m.hung = Lease(), None, (m.order[0] + 1, 0), False
-        elif kind in ("aws", "mend"):
-            m.sends = m.hears = kind == "mend" or not m.sends
+            self.toggle_power(machine)
+        elif kind == "restart" or (kind == "hung" and machine.hung):
+            machine.restart_agent()
+        elif kind in ("aws", "reconnect"):
+            machine.can_send = machine.can_receive = kind == "reconnect" or not machine.can_send
         elif kind != "ring":
-            setattr(m, kind, not getattr(m, kind))
+            setattr(machine, kind, not getattr(machine, kind))
 
-    def join(self, *, whole: bool) -> None:
-        ring, self.cut_at = next(self.rings), self.now
-        for m in self.machines:
-            m.ring, m.whole, m.counted_until = ring, whole, NEVER
+    def form_ring(self, *, sees_peer: bool) -> None:
+        ring, self.ring_changed_at = next(self.rings), self.now
+        for machine in self.machines:
+            machine.ring, machine.sees_peer, machine.vote_expires_at = ring, sees_peer, NEVER
 
-    def switch(self, m: Machine) -> None:
-        m.powered, m.counted_until = not m.powered, NEVER
-        if m.whole:
-            self.join(whole=False)
-        if m.powered:
-            m.lease, m.status, m.order, m.hung = Lease(), None, (m.order[0] + 1, 0), False
-            m.ring = next(self.rings)
+    def toggle_power(self, machine: Machine) -> None:
+        machine.powered, machine.vote_expires_at = not machine.powered, NEVER
+        if machine.sees_peer:
+            self.form_ring(sees_peer=False)
+        if machine.powered:
+            machine.restart_agent()
+            machine.ring = next(self.rings)
 
-    def step(self, m: Machine) -> None:
-        lost = () if m.whole else (f"n{3 - m.number}",)
+    def step(self, machine: Machine) -> None:
+        lost = () if machine.sees_peer else (f"n{3 - machine.number}",)
         view = ClusterView(membership=NodeMembership(lost=frozenset(lost)))
-        s = NodeState(
-            f"n{m.number}",
-            instance_id(m.number),
+        state = NodeState(
+            f"n{machine.number}",
+            instance_id(machine.number),
             self.now,
             view,
-            arbiter=ArbiterView(status=m.status),
+            arbiter=ArbiterView(status=machine.status),
         )
-        casts = m.lease.update(s, m.ring, m.order, has_majority=m.whole)
-        if m.lease.state != VOTE_PENDING:
-            m.counted_until = self.now + DEVICE_TIMEOUT_MS / 1000 if casts else NEVER
-        if m.lease.ballot == m.sent[0] and self.now - m.sent[1] < 1:
+        casts_vote = machine.lease.update(
+            state, machine.ring, machine.report_id, has_majority=machine.sees_peer
+        )
+        if machine.lease.state != VOTE_PENDING:
+            machine.vote_expires_at = self.now + DEVICE_TIMEOUT_MS / 1000 if casts_vote else NEVER
+        if machine.lease.ballot == machine.last_sent[0] and self.now - machine.last_sent[1] < 1:
             return
         report = node_report(
-            m.number,
-            incarnation=m.order[0],
-            seq=m.order[1],
+            machine.number,
+            incarnation=machine.report_id[0],
+            seq=machine.report_id[1],
             lost=lost,
-            suspects=tuple(Suspect(name, int(1000 * (self.now - self.cut_at))) for name in lost),
-            state="started" if m.number == 1 and not m.failed else "stopped",
-            could_run=not m.failed,
-            reason_code=ReasonCode.RESOURCE_FAILED if m.failed else None,
+            suspects=tuple(
+                Suspect(name, int(1000 * (self.now - self.ring_changed_at))) for name in lost
+            ),
+            state="started" if machine.number == 1 and not machine.failed else "stopped",
+            could_run=not machine.failed,
+            reason_code=ReasonCode.RESOURCE_FAILED if machine.failed else None,
             next_report_within_ms=1000,
-            ballot=m.lease.ballot,
+            ballot=machine.lease.ballot,
         )
-        m.order, m.sent = (m.order[0], m.order[1] + 1), (m.lease.ballot, self.now)
-        if m.sends:
-            self.later(partial(self.record, m, report))
+        machine.report_id = (machine.report_id[0], machine.report_id[1] + 1)
+        machine.last_sent = (machine.lease.ballot, self.now)
+        if machine.can_send:
+            self.call_later(partial(self.record, machine, report))
 
-    def record(self, m: Machine, report: NodeReport) -> None:
+    def record(self, machine: Machine, report: NodeReport) -> None:
         written = self.store.record_report(report, self.now_ms)
         if isinstance(written, Committed):
-            self.tell(m, written.state)
+            self.send_state(machine, written.state)
             # The function may stall between its decision and its write.
-            if count := quorum_device.decide_vote(written.state, POLICY, self.now_ms):
-                self.later(partial(self.commit, m, written.state, count))
+            if decision := quorum_device.decide_vote(written.state, POLICY, self.now_ms):
+                self.call_later(partial(self.commit, machine, written.state, decision))
 
-    def commit(self, m: Machine, snapshot: ClusterState, count: quorum_device.VoteDecision) -> None:
-        written = self.store.write(snapshot, replace(snapshot, votes=count.votes), count.read_set)
+    def commit(
+        self, machine: Machine, snapshot: ClusterState, decision: quorum_device.VoteDecision
+    ) -> None:
+        written = self.store.write(
+            snapshot, replace(snapshot, votes=decision.votes), decision.read_set
+        )
         if isinstance(written, Committed):
-            self.last_actions.update(vote.state for vote in count.votes.values())
-            self.tell(m, written.state)
+            self.vote_states.update(vote.state for vote in decision.votes.values())
+            self.send_state(machine, written.state)
 
-    def tell(self, m: Machine, snapshot: ClusterState) -> None:
-        def arrive(incarnation: int = m.order[0]) -> None:
-            if m.hears and m.order[0] == incarnation:
-                m.status = read_plain_status(encode_state_for_nodes(snapshot))
+    def send_state(self, machine: Machine, snapshot: ClusterState) -> None:
+        def arrive(incarnation: int = machine.report_id[0]) -> None:
+            if machine.can_receive and machine.report_id[0] == incarnation:
+                machine.status = read_plain_status(encode_state_for_nodes(snapshot))
 
-        self.later(arrive)
+        self.call_later(arrive)
 
-    def mend_all_but_the_ring(self) -> None:
-        self.late = 0.2
-        for m in self.machines:
-            if not m.powered:
-                self.switch(m)
-            m.sends, m.hears, m.hung, m.failed = True, True, False, False
-        if self.machines[0].whole:
-            self.join(whole=False)
+    def keep_only_partition(self) -> None:
+        self.jitter_seconds = 0.2
+        for machine in self.machines:
+            if not machine.powered:
+                self.toggle_power(machine)
+            machine.can_send = machine.can_receive = True
+            machine.hung = machine.failed = False
+        if self.machines[0].sees_peer:
+            self.form_ring(sees_peer=False)
 
 
-def test_never_two_halves_have_the_vote_and_one_has_it_once_aws_is_back() -> None:
-    words = Counter[str]()
-    for seed in range(SEEDS):
+def test_random_faults_never_give_two_votes_and_one_node_has_quorum_afterward() -> None:
+    vote_states = Counter[str]()
+    for seed in range(RANDOM_RUNS):
         world = World(seed)
         world.run(FAULTS_SECONDS, faults=True)
-        world.mend_all_but_the_ring()
-        world.run(CALM_SECONDS, faults=False)
+        world.keep_only_partition()
+        world.run(RECOVERY_SECONDS, faults=False)
         assert len(world.quorate) == 1, seed
-        words += world.last_actions
-    assert words.keys() >= {LENT, KEPT, REFUSED}
+        vote_states += world.vote_states
+    assert vote_states.keys() >= {LENT, KEPT, REFUSED}
 
 
-def split() -> World:
-    """The ring is cut, and n1 has the address and the vote."""
+def make_partitioned_world() -> World:
+    """Return a partitioned cluster in which n1 has the IP and the vote."""
     world = World(0)
-    world.mend_all_but_the_ring()
+    world.keep_only_partition()
     world.run(5, faults=False)
     assert world.quorate == [1]
     return world
 
 
-def test_a_lease_ends_before_the_other_half_gets_the_vote() -> None:
-    world = split()
-    world.machines[0].sends = False
+def test_lease_expires_before_the_other_partition_gets_the_vote() -> None:
+    world = make_partitioned_world()
+    world.machines[0].can_send = False
     for seconds, quorate in ((15, [1]), (10, []), (10, [2])):
         world.run(seconds, faults=False)
         assert world.quorate == quorate
 
 
-def test_a_lone_survivor_keeps_the_vote_without_aws() -> None:
-    world = split()
+def test_sole_survivor_keeps_the_vote_without_aws() -> None:
+    world = make_partitioned_world()
     survivor, peer = world.machines
-    world.switch(peer)
+    world.toggle_power(peer)
     world.run(35, faults=False)
-    survivor.sends = survivor.hears = False
-    world.switch(peer)
+    survivor.can_send = survivor.can_receive = False
+    world.toggle_power(peer)
     world.run(120, faults=False)
     assert world.quorate == [1]
 
 
-def test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too() -> None:
-    world = split()
+def test_holder_keeps_the_vote_if_it_reconnects_last_after_an_aws_outage() -> None:
+    world = make_partitioned_world()
     holder, standby = world.machines
-    holder.sends = standby.sends = False
+    holder.can_send = standby.can_send = False
     world.run(60, faults=False)
-    standby.sends = True
+    standby.can_send = True
     world.run(8, faults=False)
-    holder.sends = True
+    holder.can_send = True
     world.run(20, faults=False)
     assert world.quorate == [1]
 
 
-def test_a_survivor_gets_the_vote_from_an_aws_that_is_slow() -> None:
+def test_survivor_gets_the_vote_when_aws_is_slow() -> None:
     world = World(0)
-    world.join(whole=True)
-    world.late = 0.2
+    world.form_ring(sees_peer=True)
+    world.jitter_seconds = 0.2
     world.run(5, faults=False)
-    world.slow = 1.5
-    world.switch(world.machines[0])
+    world.min_delay_seconds = 1.5
+    world.toggle_power(world.machines[0])
     world.run(30, faults=False)
     assert world.quorate == [2]
 
 
-def test_a_winner_whose_service_has_failed_hands_the_vote_over_once() -> None:
-    world = split()
+def test_vote_moves_once_when_the_service_fails_on_the_winner() -> None:
+    world = make_partitioned_world()
     world.machines[0].failed = True
     world.run(15, faults=False)
     for _ in range(60):
@@ -272,7 +293,7 @@ def test_quorum_overlaps_briefly_when_ec2_reports_the_winner_as_stopping(
     delay_seconds: float,
 ) -> None:
     """The delay places EC2's event at each point between two of the winner's reports."""
-    world = split()
+    world = make_partitioned_world()
     world.run(delay_seconds, faults=False)
     world.overlap_limit_seconds = Allowance.VOTE_AFTER_STOP_EVENT.seconds
     world.store.record_instance_state(instance_id(1), "stopping", world.now_ms)
@@ -284,15 +305,15 @@ def test_quorum_overlaps_briefly_when_ec2_reports_the_winner_as_stopping(
 
 
 def test_quorum_overlap_ends_with_the_lease_when_the_stopping_winner_gets_no_response() -> None:
-    world = split()
-    world.machines[0].hears = False
+    world = make_partitioned_world()
+    world.machines[0].can_receive = False
     world.overlap_limit_seconds = Limit.VOTE_LEASE.seconds
     world.store.record_instance_state(instance_id(1), "stopping", world.now_ms)
     world.run(60, faults=False)
     assert world.quorate == [2]
 
 
-def _never_keeps(node: Node) -> Ballot:
+def _get_ballot_without_keep_flag(node: Node) -> Ballot:
     return ((node.report and node.report.ballot) or Ballot())._replace(keeps_vote=False)
 
 
@@ -303,32 +324,37 @@ def _never_keeps(node: Node) -> Ballot:
             quorum_device,
             "VOTE_EXPIRY_MS",
             15_000,
-            test_a_lease_ends_before_the_other_half_gets_the_vote,
+            test_lease_expires_before_the_other_partition_gets_the_vote,
         ),
-        (qdevice, "LEASE_MS", 60_000, test_a_lease_ends_before_the_other_half_gets_the_vote),
+        (qdevice, "LEASE_MS", 60_000, test_lease_expires_before_the_other_partition_gets_the_vote),
         (
             qdevice,
             "LEASE_MS",
             60_000,
             test_quorum_overlap_ends_with_the_lease_when_the_stopping_winner_gets_no_response,
         ),
-        (Node, "ballot", property(_never_keeps), test_a_lone_survivor_keeps_the_vote_without_aws),
+        (
+            Node,
+            "ballot",
+            property(_get_ballot_without_keep_flag),
+            test_sole_survivor_keeps_the_vote_without_aws,
+        ),
         (
             qdevice,
             "_RECONNECT_GRACE_SECONDS",
             0,
-            test_after_an_outage_of_aws_the_holder_has_time_to_be_heard_too,
+            test_holder_keeps_the_vote_if_it_reconnects_last_after_an_aws_outage,
         ),
     ],
     ids=[
-        "early lapse",
+        "early expiry",
         "long lease",
         "long overlap",
-        "keeping is ignored",
-        "all look silent after an outage",
+        "keeps_vote is ignored",
+        "no grace period after an outage",
     ],
 )
-def test_a_planted_bug_is_found(
+def test_scenario_detects_a_planted_bug(
     monkeypatch: pytest.MonkeyPatch,
     module: object,
     name: str,

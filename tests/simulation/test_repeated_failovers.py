@@ -1,4 +1,4 @@
-"""Many moves in a row: only the wrong ones slow down the next."""
+"""In a series of failovers, only false positives slow down the next failover."""
 
 from __future__ import annotations
 
@@ -10,13 +10,8 @@ from tests.simulation.faults.schedules import Fault
 from tests.simulation.scripted_run import ScriptedRun
 
 
-@pytest.fixture
-def sim() -> ScriptedRun:
-    return ScriptedRun(1, challenge_timeout_ms=3_000)
-
-
-def lose_power(sim: ScriptedRun) -> float:
-    """The active node is off for a minute; returns the seconds without service in 2.5 minutes."""
+def measure_power_loss(sim: ScriptedRun) -> float:
+    """Power off the active node for 60 s, and return the downtime within the next 150 s."""
     (active,) = filter(sim.is_serving, sim.cluster.nodes)
     sim.world.observer.mark_disturbed(active)
     active.cut_power()
@@ -24,12 +19,15 @@ def lose_power(sim: ScriptedRun) -> float:
     return sim.advance(150)
 
 
-def test_the_tenth_power_loss_is_served_like_the_first(sim: ScriptedRun) -> None:
-    outages = [lose_power(sim) for _ in range(10)]
+@pytest.mark.variants(count=[4, 10])
+def test_repeated_power_losses_do_not_slow_down_failover(count: int) -> None:
+    sim = ScriptedRun(1, challenge_timeout_ms=3_000)
+    outages = [measure_power_loss(sim) for _ in range(count)]
     assert 0 < max(outages) <= outages[0] + 2
 
 
-def test_forged_claims_work_once_and_a_real_failure_is_still_served(sim: ScriptedRun) -> None:
+def test_forged_claims_succeed_only_once_and_do_not_block_a_real_failover() -> None:
+    sim = ScriptedRun(1, challenge_timeout_ms=3_000)
     fault = Fault(kind="forged_claims", at=0.0, seconds=4.5, cluster=0, node=0, amount=0.5)
     term = sim.term
     for _ in range(15):
@@ -39,4 +37,4 @@ def test_forged_claims_work_once_and_a_real_failure_is_still_served(sim: Scripte
         sim.world.loop.at(fault.seconds, end)
         sim.advance(33)
     assert term < sim.term <= term + 2
-    assert lose_power(sim) <= 18
+    assert measure_power_loss(sim) <= 18

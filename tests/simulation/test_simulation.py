@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
+from tests import ROOT
 from tests.simulation.digests import FAST_SEEDS, describe_changes, read_digests
 from tests.simulation.setups import make_setup
 from tests.simulation.world import Result, run
-
-TESTS = Path(__file__).parents[1]
 
 
 @pytest.fixture(scope="module")
@@ -21,9 +20,9 @@ def results() -> list[Result]:
     return [run(make_setup(seed)) for seed in FAST_SEEDS]
 
 
-def test_no_invariant_breaks(results: list[Result]) -> None:
-    broken = {r.setup.seed: r.violations[:2] for r in results if r.violations}
-    assert not broken, "see python -m tests.simulation --first SEED --seeds 1"
+def test_seeds_violate_no_invariant(results: list[Result]) -> None:
+    violations = {r.setup.seed: r.violations[:2] for r in results if r.violations}
+    assert not violations, "see python -m tests.simulation --first SEED --seeds 1"
 
 
 def test_failover_is_valid_while_the_report_of_a_crm_mon_recovery_is_in_transit() -> None:
@@ -35,33 +34,26 @@ def test_seeds_match_their_recorded_digests(results: list[Result]) -> None:
     assert not changes, changes
 
 
-def test_the_runs_were_worth_their_time(results: list[Result]) -> None:
-    """Enough happened that the invariants had something to judge."""
+def test_seeds_cover_the_main_rules_and_inject_enough_faults(results: list[Result]) -> None:
+    """The invariant checks would pass trivially if little happened in the runs."""
     grants = {rule for result in results for rule in result.moves}
     assert {"R020", "R050", "R060", "R061", "R070"} <= grants
     assert sum(result.injected.total() for result in results) > 10 * len(results)
     assert sum(result.error_counts.total() for result in results) > 100 * len(results)
 
 
-def test_a_seed_is_the_same_in_another_process() -> None:
-    """Nothing but the seed decides: neither this process's past nor the order of its sets."""
-    here = run(make_setup(7), keep_timeline=True)
+@pytest.mark.variants(hash_seed=["1", "2"])
+def test_seed_has_the_same_timeline_in_another_process(hash_seed: str) -> None:
+    """A run must not depend on earlier runs in the process, or on how sets are iterated."""
+    expected = run(make_setup(7), keep_timeline=True).timeline
     script = (
-        "from tests.simulation.setups import make_setup\nfrom tests.simulation.world import run\n"
-        "print('\\n'.join(run(make_setup(7), keep_timeline=True).timeline))"
+        "from tests.simulation.setups import make_setup; from tests.simulation.world import run; "
+        "import json; print(json.dumps(run(make_setup(7), keep_timeline=True).timeline))"
     )
-    for hash_seed in ("1", "2"):
-        environment = {
-            **os.environ,
-            "PYTHONHASHSEED": hash_seed,
-            "PYTHONPATH": os.pathsep.join(sys.path),
-        }
-        there = subprocess.run(
-            [sys.executable, "-c", script],
-            env=environment,
-            cwd=TESTS.parent,
-            check=True,
-            capture_output=True,
-            text=True,
-        )
-        assert there.stdout.splitlines() == "\n".join(here.timeline).splitlines()
+    environment = {
+        **os.environ,
+        "PYTHONHASHSEED": hash_seed,
+        "PYTHONPATH": os.pathsep.join(sys.path),
+    }
+    output = subprocess.check_output([sys.executable, "-c", script], env=environment, cwd=ROOT)
+    assert json.loads(output) == expected

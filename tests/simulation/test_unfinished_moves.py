@@ -16,36 +16,33 @@ from tests.simulation.model.node import Node
 from tests.simulation.product import Address, Phase, RuleContext
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.setups import Overlay
-from tests.simulation.test_persistent_faults import seed
 from tests.simulation.world import SimulatedCluster
 from tests.support.agent.records import with_fields
-
-__all__ = ["seed"]
 
 WEB = "web"
 """The resource that another resource agent runs, so that its start does not wait for the IP."""
 
 
-def web_cluster(seed: int, nodes: int = 2, **more: object) -> ScriptedRun:
+def make_web_cluster(seed: int, nodes: int = 2, **options: object) -> ScriptedRun:
     """Return a cluster whose `active` node is the one that runs the web resource."""
-    sim = ScriptedRun(seed, nodes, addresses=2, third_party=True, **more)  # type: ignore[arg-type]
+    sim = ScriptedRun(seed, nodes, addresses=2, third_party=True, **options)  # type: ignore[arg-type]
     sim.active, *sim.others = sorted(
         sim.cluster.nodes, key=lambda n: not queries.is_running(n, WEB)
     )
     return sim
 
 
-def migrating_cluster(seed: int, nodes: int = 2, *, overlay: bool = False) -> ScriptedRun:
+def make_migrating_cluster(seed: int, nodes: int = 2, *, overlay: bool = False) -> ScriptedRun:
     """Return a cluster in which `awseip` or `aws-vpc-move-ip` still moves the IP on each start."""
-    stages: list[ScriptedRun] = []
+    started_runs: list[ScriptedRun] = []
 
     def install_other_agent(cluster: SimulatedCluster, node: Node) -> None:
         view, run_action = node.pacemaker_view, node._run_plain  # noqa: SLF001
 
         def run_and_move(resource: str, action: str, done: Callable[[int], None]) -> None:
             def finish(exit_code: int) -> None:
-                if action == "start" and stages:
-                    stages[0].world.move_ip_manually(
+                if action == "start" and started_runs:
+                    started_runs[0].world.move_ip_manually(
                         cluster, node, disassociate=False, resource=WEB
                     )
                 done(exit_code)
@@ -62,11 +59,11 @@ def migrating_cluster(seed: int, nodes: int = 2, *, overlay: bool = False) -> Sc
             install_other_agent(cluster, node)
 
     routes = Overlay((1,), 2, True) if overlay else None
-    stages.append(web_cluster(seed, nodes, overlay=routes, prepare=prepare))
-    return stages[0]
+    started_runs.append(make_web_cluster(seed, nodes, overlay=routes, prepare=prepare))
+    return started_runs[0]
 
 
-def address(sim: ScriptedRun, resource: str = "eip") -> Address:
+def get_address(sim: ScriptedRun, resource: str = "eip") -> Address:
     return queries.get_address(sim.world.observer, sim.cluster.cluster_id, resource)
 
 
@@ -83,7 +80,7 @@ def move_web_to(sim: ScriptedRun, target: Node) -> None:
     sim.advance(15)
 
 
-def seconds_misplaced(sim: ScriptedRun, seconds: int) -> float:
+def measure_misplaced_seconds(sim: ScriptedRun, seconds: int) -> float:
     """Let time pass, and return for how long the IP was not on the node that ran the resource."""
     total = 0.0
     for _ in range(2 * seconds):
@@ -110,29 +107,29 @@ def fail_over_and_back_without_ec2(sim: ScriptedRun) -> None:
     sim.world.error_rates.begin("ec2_error", 1.0)
     move_web_to(sim, sim.others[0])
     move_web_to(sim, sim.active)
-    assert address(sim, WEB).phase is Phase.MOVING
+    assert get_address(sim, WEB).phase is Phase.MOVING
     sim.world.error_rates.clear()
 
 
-@pytest.mark.parametrize("overlay", [False, True])
+@pytest.mark.variants(overlay=[False, True])
 def test_ip_stays_when_the_service_returned_to_a_node_without_an_agent(
     seed: int, overlay: bool
 ) -> None:
-    sim = migrating_cluster(seed, overlay=overlay)
+    sim = make_migrating_cluster(seed, overlay=overlay)
     fail_over_and_back_without_ec2(sim)
-    assert seconds_misplaced(sim, 130) == 0
+    assert measure_misplaced_seconds(sim, 130) == 0
 
 
 def test_invariant_rejects_a_move_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RuleContext, "move_blocked_by", None)
-    sim = migrating_cluster(1)
+    sim = make_migrating_cluster(1)
     fail_over_and_back_without_ec2(sim)
     with pytest.raises(AssertionError, match="no_move_from_serving_to_stopped"):
         sim.advance(30)
 
 
 def test_ip_stays_when_another_agent_moved_it_to_a_third_node_without_an_agent(seed: int) -> None:
-    sim = migrating_cluster(seed, nodes=3, overlay=True)
+    sim = make_migrating_cluster(seed, nodes=3, overlay=True)
     second, third = sim.others
     stop_agent(third)
     sim.world.error_rates.begin("ec2_error", 1.0)
@@ -140,13 +137,13 @@ def test_ip_stays_when_another_agent_moved_it_to_a_third_node_without_an_agent(s
     move_web_to(sim, third)
     sim.world.error_rates.clear()
     for _ in range(18):
-        assert seconds_misplaced(sim, 7) == 0
+        assert measure_misplaced_seconds(sim, 7) == 0
         assert get_severity(sim) == "warning"
 
 
-@pytest.mark.parametrize("fault", ["Corosync dies", "instance stops"])
+@pytest.mark.variants(fault=["Corosync dies", "instance stops"])
 def test_ip_stays_when_the_stopped_target_fails(seed: int, fault: str) -> None:
-    sim = web_cluster(seed)
+    sim = make_web_cluster(seed)
     (target,) = sim.others
     fail_over_and_back_without_ec2(sim)
     if fault == "Corosync dies":
@@ -154,29 +151,29 @@ def test_ip_stays_when_the_stopped_target_fails(seed: int, fault: str) -> None:
     else:
         target.cut_power()
         sim.world.publish_instance_state(target, "stopped")
-    assert seconds_misplaced(sim, 130) == 0
+    assert measure_misplaced_seconds(sim, 130) == 0
 
 
 def test_waiting_move_resumes_when_its_target_starts_the_service(seed: int) -> None:
-    sim = web_cluster(seed)
+    sim = make_web_cluster(seed)
     fail_over_and_back_without_ec2(sim)
-    assert seconds_misplaced(sim, 30) == 0
+    assert measure_misplaced_seconds(sim, 30) == 0
     move_web_to(sim, sim.others[0])
-    assert seconds_misplaced(sim, 10) == 0
-    assert address(sim, WEB).phase is Phase.SETTLED
+    assert measure_misplaced_seconds(sim, 10) == 0
+    assert get_address(sim, WEB).phase is Phase.SETTLED
 
 
 def test_target_of_a_waiting_move_reports_at_the_steady_state_interval() -> None:
-    sim = web_cluster(1)
+    sim = make_web_cluster(1)
     fail_over_and_back_without_ec2(sim)
     sim.advance(30)
-    assert address(sim, WEB).phase is Phase.MOVING
+    assert get_address(sim, WEB).phase is Phase.MOVING
     report = sim.world.observer.last_reports[sim.others[0].instance_id].report
     assert report.next_report_within_ms == 10_000
 
 
 def test_ip_stays_when_the_service_returned_to_a_node_that_cannot_reach_aws(seed: int) -> None:
-    """The last report of the first node says "stopped", but it is older than the target's."""
+    """The first node last reported "stopped", but that report is older than the target's."""
     sim = ScriptedRun(seed)
     sim.world.error_rates.begin("ec2_error", 1.0)
     sim.set_standby_mode()
@@ -202,30 +199,30 @@ def test_move_finishes_when_the_service_is_disabled_on_all_nodes(seed: int) -> N
     sim.advance(70)
     sim.world.error_rates.clear()
     sim.advance(20)
-    assert address(sim).phase is Phase.SETTLED
+    assert get_address(sim).phase is Phase.SETTLED
     sim.cluster.pacemaker.enable("eip")
     assert sim.advance(30) <= 2
 
 
 def test_move_finishes_when_the_target_loses_corosync_and_keeps_the_service(seed: int) -> None:
-    sim = web_cluster(seed)
+    sim = make_web_cluster(seed)
     (target,) = sim.others
     sim.world.error_rates.begin("ec2_error", 1.0)
     sim.active.cut_power()
     for _ in range(3):
-        sim.advance_until(lambda: address(sim, WEB).holder == target.instance_id)
+        sim.advance_until(lambda: get_address(sim, WEB).holder == target.instance_id)
     sim.cluster.pacemaker.lose_corosync(target.peer, "dead")
     sim.advance(45)
     sim.world.error_rates.clear()
-    assert seconds_misplaced(sim, 120) <= 15
-    assert address(sim, WEB).phase is Phase.SETTLED
+    assert measure_misplaced_seconds(sim, 120) <= 15
+    assert get_address(sim, WEB).phase is Phase.SETTLED
 
 
-@pytest.mark.parametrize("first_node_dies", [False, True])
+@pytest.mark.variants(first_node_dies=[True, False])
 def test_move_finishes_when_the_target_starts_the_service_without_reporting_it(
     seed: int, first_node_dies: bool
 ) -> None:
-    sim = web_cluster(seed)
+    sim = make_web_cluster(seed)
     sim.world.error_rates.begin("ec2_error", 1.0)
     sim.set_standby_mode()
     sim.advance(20)
@@ -238,6 +235,6 @@ def test_move_finishes_when_the_target_starts_the_service_without_reporting_it(
         sim.active.cut_power()
         sim.advance(40)
     sim.world.error_rates.clear()
-    # Without any report, only the per-minute check resumes the move.
-    assert seconds_misplaced(sim, 120) <= (70 if first_node_dies else 20)
-    assert address(sim, WEB).phase is Phase.SETTLED
+    # Without any report, only the reconciler resumes the move.
+    assert measure_misplaced_seconds(sim, 120) <= (70 if first_node_dies else 20)
+    assert get_address(sim, WEB).phase is Phase.SETTLED

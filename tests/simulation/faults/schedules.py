@@ -35,7 +35,8 @@ class Fault:
 
     def __str__(self) -> str:
         target = f"c{self.cluster + 1}/n{self.node + 1}"
-        return f"{self.kind} at {self.at:.2f} s for {self.seconds:.2f} s on {target}, {self.amount:.3f}"
+        timing = f"at {self.at:.2f} s for {self.seconds:.2f} s"
+        return f"{self.kind} {timing} on {target}, {self.amount:.3f}"
 
 
 Kinds = Mapping[str, tuple[tuple[float, float], basic_faults.Injector]]

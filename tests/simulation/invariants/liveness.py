@@ -285,7 +285,7 @@ def explain_outage(observer: Observer, cluster: SimulatedCluster, resource: str)
         if (resource, node.name) in node.peer.partition.cib.failures:
             yield f"{node.name} is banned by a failure"
         if local_state.role != "Stopped" or local_state.busy:
-            yield f"{node.name} has the role {local_state.role}{', failed' if local_state.failed else ''}"
+            yield f"{node.name}: {local_state.role}{', failed' if local_state.failed else ''}"
         stored_node = snapshot.nodes.get(node.instance_id) if snapshot else None
         if stored_node and stored_node.report and stored_node.report.incarnation > node.incarnation:
             yield f"{node.name} is ignored: its incarnation is outdated"
