@@ -1,10 +1,11 @@
-"""Runs the simulation for a range of seeds and prints a summary.
+"""Run the simulation for a range of seeds and print a summary.
 
-Exits with 1 if an invariant was broken, and shows the first such seed: its
-schedule, shrunk as far as it goes, and the timeline of that.
+If a seed violates an invariant, the command exits with status 1. It then reduces the lowest failing
+seed to as few faults as possible, and prints those faults and the timeline that led to the
+violation.
 """
 
-# ruff: noqa: T201 - a command speaks to its terminal
+# ruff: noqa: T201 - this is a command-line tool
 
 from __future__ import annotations
 
@@ -22,21 +23,29 @@ from tests.simulation.summary import Summary, write_json
 from tests.simulation.world import GC_THRESHOLDS, Result, run
 
 PROGRESS_SECONDS = 10.0
-CHUNK = 8
+SEEDS_PER_TASK = 8
 SHOWN_LINES = 120
-DULL = ("rejected, stale", "R030: ", " monitor eip -> 0", " monitor vip -> 0")
-"""Lines of which every timeline is full."""
+ROUTINE_LINES = ("rejected, stale", "R030: ", " monitor eip -> 0", " monitor vip -> 0")
+"""Text of routine lines, which are omitted from the timeline of a failure."""
 
 
 def main() -> int:
-    """The command line."""
+    """Run the command and return its exit status."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=200, help="how many")
-    parser.add_argument("--first", type=int, default=1, help="the first one")
-    parser.add_argument("--jobs", type=int, default=2, help="processes")
-    parser.add_argument("--json", metavar="FILE", help="write all figures there")
-    parser.add_argument("--timeline", action="store_true", help="show all that one seed does")
-    parser.add_argument("--no-shrink", action="store_true", help="do not shrink what fails")
+    parser.add_argument(
+        "--seeds", type=int, default=200, help="number of seeds (default: %(default)s)"
+    )
+    parser.add_argument("--first", type=int, default=1, help="first seed (default: %(default)s)")
+    parser.add_argument(
+        "--jobs", type=int, default=2, help="number of processes (default: %(default)s)"
+    )
+    parser.add_argument("--json", metavar="FILE", help="write the summary to FILE as JSON")
+    parser.add_argument(
+        "--timeline", action="store_true", help="print the timeline of seed --first"
+    )
+    parser.add_argument(
+        "--no-shrink", action="store_true", help="do not reduce a failing seed to fewer faults"
+    )
     parser.add_argument(
         "--digests",
         choices=("compare", "record"),
@@ -65,34 +74,34 @@ def main() -> int:
         print("\n".join(result.timeline))
         print(f"violations: {result.violations or 'none'}")
         return bool(result.violations)
-    return many(arguments)
+    return run_and_summarize(arguments)
 
 
 def check_digests(arguments: argparse.Namespace) -> int:
     """Compare or record digests. Recording runs all seeds, so the file describes one version."""
     if arguments.digests == "record":
-        return digests.record(list(results(digests.RECORDED_SEEDS, arguments.jobs)))
+        return digests.record(list(run_seeds(digests.RECORDED_SEEDS, arguments.jobs)))
     seeds = range(arguments.first, arguments.first + arguments.seeds)
-    return digests.compare(list(results(seeds, arguments.jobs)))
+    return digests.compare(list(run_seeds(seeds, arguments.jobs)))
 
 
-def many(arguments: argparse.Namespace) -> int:
-    """Runs seeds and tells what came of them."""
-    began = told = time.monotonic()
+def run_and_summarize(arguments: argparse.Namespace) -> int:
+    """Run the seeds, print progress and a summary, and return the exit status."""
+    started_at = printed_at = time.monotonic()
     seeds, first = arguments.seeds, arguments.first
     summary = Summary()
-    for result in results(range(first, first + seeds), arguments.jobs):
+    for result in run_seeds(range(first, first + seeds), arguments.jobs):
         summary.add(result)
         if result.violations:
             print(f"seed {result.setup.seed}: {result.violations[0]}", flush=True)
-        if time.monotonic() - told > PROGRESS_SECONDS:
-            told = time.monotonic()
+        if time.monotonic() - printed_at > PROGRESS_SECONDS:
+            printed_at = time.monotonic()
             print(
                 f"{summary.runs} of {seeds} runs, {summary.faults} faults, "
-                f"{len(summary.failed)} with violations, {told - began:.0f} s",
+                f"{len(summary.failed)} with violations, {printed_at - started_at:.0f} s",
                 flush=True,
             )
-    summary.seconds = time.monotonic() - began
+    summary.seconds = time.monotonic() - started_at
     print("\n".join(summary.lines()))
     if arguments.json:
         write_json(arguments.json, summary.as_json())
@@ -100,23 +109,23 @@ def many(arguments: argparse.Namespace) -> int:
         return 0
     if arguments.no_shrink:
         return 1
-    broken = min(summary.failed)
-    show(make_setup(broken), summary.failed[broken])
+    failed_seed = min(summary.failed)
+    print_failure(make_setup(failed_seed), summary.failed[failed_seed])
     return 1
 
 
-def results(seeds: range, jobs: int) -> Iterator[Result]:
-    """The results of many seeds, as they come."""
+def run_seeds(seeds: range, jobs: int) -> Iterator[Result]:
+    """Run the seeds in `jobs` processes, and yield each result as soon as it is available."""
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
     if jobs <= 1:
-        yield from map(one, seeds)
+        yield from map(run_seed, seeds)
         return
     with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=25) as pool:
-        yield from pool.imap_unordered(one, seeds, CHUNK)
+        yield from pool.imap_unordered(run_seed, seeds, SEEDS_PER_TASK)
 
 
-def one(seed: int) -> Result:
+def run_seed(seed: int) -> Result:
     """Run one seed. A crash counts as a violation, so that it does not end a long run."""
     setup = make_setup(seed)
     try:
@@ -125,21 +134,21 @@ def one(seed: int) -> Result:
         return Result(setup, violations=[f"0 s: crash: {error!r}"])
 
 
-def show(setup: Setup, violations: list[str]) -> None:
-    """The smallest schedule found that still breaks what this one broke, and its timeline."""
-    print(f"\nseed {setup.seed} broke:\n  " + "\n  ".join(violations[:5]))
-    small = shrink(setup, violations)
-    result = run(small, keep_timeline=True)
+def print_failure(setup: Setup, violations: list[str]) -> None:
+    """Shrink a failing setup, and print its faults and its timeline up to the violation."""
+    print(f"\nseed {setup.seed} has these violations:\n  " + "\n  ".join(violations[:5]))
+    shrunk = shrink(setup, violations)
+    result = run(shrunk, keep_timeline=True)
     print(
-        f"shrunk from {len(setup.faults)} to {len(small.faults)} faults, "
-        f"base error rates {small.base_error_rates}:"
+        f"shrunk from {len(setup.faults)} to {len(shrunk.faults)} faults, "
+        f"base error rates {shrunk.base_error_rates}:"
     )
-    for fault in small.faults:
+    for fault in shrunk.faults:
         print(f"  {fault}")
-    lines = [line for line in result.timeline if not any(word in line for word in DULL)]
-    broke_at = next((i for i, line in enumerate(lines) if "VIOLATION" in line), len(lines))
-    print("the timeline before it broke:")
-    print("\n".join(lines[max(0, broke_at - SHOWN_LINES) : broke_at + 1]))
+    lines = [line for line in result.timeline if not any(text in line for text in ROUTINE_LINES)]
+    violation_index = next((i for i, line in enumerate(lines) if "VIOLATION" in line), len(lines))
+    print("timeline up to the first violation:")
+    print("\n".join(lines[max(0, violation_index - SHOWN_LINES) : violation_index + 1]))
 
 
 if __name__ == "__main__":

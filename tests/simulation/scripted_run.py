@@ -1,4 +1,4 @@
-"""Two ways to play faults that were picked by hand: step by step, or as the schedule of a run."""
+"""Helpers for tests that choose their own faults, either step by step or as a fixed schedule."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from tests.simulation.world import SimulatedCluster, World, run
 
 
 class ScriptedRun:
-    """A cluster that has been calm for a minute. Nothing happens but what a test does.
+    """A cluster that has run without faults for a minute. Only the test injects faults.
 
-    `prepare` is called before the nodes boot.
+    `prepare` is called before the nodes boot. Other keyword arguments override fields of `Setup`.
     """
 
     def __init__(
@@ -28,13 +28,13 @@ class ScriptedRun:
         *,
         group: bool = False,
         prepare: Callable[[SimulatedCluster], object] = lambda _: None,
-        **more: Any,
+        **overrides: Any,
     ) -> None:
-        calm = replace(
+        fault_free = replace(
             make_persistent_setup(seed), faults=(), faults_end_at=1e9, stops_without_quorum=False
         )
-        more.setdefault("addresses", 1 + group)
-        self.world = World(replace(calm, sizes=(nodes,), group=group, **more))
+        overrides.setdefault("addresses", 1 + group)
+        self.world = World(replace(fault_free, sizes=(nodes,), group=group, **overrides))
         prepare(self.world.clusters[0])
         self.world.begin()
         self.cluster, self.ec2 = self.world.clusters[0], self.world.region.ec2
@@ -45,19 +45,19 @@ class ScriptedRun:
         return is_serving(self.world.observer, node)
 
     def advance(self, seconds: float) -> float:
-        """Lets time pass; returns for how many seconds of it nobody served."""
-        down = 0.0
+        """Advance virtual time, and return the number of seconds in which no node was serving."""
+        downtime_seconds = 0.0
         for _ in range(int(2 * seconds)):
             self.world.loop.run_until(self.world.loop.now + 0.5)
-            down += 0.5 * (not any(map(self.is_serving, self.cluster.nodes)))
+            downtime_seconds += 0.5 * (not any(map(self.is_serving, self.cluster.nodes)))
         assert not self.world.observer.violations, self.world.observer.violations[0]
-        return down
+        return downtime_seconds
 
-    def advance_until(self, has_happened: Callable[[], object]) -> None:
-        """Lets time pass until that very moment, for half a minute at the most."""
+    def advance_until(self, condition: Callable[[], object]) -> None:
+        """Advance virtual time until the condition is true, but by no more than 30 seconds."""
         loop = self.world.loop
         end = loop.now + 30
-        while not has_happened() and loop.now < end:
+        while not condition() and loop.now < end:
             loop.run_until(loop.now + 0.01)
 
     def advance_until_granted(self) -> None:
@@ -87,7 +87,7 @@ def make_scripted_setup(
     uses_public_ips: bool = False,
     overlay: Overlay | None = None,
 ) -> Setup:
-    """Three nodes, of which the seed decides all that the faults do not."""
+    """Return a three-node setup with the given faults. The seed determines all random delays."""
     return Setup(
         *(seed, (3,), 1, 1.0, False, {}, faults),
         serial=False,
@@ -98,7 +98,7 @@ def make_scripted_setup(
 
 
 def has_timeline_line(setup: Setup, line: str) -> bool:
-    """Whether a line ends one of the timeline's, of a run that breaks nothing."""
+    """Run a setup, which must pass, and return True if a timeline entry ends with `line`."""
     result = run(setup, keep_timeline=True)
     assert not result.violations, result.violations[0]
-    return any(said.endswith(line) for said in result.timeline)
+    return any(entry.endswith(line) for entry in result.timeline)

@@ -1,6 +1,11 @@
-"""What a seed makes of a run before anything happens."""
+"""Derives the setup of a run from its seed: the clusters, their settings and the faults.
 
-# ruff: noqa: S311 - a run must be repeatable, nothing is secret
+The recorded digests and the seeds in regression tests depend on the order of the random draws and
+on the strings that seed each generator. Give a new feature its own generator, so that the other
+seeds keep their setups.
+"""
+
+# ruff: noqa: S311 - runs must be reproducible, and no random value is a secret
 
 from __future__ import annotations
 
@@ -32,62 +37,70 @@ from tests.simulation.product import ROUTE_KIND, Address, RouteSet
 from tools.lab.limits import Limit
 
 FIRST_FAULT_SECONDS = 30.0
-LONG, LONGEST_OUTAGE_SECONDS = 0.03, (120.0, 1_800.0)
-"""So many runs have one trouble that lasts so long."""
+OUTAGE_SHARE, OUTAGE_SECONDS = 0.03, (120.0, 1_800.0)
+"""The share of runs that consist of one long outage, and the range of its duration."""
 
-AIMED_RUNS, AIMED_FAULTS = 0.12, (2, 3)
-"""So many runs are made of so many aimed faults, and of nothing else."""
+TARGETED_SHARE, TARGETED_FAULT_COUNTS = 0.12, (2, 3)
+"""The share of runs that have only targeted faults, and the possible numbers of those faults."""
 
-LASTING_RUNS, LASTING_SECONDS = 0.25, 120.0
-"""So many runs have faults that stay for so long after the last one began."""
+PERSISTENT_SHARE, PERSISTENT_SECONDS = 0.25, 120.0
+"""The share of runs with persistent faults, and how long they last after the last one starts."""
 
-STRANGERS = 0.1
-"""In so many of them other instances have the cluster's tag."""
+UNVERIFIED_SHARE = 0.1
+"""The share of runs with persistent faults in which unverified instances have the cluster's tag."""
 
-LEAST_START_SECONDS = 20.0
-PUBLIC_WAYS = 0.25
-"""So many of the others have nodes that talk to AWS by the public IPv4 address they were given."""
+MIN_START_SECONDS = 20.0
+PUBLIC_IP_SHARE = 0.25
+"""The share of ordinary runs in which nodes reach AWS via their auto-assigned public IPs."""
 
-SECOND_WAY = 0.5
-"""So many of the others have the function's URL as well, and each way is dead for some time."""
+FUNCTION_URL_SHARE = 0.5
+"""The share of runs with a function URL. Overlapping faults then include transport outages."""
 
-OVERLAY = 0.2
-"""So many runs have overlay addresses."""
+OVERLAY_SHARE = 0.2
+"""The share of runs with overlay IPs."""
 
-CRASHES = 0.25
-"""In so many runs Pacemaker crashes as well."""
+PACEMAKER_CRASH_SHARE = 0.25
+"""The share of runs in which Pacemaker also crashes."""
 
-MIXED_VERSIONS = 0.125
-"""In so many runs the stack is of a newer version, or some agents are."""
+MIXED_VERSION_SHARE = 0.125
+"""The share of runs in which the stack or some of the agents have a newer version."""
 
-START_SECONDS = (60.0, 60.0, LEAST_START_SECONDS)
+START_SECONDS = (60.0, 60.0, MIN_START_SECONDS)
 """The resource's start timeout: the documented one, and that of older installations."""
 
-JUDGED_IN_THE_CALM = ("drifts", "needed_after_a_refusal")
+CHECKED_DURING_RECOVERY = ("drifts", "needed_after_a_refusal")
 
 METADATA_LAG_SECONDS = 8.0
-"""The metadata service lags behind EC2 by so much at the most."""
+"""The longest time that the metadata service takes to show a change in EC2."""
 
-LONGEST_ANSWER_MS = int(1000 * Limit.LONGEST_RESPONSE.seconds)
+MAX_CHALLENGE_TIMEOUT_MS = int(1000 * Limit.LONGEST_RESPONSE.seconds)
 
-MOST_SKEW_SECONDS, ENVIRONMENTS = 0.5, 4
-"""Any two environments' clocks differ by up to a second."""
+MAX_SKEW_SECONDS, ENVIRONMENTS = 0.5, 4
+"""The clocks of any two Lambda execution environments differ by up to one second."""
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What a seed makes of a run before anything happens.
+    """All inputs of one run.
 
-    `blocks_multiple_active`: `multiple-active=block`, else `stop_unexpected`. `third_party`: the
-    second resource is not
-    of our resource agent. `adds_address_later`: the second address has no tag yet. `late_joiners`:
-    clusters whose last
-    node is not there yet. `clock_skews`: by how much the clocks of Lambda's environments are off.
-    `overlay`: None where all addresses are Elastic IPs. `group`: the two resources are one group.
-    `persistent`: a few faults begin and stay, and EC2 takes a second for a move.
-    `newer_component`: which part is of the next version, if any. `unverified`: the node names of
-    another
-    Corosync cluster, whose instances have the first cluster's tag.
+    Attributes:
+        sizes: The number of nodes in each cluster.
+        addresses: The number of floating IPs in each cluster.
+        token_seconds: Corosync's token timeout.
+        base_error_rates: The probability of each kind of background error.
+        serial: True if the faults occur one at a time.
+        blocks_multiple_active: True for `multiple-active=block`, False for `stop_unexpected`.
+        third_party: True if the second resource uses a resource agent other than `eip`.
+        adds_address_later: True if the second floating IP starts without a tag.
+        late_joiners: For each cluster, True if its last node is not a member at the start.
+        clock_skews: The clock error of each Lambda execution environment, in seconds.
+        start_seconds: The start timeout of the resources.
+        overlay: The overlay IPs, or None if all floating IPs are Elastic IPs.
+        group: True if the two resources form a Pacemaker group.
+        persistent: True if a few faults start and persist. A move in EC2 then takes about a second.
+        newer_component: The component that has a newer version, if any.
+        unverified: The node names of a separate Corosync cluster whose instances have the first
+            cluster's tag.
     """
 
     seed: int
@@ -117,52 +130,58 @@ class Setup:
 
 
 def make_setup(seed: int) -> Setup:
-    """What this seed stands for."""
-    setup, dice = _of_one_version(seed), random.Random(f"{seed} versions")
-    if dice.random() < MIXED_VERSIONS:
-        return replace(setup, newer_component=dice.choice((versions.STACK, versions.AGENTS)))
+    """Return the setup for a seed."""
+    setup, feature_rng = _make_single_version_setup(seed), random.Random(f"{seed} versions")
+    if feature_rng.random() < MIXED_VERSION_SHARE:
+        return replace(setup, newer_component=feature_rng.choice((versions.STACK, versions.AGENTS)))
     return setup
 
 
-def _of_one_version(seed: int) -> Setup:
-    if random.Random(f"{seed} lasts").random() < LASTING_RUNS:
-        has_strangers = random.Random(f"{seed} has strangers").random() < STRANGERS
-        return make_unverified_setup(seed) if has_strangers else make_persistent_setup(seed)
-    setup = _with_elastic_ips(seed)
-    # By dice of their own, as below.
-    dice = random.Random(f"{seed} overlay")
-    if dice.random() < OVERLAY:
-        setup = _with_more(with_overlay(setup, dice), dice, ROUTES)
-    dice = random.Random(f"{seed} crashes")
-    return _with_more(setup, dice, PACEMAKER) if dice.random() < CRASHES else setup
+def _make_single_version_setup(seed: int) -> Setup:
+    if random.Random(f"{seed} lasts").random() < PERSISTENT_SHARE:
+        has_unverified = random.Random(f"{seed} has strangers").random() < UNVERIFIED_SHARE
+        return make_unverified_setup(seed) if has_unverified else make_persistent_setup(seed)
+    setup = _make_elastic_ip_setup(seed)
+    feature_rng = random.Random(f"{seed} overlay")
+    if feature_rng.random() < OVERLAY_SHARE:
+        setup = _with_extra_faults(with_overlay(setup, feature_rng), feature_rng, ROUTES)
+    feature_rng = random.Random(f"{seed} crashes")
+    return (
+        _with_extra_faults(setup, feature_rng, PACEMAKER)
+        if feature_rng.random() < PACEMAKER_CRASH_SHARE
+        else setup
+    )
 
 
-def _with_more(setup: Setup, dice: random.Random, kinds: Kinds) -> Setup:
+def _with_extra_faults(setup: Setup, feature_rng: random.Random, kinds: Kinds) -> Setup:
     end, serial = setup.faults_end_at - 1.0, setup.serial
-    return replace(setup, faults=add_faults(dice, setup.faults, kinds, end=end, serial=serial))
+    return replace(
+        setup, faults=add_faults(feature_rng, setup.faults, kinds, end=end, serial=serial)
+    )
 
 
-def _with_elastic_ips(seed: int) -> Setup:
+def _make_elastic_ip_setup(seed: int) -> Setup:
     rng = random.Random(f"{seed} setup")
-    if rng.random() < LONG:
-        low, high = LONGEST_OUTAGE_SECONDS
-        return outage_setup(seed, rng.choice(OUTAGES), low * (high / low) ** rng.random())
-    # By dice of its own, so that all other seeds stay what they were without such runs.
-    dice = random.Random(f"{seed} aimed")
-    if dice.random() < AIMED_RUNS:
-        return aimed_setup(seed, dice.sample(sorted(TARGETED), dice.choice(AIMED_FAULTS)))
-    uses_public_ips = dice.random() < PUBLIC_WAYS
-    start_seconds = dice.choice(START_SECONDS)
-    has_function_url = dice.random() < SECOND_WAY
+    if rng.random() < OUTAGE_SHARE:
+        low, high = OUTAGE_SECONDS
+        return make_outage_setup(seed, rng.choice(OUTAGES), low * (high / low) ** rng.random())
+    feature_rng = random.Random(f"{seed} aimed")
+    if feature_rng.random() < TARGETED_SHARE:
+        return make_targeted_setup(
+            seed, feature_rng.sample(sorted(TARGETED), feature_rng.choice(TARGETED_FAULT_COUNTS))
+        )
+    uses_public_ips = feature_rng.random() < PUBLIC_IP_SHARE
+    start_seconds = feature_rng.choice(START_SECONDS)
+    has_function_url = feature_rng.random() < FUNCTION_URL_SHARE
     serial = rng.random() < 0.25
     clusters = 1 if serial else rng.choice((1, 1, 1, 2, 3))
     sizes = tuple(rng.choice((2, 2, 2, 2, 3, 3, 4, 5)) for _ in range(clusters))
     base_error_rates = {}
     clean = serial and rng.random() < 0.6
     if not clean and rng.random() < 0.7:
-        worst = rng.random() ** 2
+        severity = rng.random() ** 2
         base_error_rates = {
-            kind: worst * limit * rng.random() for kind, limit in MAX_BASE_ERROR_RATES.items()
+            kind: severity * limit * rng.random() for kind, limit in MAX_BASE_ERROR_RATES.items()
         }
     if serial:
         count = rng.randint(4, 8)
@@ -190,12 +209,12 @@ def _with_elastic_ips(seed: int) -> Setup:
         faults_end_at = FIRST_FAULT_SECONDS + length + 1.0
         if has_function_url:
             faults += schedule_transport_outages(
-                dice, begin=FIRST_FAULT_SECONDS, end=FIRST_FAULT_SECONDS + length
+                feature_rng, begin=FIRST_FAULT_SECONDS, end=FIRST_FAULT_SECONDS + length
             )
     addresses = rng.choice((1, 1, 1, 2))
-    second = rng.random() if addresses > 1 else 1.0
+    second_address_draw = rng.random() if addresses > 1 else 1.0
     token_seconds, stops_without_quorum = rng.choice((1.0, 1.0, 3.0)), rng.random() < 0.5
-    rng.randrange(2)  # Unused, but without this draw every known seed would be another run.
+    rng.randrange(2)  # The value is unused, but removing the draw would change existing seeds.
     return Setup(
         seed=seed,
         sizes=sizes,
@@ -207,49 +226,50 @@ def _with_elastic_ips(seed: int) -> Setup:
         serial=serial,
         faults_end_at=faults_end_at,
         blocks_multiple_active=rng.random() < 0.75,
-        third_party=second < 0.4,
-        adds_address_later=0.4 <= second < 0.6,
+        third_party=second_address_draw < 0.4,
+        adds_address_later=0.4 <= second_address_draw < 0.6,
         late_joiners=tuple(size > 2 and rng.random() < 0.4 for size in sizes),
-        clock_skews=_skews(rng) if rng.random() < 0.25 else (),
-        challenge_timeout_ms=rng.choice((3_000, 3_000, 3_000, LONGEST_ANSWER_MS)),
+        clock_skews=_draw_clock_skews(rng) if rng.random() < 0.25 else (),
+        challenge_timeout_ms=rng.choice((3_000, 3_000, 3_000, MAX_CHALLENGE_TIMEOUT_MS)),
         uses_public_ips=uses_public_ips,
         has_function_url=has_function_url,
         start_seconds=start_seconds,
     )
 
 
-def _skews(rng: random.Random) -> tuple[float, ...]:
-    most = MOST_SKEW_SECONDS
-    return tuple(rng.uniform(-most, most) for _ in range(ENVIRONMENTS))
+def _draw_clock_skews(rng: random.Random) -> tuple[float, ...]:
+    limit = MAX_SKEW_SECONDS
+    return tuple(rng.uniform(-limit, limit) for _ in range(ENVIRONMENTS))
 
 
-def aimed_setup(seed: int, kinds: list[str]) -> Setup:
-    """One cluster in good weather, and aimed faults one after the other."""
+def make_targeted_setup(seed: int, kinds: list[str]) -> Setup:
+    """Return a setup with one cluster, a sequence of targeted faults and no background errors."""
     rng = random.Random(f"{seed} aimed faults")
-    # These come last, and a node alone has no quorum in three or more.
-    kinds = sorted(kinds, key=JUDGED_IN_THE_CALM.__contains__)
+    # Faults that are checked during recovery come last. An isolated node loses quorum only in a
+    # cluster of three or more nodes.
+    kinds = sorted(kinds, key=CHECKED_DURING_RECOVERY.__contains__)
     nodes = rng.choice((3, 3, 4)) if "left_alone" in kinds else rng.choice((2, 2, 2, 3))
-    plain = any(kind in NEEDS_THIRD_PARTY_RESOURCE for kind in kinds)
+    needs_third_party = any(kind in NEEDS_THIRD_PARTY_RESOURCE for kind in kinds)
     faults = schedule_targeted(rng, nodes, kinds, begin=60.0)
     return Setup(
         seed=seed,
         sizes=(nodes,),
-        addresses=2 if plain else 1,
+        addresses=2 if needs_third_party else 1,
         token_seconds=1.0,
         stops_without_quorum="left_alone" not in kinds and rng.random() < 0.5,
         base_error_rates={},
         faults=tuple(faults),
         serial=False,
         faults_end_at=faults[-1].at + faults[-1].seconds + rng.uniform(1.0, 20.0),
-        challenge_timeout_ms=rng.choice((3_000, LONGEST_ANSWER_MS)),
+        challenge_timeout_ms=rng.choice((3_000, MAX_CHALLENGE_TIMEOUT_MS)),
         blocks_multiple_active=rng.random() < 0.75,
-        third_party=plain,
+        third_party=needs_third_party,
         late_joiners=(False,),
     )
 
 
-def outage_setup(seed: int, kind: str, seconds: float) -> Setup:
-    """One cluster, and one long trouble in which the holder dies."""
+def make_outage_setup(seed: int, kind: str, seconds: float) -> Setup:
+    """Return a setup with one cluster and one long outage, during which the active node fails."""
     rng = random.Random(f"{seed} outage")
     nodes = rng.choice((2, 2, 3))
     faults = schedule_outage(rng, nodes, kind, begin=60.0, seconds=seconds)
@@ -268,20 +288,20 @@ def outage_setup(seed: int, kind: str, seconds: float) -> Setup:
 
 
 def make_persistent_setup(seed: int) -> Setup:
-    """One cluster in good weather, and two or three faults that stay."""
+    """Return a setup with one cluster, two or three persistent faults and no background errors."""
     rng = random.Random(f"{seed} lasting")
     nodes, group = rng.choice((2, 2, 3)), rng.random() < 0.4
     kinds = rng.sample(PERSISTENT, rng.choice((2, 2, 3)))
     gaps = [rng.choice((0.5, 3.0, 8.0, 20.0, 40.0)) for _ in kinds[1:]]
     times = list(itertools.accumulate(gaps, initial=60.0))
-    end = times[-1] + LASTING_SECONDS
-    dice = random.Random(f"{seed} obstacle")
-    if dice.random() < 0.5:  # first an obstacle, then a reason to move
-        kinds[0] = dice.choice(("partition", "partition", "interface_refused"))
-        kinds[1] = dice.choice(
+    end = times[-1] + PERSISTENT_SECONDS
+    feature_rng = random.Random(f"{seed} obstacle")
+    if feature_rng.random() < 0.5:  # The first fault obstructs a move, and the second requires one.
+        kinds[0] = feature_rng.choice(("partition", "partition", "interface_refused"))
+        kinds[1] = feature_rng.choice(
             ("failover_request", "failover_request", "standby", "holder_dies", "stop_stack")
         )
-        if dice.random() < 0.15:
+        if feature_rng.random() < 0.15:
             kinds[0] = "aws_unreachable"
     return Setup(
         seed=seed,
@@ -296,18 +316,18 @@ def make_persistent_setup(seed: int) -> Setup:
         ),
         serial=False,
         faults_end_at=end + 1.0,
-        has_function_url=rng.random() < SECOND_WAY,
+        has_function_url=rng.random() < FUNCTION_URL_SHARE,
         group=group,
         persistent=True,
     )
 
 
 def make_unverified_setup(seed: int) -> Setup:
-    """One cluster with a lasting fault or none, and instances with its tag that never join it."""
+    """Return a setup with tagged instances that never join, and at most one persistent fault."""
     rng, setup = random.Random(f"{seed} strangers"), make_persistent_setup(seed)
     nodes, end = setup.sizes[0], setup.faults_end_at - 1.0
-    new_name, namesake, copy = [nodes], [rng.randrange(nodes)], list(range(nodes))
-    unverified = rng.choice((new_name, namesake, copy))
+    new_name, duplicate_name, cloned_cluster = [nodes], [rng.randrange(nodes)], list(range(nodes))
+    unverified = rng.choice((new_name, duplicate_name, cloned_cluster))
     events = [("unverified_instance", node) for node in unverified]
     if rng.random() < 0.75:
         events.append((rng.choice(WITH_UNVERIFIED_INSTANCES), rng.randrange(nodes)))
@@ -322,18 +342,18 @@ def make_unverified_setup(seed: int) -> Setup:
     )
 
 
-# Which clusters of a run have overlay addresses, and in which route tables.
-
-MOST_TABLES = 4
+MAX_ROUTE_TABLES = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Overlay:
-    """The overlay addresses of every cluster.
+    """The overlay IPs of a run, which are laid out in the same way in every cluster.
 
-    `numbers`: which of a cluster's resources have one, from 0. `in_one_vpc`: the clusters share
-    their tables, and each has addresses of its own; else each has tables of its own, as in another
-    VPC, and they have the same addresses.
+    Attributes:
+        numbers: The indexes of the resources that have an overlay IP.
+        tables: The number of route tables in each VPC.
+        in_one_vpc: If True, the clusters share route tables and use different IPs. If False, each
+            cluster has its own VPC and route tables, and all use the same IPs.
     """
 
     numbers: tuple[int, ...]
@@ -343,31 +363,31 @@ class Overlay:
     def address(
         self, cluster: int, number: int, resource: str, *, require_address: bool
     ) -> Address:
-        """The address of a resource, with its tables in its id."""
+        """Return a resource's overlay IP, whose ID lists its route tables."""
         vpc = self.vpc(cluster)
         names = (f"rtb-{16 * vpc + table:017x}" for table in range(self.tables))
         ip = f"10.99.{cluster if self.in_one_vpc else 0}.{10 + number}"
-        place = RouteSet(tuple(names), f"{ip}/32", f"c{cluster + 1}")
+        route_set = RouteSet(tuple(names), f"{ip}/32", f"c{cluster + 1}")
         return Address(
-            resource, str(place), ip, None, require_address=require_address, kind=ROUTE_KIND
+            resource, str(route_set), ip, None, require_address=require_address, kind=ROUTE_KIND
         )
 
     def vpc(self, cluster: int) -> int:
-        """The number of the VPC where a cluster is."""
+        """Return the number of a cluster's VPC."""
         return 0 if self.in_one_vpc else cluster
 
 
-def with_overlay(setup: Setup, dice: random.Random) -> Setup:
-    """The same run with overlay addresses, instead of or beside its Elastic IPs."""
+def with_overlay(setup: Setup, feature_rng: random.Random) -> Setup:
+    """Return the setup with overlay IPs, instead of or in addition to its Elastic IPs."""
     numbers: tuple[int, ...] = (0,)
     if setup.addresses > 1:
-        numbers = dice.choice(((0,), (1,), (0, 1)))
-    elif dice.random() < 0.5:
-        setup, numbers = dataclasses.replace(setup, addresses=2), (dice.randrange(2),)
+        numbers = feature_rng.choice(((0,), (1,), (0, 1)))
+    elif feature_rng.random() < 0.5:
+        setup, numbers = dataclasses.replace(setup, addresses=2), (feature_rng.randrange(2),)
     overlay = Overlay(
         numbers,
-        tables=dice.randint(1, MOST_TABLES),
-        in_one_vpc=dice.random() < 0.5,
+        tables=feature_rng.randint(1, MAX_ROUTE_TABLES),
+        in_one_vpc=feature_rng.random() < 0.5,
     )
-    dice.random()  # Unused, but without this draw every known seed would be another run.
+    feature_rng.random()  # The value is unused, but removing the draw would change existing seeds.
     return dataclasses.replace(setup, overlay=overlay)

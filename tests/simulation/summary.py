@@ -1,4 +1,4 @@
-"""What many runs add up to, in words and as JSON; and what one violation is shown with."""
+"""Combines the results of many runs into a summary, as text and as JSON."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import Any
 
 from tests.simulation.invariants.availability import FINAL_FAILOVER, SERVES_DURING_FAULTS
 from tests.simulation.invariants.service import ONE_MOVE_PER_FAULT
+from tests.simulation.shrink import get_violated_checks
 from tests.simulation.world import Result
 from tools.lab.limits import Suite, describe_usage, format_usage
 
@@ -20,7 +21,7 @@ CONDITIONAL_CHECKS = (ONE_MOVE_PER_FAULT, SERVES_DURING_FAULTS, FINAL_FAILOVER)
 
 @dataclass
 class Summary:
-    """Figures of many runs."""
+    """Totals over many runs. `Result` describes the measurements."""
 
     runs: int = 0
     seconds: float = 0.0
@@ -28,7 +29,7 @@ class Summary:
     failed: dict[int, list[str]] = field(default_factory=dict)
     injected: Counter[str] = field(default_factory=Counter)
     error_counts: Counter[str] = field(default_factory=Counter)
-    broken: Counter[str] = field(default_factory=Counter)
+    violated_checks: Counter[str] = field(default_factory=Counter)
     moves: Counter[str] = field(default_factory=Counter)
     counts: Counter[str] = field(default_factory=Counter)
     allowances_used: Counter[str] = field(default_factory=Counter)
@@ -40,7 +41,7 @@ class Summary:
     recovery: list[float] = field(default_factory=list)
 
     def add(self, result: Result) -> None:
-        """Takes a run in."""
+        """Add the result of one run."""
         self.runs += 1
         self.simulated_seconds += result.simulated_seconds
         for name in ("injected", "error_counts", "moves", "counts", "moves_per_fault"):
@@ -51,18 +52,18 @@ class Summary:
         self.misplaced_seconds += result.misplaced_seconds
         self.settle.append(result.settle_seconds)
         self.recovery += result.recovery
-        for name in {text.split(" s: ", 1)[1].split(":", 1)[0] for text in result.violations}:
-            self.broken[name] += 1
+        for name in get_violated_checks(result.violations):
+            self.violated_checks[name] += 1
         if result.violations:
             self.failed[result.setup.seed] = result.violations
 
     @property
     def faults(self) -> int:
-        """How many faults were injected."""
+        """The number of injected faults."""
         return self.injected.total()
 
     def as_json(self) -> dict[str, Any]:
-        """All figures."""
+        """Return the summary as a JSON object."""
         return {
             "runs": self.runs,
             "runs_by_conditional_check": {name: self.applied[name] for name in CONDITIONAL_CHECKS},
@@ -70,72 +71,76 @@ class Summary:
             "simulated_hours": round(self.simulated_seconds / 3600, 1),
             "faults": self.faults,
             "faults_by_kind": dict(self.injected.most_common()),
-            "disturbances_by_kind": dict(self.error_counts.most_common()),
+            "errors_by_kind": dict(self.error_counts.most_common()),
             "grants_by_rule": dict(sorted(self.moves.items())),
-            "orders": {k: v for k, v in sorted(self.counts.items()) if k.startswith("order ")},
-            "grants_off_a_node_that_ran_it": self.counts["moves off a node that ran it"],
-            "claim_to_grant_seconds": _spread(self.claim_to_grant),
-            "wrong_place_seconds_per_fault": _spread(self.misplaced_seconds),
+            "failover_requests": {
+                k: v for k, v in sorted(self.counts.items()) if k.startswith("order ")
+            },
+            "moves_from_running_node": self.counts["moves off a node that ran it"],
+            "claim_to_grant_seconds": _describe_distribution(self.claim_to_grant),
+            "misplaced_seconds_per_fault": _describe_distribution(self.misplaced_seconds),
             "moves_per_fault": {str(k): v for k, v in sorted(self.moves_per_fault.items())},
-            "all_well_after_faults_seconds": _spread(self.settle),
-            "without_service_once_whole_seconds": _spread(self.recovery),
+            "settle_seconds": _describe_distribution(self.settle),
+            "recovery_seconds": _describe_distribution(self.recovery),
             "allowances": describe_usage(Suite.SIMULATION, self.allowances_used),
-            "violations_by_kind": dict(self.broken.most_common()),
-            "violations": {str(seed): found for seed, found in sorted(self.failed.items())},
+            "violations_by_kind": dict(self.violated_checks.most_common()),
+            "violations": {str(seed): messages for seed, messages in sorted(self.failed.items())},
         }
 
     def lines(self) -> Iterable[str]:
-        """The same for people."""
-        told = self.as_json()
+        """Yield the summary as lines of text."""
+        document = self.as_json()
         yield (
-            f"{self.runs} runs, {self.faults} faults and {self.error_counts.total()} errors of "
-            f"the network and of services, {told['simulated_hours']} simulated hours in "
+            f"{self.runs} runs, {self.faults} faults and {self.error_counts.total()} network "
+            f"and service errors, {document['simulated_hours']} simulated hours in "
             f"{self.seconds:.0f} s"
         )
-        yield "faults by kind: " + _counted(told["faults_by_kind"])
-        yield "disturbances: " + _counted(told["disturbances_by_kind"])
-        yield "grants by rule: " + _counted(told["grants_by_rule"])
-        yield "orders: " + _counted(told["orders"])
+        yield "faults by kind: " + _format_counts(document["faults_by_kind"])
+        yield "network and service errors: " + _format_counts(document["errors_by_kind"])
+        yield "grants by rule: " + _format_counts(document["grants_by_rule"])
+        yield "failover requests: " + _format_counts(document["failover_requests"])
         for name, text in (
-            ("claim_to_grant_seconds", "start on a node to its grant"),
+            ("claim_to_grant_seconds", "seconds from a resource's start to its grant"),
             (
-                "wrong_place_seconds_per_fault",
-                "address elsewhere than the running resource, per fault",
+                "misplaced_seconds_per_fault",
+                "seconds per fault with the IP on a node other than the resource's",
             ),
-            ("all_well_after_faults_seconds", "all well after the last fault"),
-            ("without_service_once_whole_seconds", "without service once the cluster was whole"),
+            ("settle_seconds", "seconds from the end of all faults to a healthy state"),
+            ("recovery_seconds", "seconds of downtime after the cluster was ready"),
         ):
-            yield f"{text}: " + _counted(told[name])
-        yield "moves per fault, where one came at a time: " + _counted(told["moves_per_fault"])
-        yield f"grants off a node that ran the resource: {told['grants_off_a_node_that_ran_it']}"
+            yield f"{text}: " + _format_counts(document[name])
+        yield "moves per fault, in runs with serial faults: " + _format_counts(
+            document["moves_per_fault"]
+        )
+        yield f"moves from a node that was running the resource: {document['moves_from_running_node']}"
         yield from format_usage(Suite.SIMULATION, self.allowances_used)
-        yield "runs by broken invariant: " + _counted(told["violations_by_kind"])
-        applied = told["runs_by_conditional_check"].items()
+        yield "runs by violated invariant: " + _format_counts(document["violations_by_kind"])
+        applied = document["runs_by_conditional_check"].items()
         yield "conditional checks: " + ", ".join(
             f'"{name}" applied in {count} of {self.runs} runs' for name, count in applied
         )
         yield f"violations: {len(self.failed)} of {self.runs} runs"
 
 
-def _spread(values: list[float]) -> dict[str, float]:
+def _describe_distribution(values: list[float]) -> dict[str, float]:
     if len(values) < 2:
         return {"count": len(values)}
-    cuts = statistics.quantiles(values, n=1000, method="inclusive")
+    quantiles = statistics.quantiles(values, n=1000, method="inclusive")
     return {
         "count": len(values),
         "mean": round(statistics.fmean(values), 3),
         "median": round(statistics.median(values), 3),
-        "p90": round(cuts[899], 3),
-        "p99": round(cuts[989], 3),
-        "p99.9": round(cuts[998], 3),
+        "p90": round(quantiles[899], 3),
+        "p99": round(quantiles[989], 3),
+        "p99.9": round(quantiles[998], 3),
         "max": round(max(values), 3),
     }
 
 
-def _counted(values: dict[str, Any]) -> str:
+def _format_counts(values: dict[str, Any]) -> str:
     return ", ".join(f"{name} {value}" for name, value in values.items()) or "none"
 
 
-def write_json(path: str, told: dict[str, Any]) -> None:
-    """Writes figures to a file."""
-    Path(path).write_text(json.dumps(told, indent=1) + "\n", encoding="utf-8")
+def write_json(path: str, document: dict[str, Any]) -> None:
+    """Write a JSON object to a file."""
+    Path(path).write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")

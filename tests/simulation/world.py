@@ -1,6 +1,10 @@
-"""One run: clusters, a region, a schedule of faults, and a calm end in which all must be well."""
+"""One simulation run: the clusters, the AWS region, the fault schedule and the operator.
 
-# ruff: noqa: S311 - a run must be repeatable, nothing is secret
+A run has two phases. Faults are injected until `Setup.faults_end_at`. Then all faults end, and
+every cluster must recover.
+"""
+
+# ruff: noqa: S311 - runs must be reproducible, and no random value is a secret
 
 from __future__ import annotations
 
@@ -35,8 +39,8 @@ from tools.lab.limits import Limit
 GC_THRESHOLDS = (200_000, 20, 100)
 """A run creates many objects but few reference cycles, so frequent collections only waste time."""
 
-RUNS_RED = 4
-"""In each fourth run Pacemaker runs its resources on unhealthy nodes as well."""
+ALLOW_UNHEALTHY_SEED_INTERVAL = 4
+"""With every fourth seed, Pacemaker also runs resources on unhealthy nodes."""
 
 
 class SimulatedCluster:
@@ -51,7 +55,7 @@ class SimulatedCluster:
             {names[-1]} if setup.late_joiners[index : index + 1] == (True,) else set()
         )
         self.banned_nodes: set[str] = set()
-        """Nodes that are kept off a resource for good."""
+        """Nodes that are permanently banned from running a resource."""
 
         configuration = Configuration(
             [name for name in names if name not in self.late_joiners],
@@ -59,7 +63,7 @@ class SimulatedCluster:
             setup.blocks_multiple_active,
             third_party=frozenset(resources[1:]) if setup.third_party else frozenset(),
             group=resources if setup.group else (),
-            runs_on_unhealthy_nodes=setup.seed % RUNS_RED == 0,
+            runs_on_unhealthy_nodes=setup.seed % ALLOW_UNHEALTHY_SEED_INTERVAL == 0,
         )
         if setup.adds_address_later:
             configuration.absent.update(resources[1:])
@@ -72,8 +76,8 @@ class SimulatedCluster:
             resources=resources,
             token_seconds=setup.token_seconds,
             start_seconds=setup.start_seconds,
-            run=lambda peer, *rest: self._at(peer).run_resource_agent(*rest),
-            alert=lambda peer: self._alert(self._at(peer)),
+            run=lambda peer, *rest: self._get_node(peer).run_resource_agent(*rest),
+            alert=lambda peer: self._alert(self._get_node(peer)),
         )
         for peer in self.pacemaker.peers.values():
             number = 16 * (index + 1) + peer.number
@@ -92,15 +96,15 @@ class SimulatedCluster:
                 node.stays_off = True
                 world.region.ec2.untagged.add(node.instance_id)
             ips = tuple(f"10.{index}.{n}.{peer.number}" for n in range(len(resources)))
-            takes_any = setup.overlay is not None
+            has_overlay_ips = setup.overlay is not None
             facts = NodeFacts(
-                node.instance_id, node.interface_id, ips, source_dest_check_off=takes_any
+                node.instance_id, node.interface_id, ips, source_dest_check_off=has_overlay_ips
             )
             world.region.ec2.instances[node.instance_id] = Instance(self.cluster_id, facts)
-        self._tag(world.region, index, setup)
+        self._create_tags(world.region, index, setup)
 
-    def _tag(self, region: Region, index: int, setup: Setup) -> None:
-        """Gives the cluster its addresses."""
+    def _create_tags(self, region: Region, index: int, setup: Setup) -> None:
+        """Create the cluster's floating IPs and tag them."""
         for number, resource in enumerate(self.nodes[0].resources):
             allocation_id = self._allocate(region, index, number, resource, setup)
             if setup.adds_address_later and number:
@@ -109,7 +113,7 @@ class SimulatedCluster:
     def _allocate(
         self, region: Region, index: int, number: int, resource: str, setup: Setup
     ) -> str:
-        """Makes a resource's address, which starts on any node if it is an overlay address."""
+        """Create a resource's floating IP and return its ID. An overlay IP starts on a node."""
         require_address, overlay = (setup.seed + number + 1) % 4 == 0, setup.overlay
         if overlay and number in overlay.numbers:
             address = overlay.address(index, number, resource, require_address=require_address)
@@ -129,19 +133,21 @@ class SimulatedCluster:
         return allocation_id
 
     def node(self, fault: Fault) -> Node:
-        """The node that a fault is about."""
+        """Return the node that a fault targets."""
         return self.nodes[fault.node % len(self.nodes)]
 
     def can_serve_without(self, node: Node) -> bool:
-        """Whether the cluster can serve without a node for good."""
+        """Return True if the cluster can still serve after it loses this node permanently."""
         configuration = self.pacemaker.configuration
-        left = [n for n in self.nodes if n is not node and not n.stays_off]
-        able = [n for n in left if n.name not in self.banned_nodes]
-        enough = len(left) * 2 > len(configuration.names) or not configuration.requires_quorum
-        # Not by a quorum device: it is there for a while only.
-        return bool(able) and enough
+        remaining = [n for n in self.nodes if n is not node and not n.stays_off]
+        eligible = [n for n in remaining if n.name not in self.banned_nodes]
+        has_quorum = (
+            len(remaining) * 2 > len(configuration.names) or not configuration.requires_quorum
+        )
+        # The quorum device's vote is not counted, because the device is only temporary.
+        return bool(eligible) and has_quorum
 
-    def _at(self, peer: Peer) -> Node:
+    def _get_node(self, peer: Peer) -> Node:
         return self.nodes[peer.number - 1]
 
     @staticmethod
@@ -154,13 +160,13 @@ class UnverifiedCluster(SimulatedCluster):
     """A Corosync cluster made from images of the first one; its nodes are off until a fault."""
 
     def __init__(self, world: World, setup: Setup) -> None:
-        # One node more, for a name that no member has.
+        # The extra node provides a name that no member of the first cluster has.
         sizes = (*setup.sizes, setup.sizes[0] + 1)
         super().__init__(world, len(setup.sizes), replace(setup, sizes=sizes))
         self.pacemaker.configuration.names = list(setup.unverified)
 
-    def _tag(self, region: Region, _index: int, _setup: Setup) -> None:
-        """They have no addresses of their own, and report for the first cluster."""
+    def _create_tags(self, region: Region, _index: int, _setup: Setup) -> None:
+        """Assign the nodes to the first cluster. They have no floating IPs of their own."""
         self.cluster_id, instances = "c1", region.ec2.instances
         for node in self.nodes:
             node.cluster_id = self.cluster_id
@@ -172,7 +178,20 @@ class UnverifiedCluster(SimulatedCluster):
 
 @dataclass
 class Result:
-    """What came of a run."""
+    """The violations and measurements of one run.
+
+    Attributes:
+        injected: The number of faults, by kind.
+        error_counts: The number of injected network and service errors, by kind.
+        moves: The number of grants, by rule ID.
+        claim_to_grant: Seconds from each start of a resource to its grant.
+        misplaced_seconds: For each fault, how long the IP was not on the resource's node.
+        moves_per_fault: A histogram of the number of moves that followed a fault.
+        applied: The conditional checks whose condition held in this run.
+        settle_seconds: The time from the end of all faults until all clusters were healthy.
+        recovery: The longest downtime, in seconds, of a cluster that was ready to serve.
+        events: The number of timers that expired in the event loop.
+    """
 
     setup: Setup
     violations: list[str] = field(default_factory=list)
@@ -185,7 +204,6 @@ class Result:
     counts: Counter[str] = field(default_factory=Counter)
     allowances_used: Counter[str] = field(default_factory=Counter)
     applied: set[str] = field(default_factory=set)
-    """The conditional checks whose condition held in this run."""
     settle_seconds: float = 0.0
     recovery: list[float] = field(default_factory=list)
     simulated_seconds: float = 0.0
@@ -237,24 +255,24 @@ class World:
             ).on_association_changed
         self.ended = False
 
-    def log(self, sentence: str) -> None:
-        """A line of the timeline, where it is kept."""
+    def log(self, message: str) -> None:
+        """Add a line to the timeline, if this run keeps one."""
         if self._keep_timeline:
-            self.result.timeline.append(f"{self.loop.now:9.3f}  {sentence}")
+            self.result.timeline.append(f"{self.loop.now:9.3f}  {message}")
 
     def begin(self) -> None:
-        """Powers the nodes on, and puts the schedule into the queue."""
+        """Boot the nodes and schedule the faults."""
         configure_agent_log(enabled=self._keep_timeline)
         for cluster in self.clusters:
             for node in cluster.nodes:
                 if not node.stays_off:
                     node.boot()
         for fault in self.setup.faults:
-            self.loop.at(fault.at, lambda f=fault: self._begin(f))  # type: ignore[misc]
-        self.loop.at(self.setup.faults_end_at, self._calm)
+            self.loop.at(fault.at, lambda f=fault: self._start_fault(f))  # type: ignore[misc]
+        self.loop.at(self.setup.faults_end_at, self._end_all_faults)
 
     def run(self) -> Result:
-        """Runs it to its end and returns what was found."""
+        """Run the simulation to its end and return the result."""
         self.begin()
         result = self.result
         self.observer.run()
@@ -265,7 +283,7 @@ class World:
         result.event_lines, result.digest = self.event_log.lines, self.event_log.digest
         return result
 
-    def _begin(self, fault: Fault) -> None:
+    def _start_fault(self, fault: Fault) -> None:
         cluster = self.clusters[fault.cluster]
         self.log(f"FAULT {fault}")
         self._record_fault("fault-start", fault)
@@ -273,10 +291,10 @@ class World:
         self.observer.on_fault_start(cluster, fault)
         end = INJECTORS[fault.kind](FaultContext(self, cluster, fault))
         if end is not None:
-            self.loop.at(fault.seconds, lambda: self._end(fault, end))
+            self.loop.at(fault.seconds, lambda: self._end_fault(fault, end))
 
-    def _end(self, fault: Fault, end: Any) -> None:
-        self.log(f"fault is over: {fault}")
+    def _end_fault(self, fault: Fault, end: Any) -> None:
+        self.log(f"fault ended: {fault}")
         self._record_fault("fault-end", fault)
         self.observer.on_fault_end(self.clusters[fault.cluster], fault)
         end()
@@ -286,9 +304,9 @@ class World:
         node = self.clusters[fault.cluster].node(fault)
         self.observer.record(kind, node=node.key, fault=self.setup.faults.index(fault))
 
-    def _calm(self) -> None:
-        """All faults end, all that is down comes up."""
-        self.log("CALM: all faults are over")
+    def _end_all_faults(self) -> None:
+        """End all faults, and restart the nodes and services that are down."""
+        self.log("RECOVERY: all faults have ended")
         self.error_rates.clear()
         for cluster in self.clusters:
             snapshot = self.region.store.read(cluster.cluster_id)
@@ -309,36 +327,36 @@ class World:
                 elif node.peer.stack != "up":
                     node.start_stack()
 
-    # What faults do beyond nodes.
+    # Actions of AWS and of operators, which the fault injectors call.
 
     def publish_instance_state(self, node: Node, state: str) -> None:
-        """EC2 says on the default bus what becomes of an instance."""
+        """Publish an EC2 instance state-change event on the default bus."""
         self.observer.on_instance_stopping(node)
         self.region.publish_instance_state(node.instance_id, state)
 
     def jump_arbiter_clock(self, seconds: float) -> None:
-        """The functions' clock is set."""
+        """Step the clock of the Lambda functions."""
         self.region.clock_offset += seconds
         self.observer.on_clock_jump(seconds)
 
     def operator_failover(
         self, cluster: SimulatedCluster, node: Node, *, force: bool, cancel_after: float = 0.0
     ) -> None:
-        """An operator moves an address, and may take the order back so many seconds later."""
+        """Request a failover to a node, and cancel it after `cancel_after` seconds unless 0."""
         resource = self.rng.choice(node.resources)
         payload = {"action": "failover", "force": force}
-        self._operator_orders(cluster, node, resource, payload, cancel_after)
+        self._request_move(cluster, node, resource, payload, cancel_after)
 
     def operator_switchover(
         self, cluster: SimulatedCluster, node: Node, *, cancel_after: float = 0.0
     ) -> None:
-        """An operator asks Pacemaker to move a resource off the node that runs it."""
+        """Request a switchover to a node, and cancel it after `cancel_after` seconds unless 0."""
         resource = self.rng.choice(node.resources)
         holders = [n.name for n in cluster.nodes if queries.is_running(n, resource)]
         payload = {"action": "switchover", "active_node": (holders or ["n1"])[0]}
-        self._operator_orders(cluster, node, resource, payload, cancel_after)
+        self._request_move(cluster, node, resource, payload, cancel_after)
 
-    def _operator_orders(
+    def _request_move(
         self,
         cluster: SimulatedCluster,
         node: Node,
@@ -346,79 +364,89 @@ class World:
         payload: dict[str, Any],
         cancel_after: float,
     ) -> None:
-        number = f"order-{self.loop.events}"
+        request_id = f"order-{self.loop.events}"
         payload |= {"target": node.name}
-        payload |= {"cluster": cluster.cluster_id, "resource": resource, "by": f"op-{number}"}
+        payload |= {"cluster": cluster.cluster_id, "resource": resource, "by": f"op-{request_id}"}
 
-        def answered(answer: Any, invocation: Invocation) -> None:
-            self.log(f"operator: {payload} -> {answer}")
-            self.observer.check(operators.check_response_matches_state, payload, answer, invocation)
-            verb = payload["action"]
+        def on_response(response: Any, invocation: Invocation) -> None:
+            self.log(f"operator: {payload} -> {response}")
+            self.observer.check(
+                operators.check_response_matches_state, payload, response, invocation
+            )
+            action = payload["action"]
             if invocation.store is not self.region.store:
-                return  # a table of before took it
-            self.observer.on_request_response(number, verb, answer)
+                return  # The request went to a table that has since been replaced.
+            self.observer.on_request_response(request_id, action, response)
 
-        self.region.operate(payload, number, answered)
+        self.region.operate(payload, request_id, on_response)
         if cancel_after:
-            about = {"cluster": cluster.cluster_id, "resource": resource, "request": number}
-            self.loop.at(cancel_after, lambda: self._operator_cancels(about, number))
+            request_fields = {
+                "cluster": cluster.cluster_id,
+                "resource": resource,
+                "request": request_id,
+            }
+            self.loop.at(cancel_after, lambda: self._cancel_request(request_fields, request_id))
 
-    def _operator_cancels(self, about: dict[str, Any], number: str) -> None:
-        """An operator takes an order back, whatever became of it."""
-        payload = {"action": "cancel", **about, "by": f"canceller-of-{number}"}
-        self.observer.canceled_requests.add(number)
+    def _cancel_request(self, request_fields: dict[str, Any], request_id: str) -> None:
+        """Cancel a failover request, whether or not it is still pending."""
+        payload = {"action": "cancel", **request_fields, "by": f"canceller-of-{request_id}"}
+        self.observer.canceled_requests.add(request_id)
 
-        def answered(answer: Any, invocation: Invocation) -> None:
-            self.log(f"operator: {payload} -> {answer}")
-            self.observer.check(operators.check_response_matches_state, payload, answer, invocation)
-            outcome = answer.get("outcome") if isinstance(answer, dict) else type(answer).__name__
+        def on_response(response: Any, invocation: Invocation) -> None:
+            self.log(f"operator: {payload} -> {response}")
+            self.observer.check(
+                operators.check_response_matches_state, payload, response, invocation
+            )
+            outcome = (
+                response.get("outcome") if isinstance(response, dict) else type(response).__name__
+            )
             self.result.counts[f"cancel {outcome}"] += 1
 
-        self.region.operate(payload, f"c-{number}", answered)
+        self.region.operate(payload, f"c-{request_id}", on_response)
 
     def operator_pause(self, cluster: SimulatedCluster, *, again: bool = False) -> None:
-        """An operator pauses a cluster for long; what is answered counts.
+        """Pause a cluster for an hour. The checks rely on the pause once it is acknowledged.
 
-        With `again`, another one pauses it for a minute only, a moment later.
+        If `again` is set, a second operator requests a one-minute pause shortly afterward.
         """
         payload = {"action": "pause", "cluster": cluster.cluster_id, "minutes": 60}
         shorter = {**payload, "minutes": 1}
         requested_at = self.loop.now
 
-        def another() -> None:
+        def request_shorter_pause() -> None:
             if requested_at > self.observer.resumed_at.get(cluster.cluster_id, NEVER):
-                self._operate(shorter, lambda _: None)
+                self._call_api(shorter, lambda _: None)
 
-        def answered(answer: Any) -> None:
-            self.log(f"operator: {payload} -> {answer}")
-            self.observer.on_pause_response(cluster, requested_at, answer)
+        def on_response(response: Any) -> None:
+            self.log(f"operator: {payload} -> {response}")
+            self.observer.on_pause_response(cluster, requested_at, response)
             if requested_at <= self.observer.resumed_at.get(cluster.cluster_id, NEVER):
-                # Whoever resumed meanwhile sees that the pause came last.
+                # The pause may have taken effect after a later resume request, so resume again.
                 self.operator_resume(cluster)
             elif again and cluster.cluster_id in self.observer.paused_from:
-                self.loop.at(3.0, another)
+                self.loop.at(3.0, request_shorter_pause)
 
-        self._operate(payload, answered)
+        self._call_api(payload, on_response)
 
     def operator_resume(self, cluster: SimulatedCluster) -> None:
-        """An operator resumes a cluster, and asks again until that is done."""
+        """Resume a cluster, and retry until it is no longer paused."""
         payload = {"action": "resume", "cluster": cluster.cluster_id}
         self.observer.on_resume_request(cluster)
 
-        def answered(answer: Any) -> None:
-            self.log(f"operator: {payload} -> {answer}")
+        def on_response(response: Any) -> None:
+            self.log(f"operator: {payload} -> {response}")
             snapshot = self.region.store.read(cluster.cluster_id)
             if snapshot and snapshot.paused_until_ms:
-                self.loop.at(1.0, again)
+                self.loop.at(1.0, send_request)
 
-        def again() -> None:
-            if cluster.cluster_id not in self.observer.paused_from:  # else it was paused anew
-                self._operate(payload, answered)
+        def send_request() -> None:
+            if cluster.cluster_id not in self.observer.paused_from:  # Do not undo a newer pause.
+                self._call_api(payload, on_response)
 
-        again()
+        send_request()
 
     def operator_stale_cancel(self, cluster: SimulatedCluster) -> None:
-        """An operator cancels an order that does not stand, which must change nothing."""
+        """Cancel a failover request that is not pending, which must have no effect."""
         resource = self.rng.choice(cluster.nodes[0].resources)
         payload = {
             "action": "cancel",
@@ -426,27 +454,29 @@ class World:
             "resource": resource,
             "request": "long-over",
         }
-        self._operate(payload, lambda answer: self.log(f"operator: {payload} -> {answer}"))
+        self._call_api(payload, lambda response: self.log(f"operator: {payload} -> {response}"))
 
     def operator_remove_node(self, cluster: SimulatedCluster, node: Node) -> None:
         """Remove a node from the cluster's state, as an operator would."""
         payload = {"action": "remove-node", "cluster": cluster.cluster_id, "node": node.name}
-        self._operate(payload, lambda answer: self.log(f"operator: {payload} -> {answer}"))
+        self._call_api(payload, lambda response: self.log(f"operator: {payload} -> {response}"))
 
-    def _operate(self, payload: dict[str, Any], answered: Callable[[Any], None]) -> None:
-        number = f"request-{self.loop.events}"
-        payload = {**payload, "by": f"op-{number}"}
+    def _call_api(self, payload: dict[str, Any], on_response: Callable[[Any], None]) -> None:
+        request_id = f"request-{self.loop.events}"
+        payload = {**payload, "by": f"op-{request_id}"}
 
-        def told(answer: Any, invocation: Invocation) -> None:
-            self.observer.check(operators.check_response_matches_state, payload, answer, invocation)
-            answered(answer)
+        def check_response(response: Any, invocation: Invocation) -> None:
+            self.observer.check(
+                operators.check_response_matches_state, payload, response, invocation
+            )
+            on_response(response)
 
-        self.region.operate(payload, number, told)
+        self.region.operate(payload, request_id, check_response)
 
     def move_ip_manually(
         self, cluster: SimulatedCluster, node: Node, *, disassociate: bool, resource: str = ""
     ) -> None:
-        """Somebody changes an association by hand."""
+        """Move or disassociate a floating IP directly in EC2, bypassing the arbiter."""
         ec2 = self.region.ec2
         resource = resource or self.rng.choice(node.resources)
         allocation_id, address = next(
@@ -455,14 +485,14 @@ class World:
             if c == cluster.cluster_id and a.resource == resource
         )
         now, lag = self.loop.now, self.rng.uniform(0.2, 8.0)
-        where = ec2.locate(allocation_id)
-        self.log(f"somebody meddles with {address.ip}")
+        association = ec2.locate(allocation_id)
+        self.log(f"manual change in EC2 of {address.ip}")
         if address.private_ip_index is None:
-            to = "" if disassociate else node.interface_id
-            self.region.routes.set_all_routes_manually(now, allocation_id, to, lag=lag)
-        elif disassociate and where:
+            target = "" if disassociate else node.interface_id
+            self.region.routes.set_all_routes_manually(now, allocation_id, target, lag=lag)
+        elif disassociate and association:
             ec2.disassociate(
-                now, where.association_id, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
+                now, association.association_id, term=MANUAL_CHANGE_TERM, requested_at=now, lag=lag
             )
         else:
             ip = ec2.instances[node.instance_id].node.private_ips[address.private_ip_index]
@@ -478,5 +508,5 @@ class World:
 
 
 def run(setup: Setup, *, keep_timeline: bool = False) -> Result:
-    """Runs a setup once; the same setup always gives the same result."""
+    """Run a setup once. The same setup always produces the same result."""
     return World(setup, keep_timeline=keep_timeline).run()

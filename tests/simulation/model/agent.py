@@ -104,8 +104,8 @@ class AgentProcess:
     def kill(self) -> None:
         """End the process immediately, which closes the open connections to its socket."""
         self.process.kill()
-        for answer in self.waiting[:]:
-            answer("")
+        for respond in self.waiting[:]:
+            respond("")
 
     def push(self) -> None:
         """Notify the agent of a change, as Pacemaker's alert agent does."""
@@ -114,12 +114,12 @@ class AgentProcess:
             self.loop.at(ALERT_SECONDS, alert, self.process)
 
     def handle(self, request: Mapping[str, Any], alive: Callable[[], bool]) -> Mapping[str, Any]:
-        """Answer one request on the agent's socket."""
+        """Handle one request on the agent's socket."""
         return self._server.handler(request, alive)
 
     @property
     def is_serving(self) -> bool:
-        """Return True if the agent answers on its socket."""
+        """Return True if the agent accepts requests on its socket."""
         return self._server.is_started and self.process.alive
 
     @property

@@ -1,7 +1,7 @@
-"""Virtual time: one queue of events, tasks as greenlets, processes that freeze and die.
+"""Virtual time: an event loop, tasks that run as greenlets, and processes that can be frozen.
 
-Nothing here reads a real clock. Shipped code that waits (on a condition, an event, a sleep) waits
-in virtual time through the stand-ins below, so that a run is a function of its seed alone.
+This module never reads a real clock. When shipped code sleeps or waits on a condition or an event,
+it uses the replacements below, so the result of a run depends only on its seed.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from greenlet import GreenletExit, getcurrent, greenlet
 
 EPOCH_SECONDS = 1_795_352_400.0
 BOOT_SECONDS = 1_000.0
-"""What a machine's monotonic clock shows when virtual time begins."""
+"""The value of every machine's monotonic clock at the start of a run."""
 
 OVERSHOOT_SECONDS = 1e-6
 """A wait times out slightly late, as a real one does, so that rounding never ends it early."""
@@ -24,7 +24,7 @@ Callback = Callable[[], Any]
 
 
 class Process:
-    """Tasks that live, freeze and die together; what falls due while it is frozen waits."""
+    """A group of tasks that are frozen or killed together. Timers are deferred while frozen."""
 
     __slots__ = ("alive", "backlog", "clock_offset", "frozen", "log", "name", "tasks")
 
@@ -37,26 +37,26 @@ class Process:
         self.log: Callable[[str], None] | None = None
 
     def kill(self) -> None:
-        """Ends it where it stands."""
+        """End the process immediately."""
         self.alive = False
         self.backlog.clear()
         self.tasks.clear()
 
 
 class Task(greenlet):
-    """One line of execution; `invocation` is the Lambda invocation it belongs to, if any."""
+    """A simulated thread. `invocation` is the Lambda invocation that it belongs to, if any."""
 
     process: Process | None = None
     invocation: Any = None
     killed = False
-    """Whether it ends alone, at the next thing that it would do."""
+    """True if only this task was killed. It stops before its next action."""
 
     pacemaker_generation = 0
-    """Which life of Pacemaker's began it, if one did."""
+    """The `Peer.generation` of the Pacemaker process that started this task, or 0."""
 
 
 class Timer:
-    """Something that falls due, unless it is cancelled before."""
+    """A scheduled callback that can be canceled."""
 
     __slots__ = ("callback", "process")
 
@@ -64,12 +64,12 @@ class Timer:
         self.callback, self.process = callback, process
 
     def cancel(self) -> None:
-        """Makes it fall due without effect."""
+        """Prevent the callback from running."""
         self.callback = None
 
 
 class Loop:
-    """The queue. `now` is in seconds since virtual time began."""
+    """The event loop. `now` is the number of seconds since the start of the run."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -80,14 +80,14 @@ class Loop:
         self._hub = getcurrent()
 
     def at(self, delay: float, callback: Callback, process: Process | None = None) -> Timer:
-        """Calls back after so many seconds, in the name of the process."""
+        """Schedule a callback to run after `delay` seconds, as a part of the given process."""
         self._count += 1
         timer = Timer(callback, process)
         heapq.heappush(self._queue, (self.now + delay, self._count, timer))
         return timer
 
     def run_until(self, end: float) -> None:
-        """Lets everything happen that falls due until then."""
+        """Run all callbacks that are due by `end`, and advance the clock to that time."""
         queue = self._queue
         while queue and queue[0][0] <= end:
             self.now, _, timer = heapq.heappop(queue)
@@ -107,18 +107,18 @@ class Loop:
         callback()
 
     def freeze(self, process: Process) -> None:
-        """Stops a process where it stands."""
+        """Suspend a process."""
         process.frozen = True
 
     def thaw(self, process: Process) -> None:
-        """Lets a process go on; what fell due meanwhile happens now, in its order."""
+        """Resume a process, and run its deferred callbacks in their original order."""
         process.frozen = False
         backlog, process.backlog = process.backlog, []
         for callback in backlog:
             self.at(0.0, callback, process)
 
     def spawn(self, function: Callable[[], Any], process: Process | None = None) -> Task:
-        """Starts a task at the next turn of the queue."""
+        """Create a task that starts after the callbacks that are already due."""
         task = Task(function, self._hub)
         task.process = process
         if process is not None:
@@ -127,18 +127,18 @@ class Loop:
         return task
 
     def sleep(self, seconds: float) -> None:
-        """Lets virtual time pass for the task that calls."""
+        """Suspend the calling task for a period of virtual time."""
         task = getcurrent()
         self.at(seconds, task.switch, task.process)  # type: ignore[attr-defined]
         self._hub.switch()
 
     def pause(self) -> Any:
-        """Stops the task that calls until somebody switches to it."""
+        """Suspend the calling task until a callback switches to it."""
         return self._hub.switch()
 
 
 class _Current:
-    """The loop of the run in progress: the fakes below find it here."""
+    """Holds the event loop of the current run for the fakes below."""
 
     loop = Loop()
 
@@ -174,7 +174,7 @@ def _wait(waiters: list[_Waiter], timeout: float | None) -> None:
 
 
 class Condition:
-    """Stands in for `threading.Condition`: tasks take turns, so the lock is nothing."""
+    """Replaces `threading.Condition`. Tasks are never preempted, so no lock is needed."""
 
     def __init__(self) -> None:
         self._waiters: list[_Waiter] = []
@@ -186,21 +186,21 @@ class Condition:
         pass
 
     def wait(self, timeout: float | None = None) -> None:
-        """Until it is notified, at most so long."""
+        """Wait for a notification or the timeout."""
         _wait(self._waiters, timeout)
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Until the predicate holds, at most so long."""
+        """Wait until the predicate is true; return False on a timeout."""
         end = None if timeout is None else CURRENT.loop.now + timeout
         while not predicate():
-            left = None if end is None else end - CURRENT.loop.now
-            if left is not None and left <= 0:
+            remaining = None if end is None else end - CURRENT.loop.now
+            if remaining is not None and remaining <= 0:
                 return False
-            self.wait(left)
+            self.wait(remaining)
         return True
 
     def notify_all(self) -> None:
-        """Wakes everybody who waits."""
+        """Wake all waiting tasks."""
         waiters, self._waiters = self._waiters, []
         for waiter in waiters:
             if not waiter.done:
@@ -208,36 +208,34 @@ class Condition:
 
 
 class Event:
-    """Stands in for `threading.Event`."""
+    """Replaces `threading.Event`."""
 
     def __init__(self) -> None:
         self._set = False
-        self._bell = Condition()
+        self._condition = Condition()
 
     def set(self) -> None:
-        """Sets it and wakes everybody who waits."""
+        """Set the event and wake all waiting tasks."""
         self._set = True
-        self._bell.notify_all()
+        self._condition.notify_all()
 
     def clear(self) -> None:
-        """Clears it."""
         self._set = False
 
     def is_set(self) -> bool:
-        """Whether it is set."""
         return self._set
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Until it is set, at most so long."""
+        """Wait until the event is set; return False on a timeout."""
         if not self._set:
-            self._bell.wait(timeout)
+            self._condition.wait(timeout)
         return self._set
 
 
 class Pool:
-    """Stands in for `ThreadPoolExecutor` within an invocation, of which its tasks are a part.
+    """Replaces `ThreadPoolExecutor`. Its tasks belong to the calling Lambda invocation.
 
-    What ends one of them, or the invocation, ends them all where they stand.
+    If one task raises an exception or the invocation ends, all tasks stop immediately.
     """
 
     def __init__(self, _workers: int) -> None:
@@ -250,8 +248,8 @@ class Pool:
         self._process.kill()
 
     def map(self, function: Callable[[Any], Any], items: Iterable[Any]) -> list[Any]:
-        """Calls it for all of them at once; returns the results in their order."""
-        loop, caller, given = CURRENT.loop, getcurrent(), list(items)
+        """Call the function for all items concurrently, and return the results in order."""
+        loop, caller, inputs = CURRENT.loop, getcurrent(), list(items)
         results: dict[int, Any] = {}
         errors: list[BaseException] = []
 
@@ -260,19 +258,19 @@ class Pool:
                 results[number] = function(item)
             except GreenletExit:
                 raise
-            except BaseException as error:  # noqa: BLE001 - raised where the results are awaited
+            except BaseException as error:  # noqa: BLE001 - re-raised in the calling task
                 errors.append(error)
                 self._process.kill()
-            if errors or len(results) == len(given):
+            if errors or len(results) == len(inputs):
                 loop.at(0.0, caller.switch, caller.process)  # type: ignore[attr-defined]
 
-        for number, item in enumerate(given):
+        for number, item in enumerate(inputs):
             task = loop.spawn(lambda n=number, i=item: work(n, i), self._process)  # type: ignore[misc]
             task.invocation = caller.invocation  # type: ignore[attr-defined]
         loop.pause()
         if errors:
             raise errors[0]
-        return [results[number] for number in range(len(given))]
+        return [results[number] for number in range(len(inputs))]
 
 
 def _monotonic() -> float:
@@ -290,4 +288,4 @@ def _sleep(seconds: float) -> None:
 
 
 time = types.SimpleNamespace(monotonic=_monotonic, time=_time, sleep=_sleep)
-"""Stands in for the module `time`; the wall clock is that of the process that asks."""
+"""Replaces the `time` module. The wall clock is that of the calling process."""

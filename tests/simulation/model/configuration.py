@@ -1,6 +1,7 @@
-"""A cluster's configuration: what operators and health checks have written into it.
+"""The Pacemaker configuration of a cluster, as operators and health checks have set it.
 
-Every side of a split cluster hears of it at once here. Counters, since faults overlap.
+In this model, all partitions see a change immediately. Many settings are counters instead of flags,
+because faults can overlap.
 """
 
 from __future__ import annotations
@@ -8,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-REAL_QUORUM_SIZE = 3
+MIN_MAJORITY_SIZE = 3
 GROUP = "service"
 
 
@@ -16,15 +17,18 @@ GROUP = "service"
 class Configuration:
     """The configuration of a cluster.
 
-    `names` are the configured nodes;
-    `third_party` are resources that are not of our resource
-    agent.
-
-    `blocks_multiple_active`: whether `multiple-active` is `block`, as documented, or
-    `stop_unexpected`. `unhealthy` are
-    nodes that health checks found unhealthy, with `node-health-strategy=migrate-on-red`; where
-    `runs_on_unhealthy_nodes`, the resources have `allow-unhealthy-nodes` and run there all the
-    same.
+    Attributes:
+        names: The configured nodes.
+        blocks_multiple_active: True for `multiple-active=block`, the documented setting, and False
+            for `stop_unexpected`.
+        third_party: Resources that use a resource agent other than `eip`.
+        group: Empty, or two resources. The second starts after the first, on the same node.
+        device: True if the cluster has a quorum device.
+        runs_on_unhealthy_nodes: True if the resources have `allow-unhealthy-nodes`.
+        absent: Resources that are not configured yet.
+        unhealthy: Nodes that fail a health check, with `node-health-strategy=migrate-on-red`.
+        partial_groups: Groups whose later members cannot run.
+        clones: Resources that run on every node.
     """
 
     names: list[str]
@@ -32,13 +36,11 @@ class Configuration:
     blocks_multiple_active: bool
     third_party: frozenset[str] = frozenset()
     group: tuple[str, ...] = ()
-    """Two resources of which the second runs where the first does, and after it; or none."""
 
     device: bool = False
     runs_on_unhealthy_nodes: bool = False
     disabled: set[str] = field(default_factory=set)
     absent: set[str] = field(default_factory=set)
-    """Resources that are not configured yet."""
 
     unmanaged: Counter[str] = field(default_factory=Counter)
     maintenance: int = 0
@@ -46,46 +48,44 @@ class Configuration:
     bans: Counter[tuple[str, str]] = field(default_factory=Counter)
     unhealthy: Counter[str] = field(default_factory=Counter)
     partial_groups: Counter[str] = field(default_factory=Counter)
-    """Groups of which the later members cannot run."""
 
     clones: Counter[str] = field(default_factory=Counter)
-    """Resources that run on every node."""
 
     @property
     def requires_quorum(self) -> bool:
-        """Whether what lost its quorum stops."""
+        """True if a partition that loses quorum stops its resources."""
         return self.stops_without_quorum and self.mode != "two_node"
 
     @property
     def mode(self) -> str:
-        """What `corosync-quorumtool` tells of the cluster."""
+        """The quorum mode that `corosync-quorumtool` reports."""
         if self.device:
             return "device"
-        return "two_node" if len(self.names) < REAL_QUORUM_SIZE else "majority"
+        return "two_node" if len(self.names) < MIN_MAJORITY_SIZE else "majority"
 
     def manages(self, resource: str) -> bool:
-        """Whether Pacemaker does anything about a resource."""
+        """Return True if Pacemaker may start and stop a resource."""
         return not self.maintenance and self.unmanaged[resource] <= 0
 
     def excludes_node(self, name: str) -> bool:
-        """Whether a node is to run nothing."""
+        """Return True if a node may not run any resource."""
         return self.standby[name] > 0 or (
             self.unhealthy[name] > 0 and not self.runs_on_unhealthy_nodes
         )
 
     def forbids(self, resource: str, name: str) -> bool:
-        """Whether a node is not to run a resource."""
-        kept_off = self.excludes_node(name) or self.bans[resource, name] > 0
-        return kept_off or resource in self.disabled or resource in self.absent
+        """Return True if a node may not run this resource."""
+        is_excluded = self.excludes_node(name) or self.bans[resource, name] > 0
+        return is_excluded or resource in self.disabled or resource in self.absent
 
     def state_of(self, name: str) -> str:
-        """What `crm_mon` says of a node that is online."""
+        """Return the state that `crm_mon` shows for a node that is a member."""
         if self.maintenance:
             return "maintenance"
         return "standby" if self.standby[name] > 0 else "online"
 
     def heal(self) -> None:
-        """Takes everything back but bans, which stay until somebody takes them away."""
+        """Undo the effects of faults, except for bans, which stay until they are cleared."""
         self.maintenance = 0
         for counter in (
             self.unmanaged,

@@ -1,6 +1,7 @@
-"""A modelled EC2: the last call to land wins, and its journal is what invariants are judged by.
+"""A simulated EC2, with tags, Elastic IP associations and a metadata service that lags behind.
 
-Also the metadata service's word on public addresses, which lags behind, and the inventory by tags.
+The last call to take effect determines an association. The invariant checks use the journal of
+these changes as the record of where each IP really was.
 """
 
 from __future__ import annotations
@@ -12,15 +13,15 @@ from dataclasses import dataclass, field, replace
 from tests.simulation.product import Address, Association, Node
 
 MANUAL_CHANGE_TERM = -2
-"""The term under which somebody changes an association by hand."""
+"""The term that marks a manual change in the journal."""
 
-DESCRIBED_SOONER, DESCRIBED_SECONDS = 0.5, 10.0
-"""DescribeAddresses lags behind as well, but not as much as the metadata service."""
+DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS = 0.5, 10.0
+"""The lag of EC2's Describe calls, as a fraction of the metadata service's lag, and its limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class AssociationChange:
-    """One change of an association: who asked (a term, or 0 for somebody outside), and when."""
+    """One change of an association. `term` is positive if a grant caused the change."""
 
     at: float
     allocation_id: str
@@ -31,7 +32,7 @@ class AssociationChange:
 
     @property
     def is_move(self) -> bool:
-        """Whether it brought the address to another interface, or to none."""
+        """True if the change moved the IP to another interface or disassociated it."""
         before = self.before.interface_id if self.before else None
         after = self.after.interface_id if self.after else None
         return before != after
@@ -39,7 +40,7 @@ class AssociationChange:
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """An instance with its tag, and the facts that EC2 knows of it."""
+    """An instance's cluster tag and its EC2 data."""
 
     cluster_id: str
     node: Node
@@ -54,41 +55,43 @@ class ModelEc2:
     journal: list[AssociationChange] = field(default_factory=list)
     refused: Counter[str] = field(default_factory=Counter)
     untagged: set[str] = field(default_factory=set)
-    """Instances and allocations whose cluster's tag was taken away, or not yet given."""
+    """Instances and allocations whose cluster tag was removed or has not been added yet."""
 
     terminated: set[str] = field(default_factory=set)
     """Instances that EC2 no longer describes."""
 
     wrong_cluster_tags: dict[str, str] = field(default_factory=dict)
-    """What some of those instances are tagged for instead."""
+    """For some instances in `untagged`, the cluster that they are tagged for instead."""
 
     calls_to_throttle: int = 0
-    """So many of the next calls are throttled, and no more."""
+    """The number of upcoming calls that EC2 will throttle."""
 
     retagged: dict[str, Address] = field(default_factory=dict)
     """Addresses with wrong tags, by allocation id."""
 
     on_change: Callable[[AssociationChange], None] = lambda _ip_change: None
-    _where: dict[str, Association | None] = field(default_factory=dict)
-    _was: dict[str, Association] = field(default_factory=dict)
-    """Where an overlay address was last as a whole."""
+    _associations: dict[str, Association | None] = field(default_factory=dict)
+    _last_overlay_targets: dict[str, Association] = field(default_factory=dict)
+    """For each overlay IP, the last target on which all of its routes agreed."""
 
-    _shown: dict[str, list[tuple[float, tuple[str, ...]]]] = field(default_factory=dict)
-    _told: dict[str, list[tuple[float, Association | None]]] = field(default_factory=dict)
-    """By allocation id: until when EC2 tells of what was before a change."""
+    _metadata_updates: dict[str, list[tuple[float, tuple[str, ...]]]] = field(default_factory=dict)
+    _stale_associations: dict[str, list[tuple[float, Association | None]]] = field(
+        default_factory=dict
+    )
+    """By allocation ID, the earlier associations and until when EC2 still reports each one."""
 
     _count: int = 0
 
     def locate(self, allocation_id: str) -> Association | None:
-        """Where an address is now."""
-        return self._where.get(allocation_id)
+        """Return the actual association of an IP."""
+        return self._associations.get(allocation_id)
 
     def describe(self, now: float, allocation_id: str) -> Association | None:
-        """Where EC2 says that an address is, which may be where it was some seconds ago."""
-        told = self._told.get(allocation_id, [])
-        while told and told[0][0] <= now:
-            told.pop(0)
-        return told[0][1] if told else self._where.get(allocation_id)
+        """Return the association that EC2 reports, which may be several seconds old."""
+        stale = self._stale_associations.get(allocation_id, [])
+        while stale and stale[0][0] <= now:
+            stale.pop(0)
+        return stale[0][1] if stale else self._associations.get(allocation_id)
 
     def associate(
         self,
@@ -101,27 +104,27 @@ class ModelEc2:
         requested_at: float,
         lag: float,
     ) -> str:
-        """Puts an address on an interface, wherever it was; returns the association id."""
+        """Associate an IP with an interface, replacing its association; return the new ID."""
         self._count += 1
-        for other, where in self._where.items():
+        for other, association in self._associations.items():
             # EC2 keeps one Elastic IP for each private address.
             if (
                 other != allocation_id
-                and where
-                and (where.interface_id, where.private_ip) == (interface, ip)
+                and association
+                and (association.interface_id, association.private_ip) == (interface, ip)
             ):
-                self._land(now, other, None, term=term, requested_at=requested_at, lag=lag)
+                self._apply(now, other, None, term=term, requested_at=requested_at, lag=lag)
         after = Association(f"eipassoc-{self._count:017x}", interface, ip)
-        self._land(now, allocation_id, after, term=term, requested_at=requested_at, lag=lag)
+        self._apply(now, allocation_id, after, term=term, requested_at=requested_at, lag=lag)
         return after.association_id
 
     def disassociate(
         self, now: float, association_id: str, *, term: int, requested_at: float, lag: float
     ) -> None:
-        """Removes this association, if it is there."""
-        for allocation_id, association in self._where.items():
+        """Remove an association, if it exists."""
+        for allocation_id, association in self._associations.items():
             if association and association.association_id == association_id:
-                self._land(now, allocation_id, None, term=term, requested_at=requested_at, lag=lag)
+                self._apply(now, allocation_id, None, term=term, requested_at=requested_at, lag=lag)
                 return
 
     def set_overlay_target(
@@ -133,25 +136,25 @@ class ModelEc2:
         term: int,
         requested_at: float,
     ) -> AssociationChange | None:
-        """An overlay address is there as a whole from now on, or nowhere: its routes differ.
+        """Record the common target of an overlay IP's routes, which is None while they differ.
 
         Returns:
-            The move from where it last was as a whole, None while it is nowhere.
+            The move from the previous common target, or None if there is no new common target.
         """
-        before = self._where.get(allocation_id)
+        before = self._associations.get(allocation_id)
         if before == after:
             return None
-        self._where[allocation_id] = after
+        self._associations[allocation_id] = after
         self.journal.append(
             AssociationChange(now, allocation_id, before, after, term, requested_at)
         )
         if after is None:
             return None
-        was = self._was.get(allocation_id)
-        self._was[allocation_id] = after
-        return AssociationChange(now, allocation_id, was, after, term, requested_at)
+        previous = self._last_overlay_targets.get(allocation_id)
+        self._last_overlay_targets[allocation_id] = after
+        return AssociationChange(now, allocation_id, previous, after, term, requested_at)
 
-    def _land(
+    def _apply(
         self,
         now: float,
         allocation_id: str,
@@ -161,49 +164,49 @@ class ModelEc2:
         requested_at: float,
         lag: float,
     ) -> None:
-        before = self._where.get(allocation_id)
-        self._where[allocation_id] = after
-        told = self._told.setdefault(allocation_id, [])
-        shown_at = now + min(lag * DESCRIBED_SOONER, DESCRIBED_SECONDS)
-        told.append((max([shown_at, *(at for at, _ in told[-1:])]), before))
+        before = self._associations.get(allocation_id)
+        self._associations[allocation_id] = after
+        stale = self._stale_associations.setdefault(allocation_id, [])
+        visible_at = now + min(lag * DESCRIBE_LAG_FACTOR, MAX_DESCRIBE_LAG_SECONDS)
+        stale.append((max([visible_at, *(at for at, _ in stale[-1:])]), before))
         ip_change = AssociationChange(now, allocation_id, before, after, term, requested_at)
         self.journal.append(ip_change)
         self.on_change(ip_change)
         for association in (before, after):
             if association:
-                shown = self._shown.setdefault(association.interface_id, [])
-                at = max([now + lag, *(earlier for earlier, _ in shown[-1:])])
-                shown.append((at, self._ips(association.interface_id)))
+                updates = self._metadata_updates.setdefault(association.interface_id, [])
+                at = max([now + lag, *(earlier for earlier, _ in updates[-1:])])
+                updates.append((at, self._list_public_ips(association.interface_id)))
 
-    def _ips(self, interface: str) -> tuple[str, ...]:
+    def _list_public_ips(self, interface: str) -> tuple[str, ...]:
         return tuple(
             address.ip
             for allocation_id, (_, address) in self.addresses.items()
-            if (where := self._where.get(allocation_id))
-            and where.interface_id == interface
+            if (association := self._associations.get(allocation_id))
+            and association.interface_id == interface
             and address.private_ip_index is not None
         )
 
     def get_metadata_ips(self, now: float, interface: str) -> tuple[str, ...]:
-        """What the metadata service of that interface's instance says now."""
-        shown = self._shown.get(interface, [])
-        visible = [ips for at, ips in shown if at <= now]
+        """Return the public IPs that the metadata service currently shows for an interface."""
+        updates = self._metadata_updates.get(interface, [])
+        visible = [ips for at, ips in updates if at <= now]
         if len(visible) > 1:
-            del shown[: len(visible) - 1]
+            del updates[: len(visible) - 1]
         return visible[-1] if visible else ()
 
     def list_tagged_addresses(self, cluster_id: str) -> tuple[Address, ...]:
-        """The Elastic IPs that are tagged for a cluster, with their present associations."""
+        """Return the Elastic IPs that are tagged for a cluster, with their actual associations."""
         found = []
         for allocation_id, (owner, address) in self.addresses.items():
             is_elastic = address.private_ip_index is not None
             if owner == cluster_id and is_elastic and allocation_id not in self.untagged:
-                where = self._where.get(allocation_id)
+                association = self._associations.get(allocation_id)
                 found.append(
                     replace(
                         self.retagged.get(allocation_id, address),
-                        association_id=where.association_id if where else None,
-                        interface_id=where.interface_id if where else None,
+                        association_id=association.association_id if association else None,
+                        interface_id=association.interface_id if association else None,
                     )
                 )
         return tuple(found)

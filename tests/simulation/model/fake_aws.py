@@ -63,10 +63,10 @@ class FakeArbiterClient:
     """EventBridge, the function URL and DynamoDB, as one node reaches them."""
 
     def __init__(
-        self, node: Node, settings: Settings, keys: CredentialProvider, clock: AwsClock
+        self, node: Node, settings: Settings, credentials: CredentialProvider, clock: AwsClock
     ) -> None:
         self._node, self._region = node, node.region
-        self._settings, self._keys, self._clock = settings, keys, clock
+        self._settings, self._credentials, self._clock = settings, credentials, clock
 
     def put_report(self, source: str, report: NodeReport) -> None:
         assert source.endswith(self._node.instance_id), "IAM allows only the instance's own source"
@@ -99,7 +99,7 @@ class FakeArbiterClient:
     def _request(self, host: str, fault: str) -> None:
         """Wait for one round trip, and raise `AwsError` if it fails."""
         node = self._node
-        self._keys.current()
+        self._credentials.current()
         node.loop.sleep(node.rng.uniform(0.005, 0.03))
         if node.is_disconnected:
             node.loop.sleep(0.5 if node.rng.random() < 0.5 else 2.0)

@@ -41,11 +41,11 @@ class FakeTools:
         self._state: object = None
         self._version = 0
         self._resources = "".join(
-            f'<resource id="{name}" resource_agent="ocf:{self._agent_of(name)}"/>'
+            f'<resource id="{name}" resource_agent="ocf:{self._get_resource_agent(name)}"/>'
             for name in node.resources
         )
 
-    def _agent_of(self, resource: str) -> str:
+    def _get_resource_agent(self, resource: str) -> str:
         return "heartbeat:Dummy" if self._node.is_third_party(resource) else "eip-arbiter:eip"
 
     def run(self, command: Sequence[str], timeout_seconds: float) -> CommandResult:
@@ -85,25 +85,27 @@ class FakeTools:
     def copy_cib(self, settings: Settings) -> CibCopy:
         """Return a copy of the CIB, with the forecast for the cluster's state at this moment."""
         node = self._node
-        root = ET.fromstring(self._ask("cibadmin", "--query"))  # noqa: S314 - the fake's own
+        root = ET.fromstring(self._query("cibadmin", "--query"))  # noqa: S314 - the fake's own
         codes = {name: node.find_obstacle(name) for name in settings.resources}
-        chances = {name: Placement(code is None, reason_code=code) for name, code in codes.items()}
+        placements = {
+            name: Placement(code is None, reason_code=code) for name, code in codes.items()
+        }
 
         def forecast(_holders: Mapping[str, str]) -> dict[str, Placement]:
             # The real forecast needs these tools too, and fails if one of them does.
             for tool in ("crm_mon", "crm_resource", "corosync-quorumtool"):
                 if node.get_tool_failure(tool):
-                    self._ask(tool)
+                    self._query(tool)
             node.loop.sleep(node.rng.uniform(*FORECAST_SECONDS))
-            return chances
+            return placements
 
         return CibCopy(root, forecast)
 
-    def _ask(self, *command: str) -> str:
-        done = self.run(command, QUERY_TIMEOUT_SECONDS)
-        if done.status != 0:
-            raise CommandError(done.describe_error())
-        return done.output
+    def _query(self, *command: str) -> str:
+        result = self.run(command, QUERY_TIMEOUT_SECONDS)
+        if result.status != 0:
+            raise CommandError(result.describe_error())
+        return result.output
 
     def _wait_for(self, name: str, timeout_seconds: float) -> CommandResult | None:
         """Wait for as long as a command takes; return its result if a fault makes it fail."""
@@ -167,16 +169,18 @@ class FakeController:
     """Detects the end of Pacemaker's controller, as the agent does by its process ID."""
 
     def __init__(self, node: Node) -> None:
-        self._peer, self._life = node.peer, 0
+        self._peer, self._generation = node.peer, 0
 
     def identify(self) -> None:
-        if not self._life and self._peer.stack == "up":
-            self._life = self._peer.generation
+        if not self._generation and self._peer.stack == "up":
+            self._generation = self._peer.generation
 
     def has_exited(self) -> bool:
-        if not self._life or (self._peer.stack == "up" and self._peer.generation == self._life):
+        if not self._generation or (
+            self._peer.stack == "up" and self._peer.generation == self._generation
+        ):
             return False
-        self._life = 0
+        self._generation = 0
         return True
 
 

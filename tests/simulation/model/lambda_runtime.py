@@ -1,4 +1,4 @@
-"""One run of a Lambda function in the model, and the ways in which it can end early."""
+"""A simulated Lambda invocation, the errors that end it early, and the events that start it."""
 
 from __future__ import annotations
 
@@ -24,15 +24,20 @@ class Killed(BaseException):
 
 
 class ServiceError(StoreError):
-    """DynamoDB refused or did not answer; where the arbiter does not catch it, the run ends."""
+    """A DynamoDB call failed or timed out. If the arbiter does not catch it, the invocation ends."""
 
 
 @dataclass
 class Invocation:
-    """One run of a function; `planned_failure` strikes at its call number `fails_at_call`.
+    """One invocation of a Lambda function.
 
-    `store` is the table of its deployment, `clock_offset` that of its environment's clock. `wrote`
-    tells what it changed in the state, whether or not it got to know that.
+    Attributes:
+        store: The table that was deployed when the invocation started.
+        clock_offset: The clock error of its execution environment, in seconds.
+        writes: The changes that it committed, including those whose response was lost.
+        planned_failure: The crash or stall to inject, if any.
+        fails_at_call: The number of the AWS call at which that failure occurs.
+        snapshot: The cluster state that it last read or wrote.
     """
 
     number: int
@@ -47,7 +52,7 @@ class Invocation:
     snapshot_at: float = 0.0
 
     def address(self, allocation_id: str) -> Address | None:
-        """What this invocation last read or wrote of an address."""
+        """Return an address as this invocation last read or wrote it."""
         addresses = self.snapshot.addresses.values() if self.snapshot else ()
         return next((a for a in addresses if a.allocation_id == allocation_id), None)
 

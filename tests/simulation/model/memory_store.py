@@ -1,7 +1,7 @@
-"""A store in memory with the conditions of `eip_arbiter.aws.dynamodb`, one call one step.
+"""An in-memory store with the same write conditions as `eip_arbiter.aws.dynamodb`.
 
-`test_store_contract` holds the two together. Snapshots are immutable, so a reader keeps what it
-read while others write.
+Each call is atomic. `test_store_contract` checks that the two stores behave alike. Snapshots are
+immutable, so later writes do not change what a reader has already read.
 """
 
 from __future__ import annotations
@@ -48,10 +48,10 @@ class MemoryStore:
 
     @contextlib.contextmanager
     def retried(self) -> Iterator[None]:
-        """What is written meanwhile is sent again by the client, which had no reply before.
+        """Treat the writes in this block as the client's retries after a lost response.
 
-        As in DynamoDB the condition then fails against its own first sending, and whoever finds
-        just what it meant to write takes it for that.
+        As in DynamoDB, the condition of a retry fails if the first attempt committed. A writer that
+        then finds exactly the values that it meant to write treats the write as successful.
         """
         self.is_retried = True
         try:
@@ -62,35 +62,37 @@ class MemoryStore:
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
     ) -> Committed | StaleReport | Unregistered:
-        """Keeps a report if it is newer than the node's last one."""
+        """Store a report if it is newer than the node's last one."""
         before = self._clusters.get(report.cluster_id)
         node = before.nodes.get(report.instance_id) if before else None
         if before is None or node is None:
             return Unregistered()
-        known = node.report
-        heard = LastReport.from_report(report, received_at_ms, late_ms)
-        if known and not self.is_newer(known, report):
-            if self.is_retried and known == heard:
+        stored = node.report
+        received = LastReport.from_report(report, received_at_ms, late_ms)
+        if stored and not self.is_newer(stored, report):
+            if self.is_retried and stored == received:
                 return Committed(before)
-            return StaleReport(known.incarnation, known.seq)
+            return StaleReport(stored.incarnation, stored.seq)
         former = before.tombstones.get(report.instance_id)
         if former and not self.is_newer(former, report):
             return StaleReport(former.incarnation, former.seq)
-        alarm = None
+        challenge_since_ms = None
         if report.opens_challenge:
-            alarm = received_at_ms if node.challenge_since_ms is None else node.challenge_since_ms
-        after = replace(node, report=heard, challenge_since_ms=alarm)
+            challenge_since_ms = (
+                received_at_ms if node.challenge_since_ms is None else node.challenge_since_ms
+            )
+        after = replace(node, report=received, challenge_since_ms=challenge_since_ms)
         return Committed(self._put_node(before, after))
 
     @staticmethod
-    def is_newer(known: LastReport | Tombstone, report: NodeReport) -> bool:
-        """The condition of a report's write."""
-        return (known.incarnation, known.seq) < (report.incarnation, report.seq)
+    def is_newer(stored: LastReport | Tombstone, report: NodeReport) -> bool:
+        """Return True if the report is newer than the stored one, so that it may be written."""
+        return (stored.incarnation, stored.seq) < (report.incarnation, report.seq)
 
     def record_instance_state(
         self, instance_id: str, state: str, at_ms: int
     ) -> ClusterState | None:
-        """Keeps EC2's word about an instance, unless a newer one is known."""
+        """Store an EC2 state-change event, unless a newer one is already stored."""
         before = self._clusters.get(self._members.get(instance_id, ""))
         node = before.nodes.get(instance_id) if before else None
         if before is None or node is None:
@@ -108,23 +110,26 @@ class MemoryStore:
         return self._put_node(before, replace(node, ec2_event=evidence))
 
     def read(self, cluster_id: str) -> ClusterState | None:
-        """The newest state of a cluster."""
+        """Return the current state of a cluster."""
         return self._clusters.get(cluster_id)
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
-        """Adds or refreshes a node; takes the addresses where the state has none at all."""
+        """Add or update a node, and return the cluster that it belonged to before.
+
+        The addresses are stored only if the cluster has none yet.
+        """
         former = self._members.get(node.instance_id)
         self._members[node.instance_id] = cluster_id
         before = self._clusters.get(cluster_id) or ClusterState(
             cluster_id, 0, table_id=self._table_id
         )
-        known = before.nodes.get(node.instance_id)
-        if known:
+        stored = before.nodes.get(node.instance_id)
+        if stored:
             node = replace(
                 node,
-                report=known.report,
-                challenge_since_ms=known.challenge_since_ms,
-                ec2_event=known.ec2_event,
+                report=stored.report,
+                challenge_since_ms=stored.challenge_since_ms,
+                ec2_event=stored.ec2_event,
             )
         self._clusters[cluster_id] = replace(
             before,
@@ -142,46 +147,51 @@ class MemoryStore:
         entry: HistoryEntry | None = None,
     ) -> Committed | Conflict:
         """Apply the difference between two states if the version and the read set are current."""
-        now = self._clusters.get(before.cluster_id)
-        if now is None:
+        current = self._clusters.get(before.cluster_id)
+        if current is None:
             return Conflict()
-        if self.may_commit(now, before, tuple(read_set)):
+        if self.may_commit(current, before, tuple(read_set)):
             flushed = [each.version for each in before.outbox if each not in after.outbox]
-            return self._put(_apply_difference(now, before, after), entry, flushed)
+            return self._put(_apply_difference(current, before, after), entry, flushed)
         if not self.is_retried:
             return Conflict()
-        if _is_own_write(now, before, after, entry):
-            return Committed(now)
-        return Conflict(may_have_committed=now.version > before.version + 1)
+        if _is_own_write(current, before, after, entry):
+            return Committed(current)
+        return Conflict(may_have_committed=current.version > before.version + 1)
 
     @staticmethod
     def may_commit(
-        now: ClusterState, seen: ClusterState, rested_on: tuple[ReportVersion, ...]
+        current: ClusterState, expected: ClusterState, read_set: tuple[ReportVersion, ...]
     ) -> bool:
-        """The condition of a commit."""
-        return now.version == seen.version and MemoryStore.still_newest(now, rested_on)
+        """Return True if neither the version nor the reports in the read set have changed."""
+        return current.version == expected.version and MemoryStore.is_read_set_current(
+            current, read_set
+        )
 
     @staticmethod
-    def still_newest(now: ClusterState, rested_on: tuple[ReportVersion, ...]) -> bool:
-        """Whether each report that a decision rested on is its node's newest."""
-        for seen in rested_on:
-            node = now.nodes.get(seen.instance_id)
+    def is_read_set_current(current: ClusterState, read_set: tuple[ReportVersion, ...]) -> bool:
+        """Return True if each report in the read set is still its node's newest."""
+        for expected in read_set:
+            node = current.nodes.get(expected.instance_id)
             newest = node.report if node else None
-            if newest is None or (newest.incarnation, newest.seq) != (seen.incarnation, seen.seq):
+            if newest is None or (newest.incarnation, newest.seq) != (
+                expected.incarnation,
+                expected.seq,
+            ):
                 return False
         return True
 
     def confirm_move(
-        self, snapshot: ClusterState, address: Address, told: Collection[int] = ()
+        self, snapshot: ClusterState, address: Address, flushed: Collection[int] = ()
     ) -> Committed | Conflict:
-        """Writes where EC2 has the address, if its grant is still the one in force and moving."""
-        now = self._clusters.get(snapshot.cluster_id)
-        known = now.addresses.get(address.resource) if now else None
+        """Store the result of a move, if the move's grant is still current and unconfirmed."""
+        current = self._clusters.get(snapshot.cluster_id)
+        stored = current.addresses.get(address.resource) if current else None
         granted = snapshot.addresses[address.resource]
-        if now is None or known is None:
+        if current is None or stored is None:
             return Conflict()
-        settled = replace(
-            known,
+        confirmed = replace(
+            stored,
             phase=address.phase,
             changed_at_ms=address.changed_at_ms,
             association_id=address.association_id or None,
@@ -189,35 +199,35 @@ class MemoryStore:
             false_drift_count=address.false_drift_count,
             throttled=address.throttled,
         )
-        if not self.may_settle(known, granted):
-            its_own = settled == known and known.term == address.term
-            return Committed(now) if self.is_retried and its_own else Conflict()
-        return self._put_address(now, settled, None, told)
+        if not self.may_confirm(stored, granted):
+            is_own_write = confirmed == stored and stored.term == address.term
+            return Committed(current) if self.is_retried and is_own_write else Conflict()
+        return self._put_address(current, confirmed, None, flushed)
 
     @staticmethod
-    def may_settle(known: Address, granted: Address) -> bool:
-        """The condition of a settlement."""
+    def may_confirm(stored: Address, granted: Address) -> bool:
+        """Return True if the stored address is still in the move that `granted` started."""
         return (
-            known.term == granted.term
-            and known.phase is Phase.MOVING
-            and known.changed_at_ms == granted.changed_at_ms
-            and known.deadline_ms == granted.deadline_ms
+            stored.term == granted.term
+            and stored.phase is Phase.MOVING
+            and stored.changed_at_ms == granted.changed_at_ms
+            and stored.deadline_ms == granted.deadline_ms
         )
 
     def append_history(self, entry: HistoryEntry) -> None:
-        """Adds a line; a repeated step keeps its first one."""
+        """Add a history entry. If the entry is written twice, the first copy is kept."""
         step = (entry.at_ms, entry.version, entry.resource, entry.term, entry.kind)
         self.history.setdefault((entry.cluster_id, *step), entry)
 
-    def remove_from_outbox(self, cluster_id: str, told: Collection[int]) -> None:
-        """Ends the waiting of lines that are in the history."""
-        now = self._clusters.get(cluster_id)
-        if now is not None:
-            left = tuple(line for line in now.outbox if line.version not in told)
-            self._clusters[cluster_id] = replace(now, outbox=left)
+    def remove_from_outbox(self, cluster_id: str, flushed: Collection[int]) -> None:
+        """Remove entries from the outbox after they have been written to the history."""
+        current = self._clusters.get(cluster_id)
+        if current is not None:
+            remaining = tuple(entry for entry in current.outbox if entry.version not in flushed)
+            self._clusters[cluster_id] = replace(current, outbox=remaining)
 
     def status(self, cluster_id: str) -> ClusterStatus | None:
-        """What `eip_contract.state.read_status` makes of the cluster's item."""
+        """Return the cluster's state as a node reads it."""
         snapshot = self._clusters.get(cluster_id)
         return None if snapshot is None else to_status(snapshot)
 
@@ -230,19 +240,19 @@ class MemoryStore:
         self,
         before: ClusterState,
         address: Address,
-        line: HistoryEntry | None = None,
-        told: Collection[int] = (),
+        entry: HistoryEntry | None = None,
+        flushed: Collection[int] = (),
     ) -> Committed:
         addresses = {**before.addresses, address.resource: address}
-        return self._put(replace(before, addresses=addresses), line, told)
+        return self._put(replace(before, addresses=addresses), entry, flushed)
 
     def _put(
-        self, changed: ClusterState, line: HistoryEntry | None, told: Collection[int] = ()
+        self, changed: ClusterState, entry: HistoryEntry | None, flushed: Collection[int] = ()
     ) -> Committed:
-        """A change on a version, with the line that tells of it."""
-        left = tuple(waiting for waiting in changed.outbox if waiting.version not in told)
+        """Store a change as the next version, and add its history entry to the outbox."""
+        remaining = tuple(waiting for waiting in changed.outbox if waiting.version not in flushed)
         after = replace(
-            changed, version=changed.version + 1, outbox=(*left, line) if line else left
+            changed, version=changed.version + 1, outbox=(*remaining, entry) if entry else remaining
         )
         self._clusters[changed.cluster_id] = after
         return Committed(after)
@@ -269,29 +279,33 @@ def _list_differences(one: ClusterState, other: ClusterState) -> set[tuple[str, 
     }
 
 
-def _apply_difference(now: ClusterState, before: ClusterState, after: ClusterState) -> ClusterState:
+def _apply_difference(
+    current: ClusterState, before: ClusterState, after: ClusterState
+) -> ClusterState:
     """Return the current state with only the changes from `before` to `after`."""
     changed = _list_differences(before, after)
     fields = {name: getattr(after, name) for kind, name in changed if kind == "field"}
-    nodes = {i: node for i, node in now.nodes.items() if ("node", i) not in changed}
+    nodes = {i: node for i, node in current.nodes.items() if ("node", i) not in changed}
     addresses = dict(after.addresses)
-    addresses |= {r: a for r, a in now.addresses.items() if ("address", r) not in changed}
-    return replace(now, nodes=nodes, addresses=addresses, **fields)
+    addresses |= {r: a for r, a in current.addresses.items() if ("address", r) not in changed}
+    return replace(current, nodes=nodes, addresses=addresses, **fields)
 
 
 def _is_own_write(
-    now: ClusterState, before: ClusterState, after: ClusterState, entry: HistoryEntry | None
+    current: ClusterState, before: ClusterState, after: ClusterState, entry: HistoryEntry | None
 ) -> bool:
     """Return True if a retried write finds the result of its first attempt still in effect."""
     if after.table_id != before.table_id:
-        return now.table_id == after.table_id
-    content, differing = _list_differences(before, after), _list_differences(now, after)
+        return current.table_id == after.table_id
+    content, differing = _list_differences(before, after), _list_differences(current, after)
     is_in_effect = differing.isdisjoint(content) if content else not differing
-    return is_in_effect and (entry in now.outbox if entry else now.version == before.version + 1)
+    return is_in_effect and (
+        entry in current.outbox if entry else current.version == before.version + 1
+    )
 
 
 def to_status(snapshot: ClusterState) -> ClusterStatus:
-    """What a node reads of a snapshot: the shipped item, by the shipped reader."""
+    """Convert a snapshot to the status that a node reads, using the shipped encoder and reader."""
     return read_item(encode_state_for_nodes(snapshot))
 
 

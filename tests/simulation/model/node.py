@@ -1,4 +1,4 @@
-"""One EC2 instance of the model: power, disk, processes, and what runs on it."""
+"""A simulated EC2 instance, with its power state, files and processes."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from tests.simulation.model.resource_agent import KILLED, ResourceAgent
 from tests.simulation.product import ClusterView
 
 AGENT_START_SECONDS = (0.3, 2.5)
-PARENT_SECONDS = 1.0
+PARENT_POLL_SECONDS = 1.0
 STACK_START_SECONDS = (1.0, 5.0)
 
 
 class Node:
-    """A node of a cluster; its Pacemaker is a `Peer` of the cluster's model."""
+    """A cluster node. `peer` holds the state of its Pacemaker and Corosync."""
 
     def __init__(
         self,
@@ -56,16 +56,20 @@ class Node:
         self.aws_disconnections = 0
         self.reconnects_at = float("-inf")
         self.stays_off = False
-        """Dead for good, or not a part of the cluster yet."""
+        """True if the node has failed permanently or has not been added to the cluster yet."""
 
         self.reported_name, self.watched = peer.name, self.resources
-        """What the agent's settings say: its node's name, and the resources that it watches."""
+        """The node name and the resources in the agent's settings."""
 
         self.tool_failures: dict[str, list[str]] = {}
-        self._plain_running: set[str] = set()
+        self._third_party_running: set[str] = set()
         self._stop_counts = Counter[str]()
         self.resource_agent = ResourceAgent(
-            self.loop, self.resources, self._ask, self.metadata_ips, self._executor
+            self.loop,
+            self.resources,
+            self._call_agent,
+            self.metadata_ips,
+            self._get_executor_generation,
         )
         self.agent: AgentProcess | None = None
         self.files = FakeFiles(self.resource_agent.files)
@@ -75,25 +79,25 @@ class Node:
 
     @property
     def is_disconnected(self) -> bool:
-        """Whether AWS's endpoints cannot be reached from here."""
+        """True if this node cannot reach the AWS endpoints."""
         return self.aws_disconnections > 0 or self.loop.now < self.reconnects_at
 
     def get_tool_failure(self, command: str) -> str:
-        """What is wrong with one of the cluster's commands here, empty if nothing is."""
-        found = self.tool_failures.get(command)
-        return found[-1] if found else ""
+        """Return how a cluster tool currently fails on this node, or "" if it works."""
+        failures = self.tool_failures.get(command)
+        return failures[-1] if failures else ""
 
     def is_third_party(self, resource: str) -> bool:
-        """Whether a resource is not of our resource agent."""
+        """Return True if a resource uses a resource agent other than `eip`."""
         return resource in self.cluster.configuration.third_party
 
     @property
     def is_frozen(self) -> bool:
-        """Whether nothing here gets a turn."""
+        """True if the node's processes are suspended."""
         return self.peer.process.frozen
 
     def has_pending_cleanup(self, resource: str) -> bool:
-        """Whether Pacemaker is yet to forget a refused start here."""
+        """Return True if the agent still has to clean up a refused start of the resource."""
         return self.agent is not None and resource in self.agent.pending_cleanups
 
     def log(self, line: str) -> None:
@@ -101,26 +105,26 @@ class Node:
         self._log(f"{self.key}: {line}")
 
     def wall_ms(self) -> int:
-        """The node's wall clock."""
+        """Return the time on the node's wall clock."""
         return int((self.loop.now + EPOCH_SECONDS + self.clock_offset) * 1000)
 
     def get_halt_time(self) -> float:
-        """Since when nothing runs here, for want of power or frozen; later than now if it does."""
+        """Return when the node lost power or froze, or a future time if it is running."""
         if not self.powered:
             return self.powered_off_at
         return self.frozen_at if self.peer.process.frozen else self.loop.now + 1.0
 
     def boot(self) -> None:
-        """Power on: the agent and the cluster stack come up, each in its time."""
+        """Power on the node. The agent and the cluster stack start after independent delays."""
         self.powered = True
-        self._plain_running.clear()
+        self._third_party_running.clear()
         self.files.reboot()
         self.peer.process = Process(f"{self.key} pacemaker", self.clock_offset)
         self.start_agent()
         self.start_stack()
 
     def start_stack(self) -> None:
-        """Starts Corosync and Pacemaker after a while, unless they run by then."""
+        """Start Corosync and Pacemaker after a random delay, unless they are running by then."""
         process = self.peer.process
 
         def start() -> None:
@@ -130,12 +134,12 @@ class Node:
         self.loop.at(self.rng.uniform(*STACK_START_SECONDS), start, process)
 
     def start_agent(self) -> None:
-        """Starts the agent after a while."""
+        """Start the agent after a random delay."""
         agent = self.agent = AgentProcess(self)
         self.loop.at(self.rng.uniform(*AGENT_START_SECONDS), agent.start, agent.process)
 
     def cut_power(self) -> None:
-        """Everything here ends where it stands."""
+        """Power off the node, which kills all of its processes."""
         self.powered, self.powered_off_at = False, self.loop.now
         if self.agent:
             self.agent.kill()
@@ -143,7 +147,7 @@ class Node:
         self.cluster.lose_corosync(self.peer, "down")
 
     def restart_agent(self, *, cleanly: bool) -> None:
-        """The agent ends, by a restart or a crash, and systemd starts it again."""
+        """Stop or kill the agent, and start it again as systemd does."""
         if self.agent and cleanly:
             self.agent.terminate(on_exit=self.start_agent)
             return
@@ -152,23 +156,23 @@ class Node:
         self.start_agent()
 
     def freeze(self) -> None:
-        """Nothing here gets a turn any more."""
+        """Suspend all processes on the node."""
         self.frozen_at = self.loop.now
         for process in self._processes():
             self.loop.freeze(process)
         self.cluster.corosync.refresh()
 
     def thaw(self) -> None:
-        """Everything here goes on."""
+        """Resume all processes on the node."""
         self.thawed_at = self.loop.now
         for process in self._processes():
             self.loop.thaw(process)
         self.cluster.corosync.on_thaw()
-        # What was asked of a DC that stood still is done now.
+        # If this node is the DC, it now handles the changes that occurred while it was frozen.
         self.cluster.schedule(self.peer.partition)
 
     def jump_clock(self, seconds: float) -> None:
-        """The wall clock is set."""
+        """Step the node's wall clock."""
         self.clock_offset += seconds
         for process in self._processes():
             process.clock_offset = self.clock_offset
@@ -179,7 +183,7 @@ class Node:
     def run_resource_agent(
         self, resource: str, action: str, seconds: float, done: Callable[[int], None]
     ) -> Callable[[], None] | None:
-        """Pacemaker's executor runs one action; returns what ends it where it stands, if any."""
+        """Run an action as Pacemaker's executor does; return a function that kills it, if any."""
         if self.is_third_party(resource):
             self._run_plain(resource, action, done)
             return None
@@ -188,7 +192,7 @@ class Node:
             self._stop_counts[resource],
         )
 
-        def told(code: int) -> None:
+        def on_exit(code: int) -> None:
             # After a crash, a stop by the old Pacemaker can overlap a probe by the new one. The
             # probe is then right to find the resource stopped.
             marked = was_marked and self._stop_counts[resource] == stop_count
@@ -198,13 +202,13 @@ class Node:
 
         if action == "start":
             self.region.observer.on_start(self, resource)
-        return self.resource_agent.run(self.peer.process, resource, action, seconds, told)
+        return self.resource_agent.run(self.peer.process, resource, action, seconds, on_exit)
 
     def _run_plain(self, resource: str, action: str, done: Callable[[int], None]) -> None:
-        """An action of somebody else's resource agent, which asks nobody."""
-        running = self._plain_running
+        """Run an action of a third-party resource agent, which does not contact our agent."""
+        running = self._third_party_running
 
-        def act() -> None:
+        def finish() -> None:
             if action == "start":
                 running.add(resource)
             elif action == "stop":
@@ -213,20 +217,20 @@ class Node:
             done(7 if action == "monitor" and resource not in running else 0)
 
         seconds = 0.03 if action == "monitor" else self.rng.uniform(0.1, 1.0)
-        self.loop.at(seconds, act, self.peer.process)
+        self.loop.at(seconds, finish, self.peer.process)
 
     def links(self, node_ids: Iterable[int]) -> Mapping[int, bool] | None:
-        """Which nodes Corosync's links reach, None where Corosync does not run."""
+        """Return whether each node's link is up, or None if Corosync is not running."""
         if self.peer.stack not in ("up", "crashed"):
             return None
         return {i: self.cluster.corosync.can_reach(self.peer, self._names[i]) for i in node_ids}
 
     def metadata_ips(self) -> tuple[str, ...]:
-        """What the metadata service says is on this instance."""
+        """Return the public IPs that the metadata service shows for this instance."""
         return self.region.ec2.get_metadata_ips(self.loop.now, self.interface_id)
 
     def could_run(self, resource: str) -> bool:
-        """What Pacemaker's scheduler says: whether its group would run here without other nodes."""
+        """Return True if Pacemaker would run the resource's group here if the other nodes left."""
         return self.find_obstacle(resource) is None
 
     def find_obstacle(self, resource: str) -> ReasonCode | None:
@@ -277,21 +281,21 @@ class Node:
             constrain(self.peer, resource, node, seconds)
         return 0, ""
 
-    def _executor(self) -> int:
-        """Which life of Pacemaker's executor this is; none while it is dead."""
+    def _get_executor_generation(self) -> int:
+        """Return the generation of Pacemaker's executor, or 0 if it has crashed."""
         return 0 if self.peer.stack == "crashed" else self.peer.generation
 
-    def _ask(self, request: dict[str, Any], seconds: float) -> str:
-        """The resource agent's side of the socket: waits for the agent, or for its end."""
+    def _call_agent(self, request: dict[str, Any], seconds: float) -> str:
+        """Send a request to the agent's socket; return the response, or "" if none arrives."""
         agent, loop = self.agent, self.loop
         if agent is None or not agent.is_serving:
             return ""
         task = getcurrent()
-        answers: list[str] = []
+        responses: list[str] = []
 
-        def answer(text: str) -> None:
-            if not answers:
-                answers.append(text)
+        def respond(text: str) -> None:
+            if not responses:
+                responses.append(text)
                 timer.cancel()
                 loop.at(0.0, task.switch, task.process)  # type: ignore[attr-defined]
 
@@ -299,20 +303,20 @@ class Node:
             if request["op"] == "stop":
                 self._stop_counts[str(request["resource"])] += 1
                 self.region.observer.on_stop_requested(self, str(request["resource"]))
-            reply = agent.handle(request, lambda: not answers)
-            answer(json.dumps(dict(reply), separators=(",", ":")))
+            reply = agent.handle(request, lambda: not responses)
+            respond(json.dumps(dict(reply), separators=(",", ":")))
 
-        def look_for_parent() -> None:
-            if task.pacemaker_generation != self._executor():  # type: ignore[attr-defined]
-                answer("")
-            elif not answers:
-                loop.at(PARENT_SECONDS, look_for_parent, task.process)  # type: ignore[attr-defined]
+        def check_parent() -> None:
+            if task.pacemaker_generation != self._get_executor_generation():  # type: ignore[attr-defined]
+                respond("")
+            elif not responses:
+                loop.at(PARENT_POLL_SECONDS, check_parent, task.process)  # type: ignore[attr-defined]
 
-        timer = loop.at(seconds, lambda: answer(""), task.process)  # type: ignore[attr-defined]
+        timer = loop.at(seconds, lambda: respond(""), task.process)  # type: ignore[attr-defined]
         if request["op"] == "start":
-            look_for_parent()
-        agent.waiting.append(answer)
+            check_parent()
+        agent.waiting.append(respond)
         loop.spawn(serve, agent.process)
         loop.pause()
-        agent.waiting.remove(answer)
-        return answers[0]
+        agent.waiting.remove(respond)
+        return responses[0]

@@ -1,10 +1,12 @@
-"""A modelled Pacemaker on a modelled Corosync: what it starts and stops, and what it shows.
+"""A simulated Pacemaker cluster, and the commands that can be run against it.
 
-What to do next is decided by `tools.lab.simulated.plan`; the resource agent that is run is the
-shipped
-one. The set-up is the classic one: stickiness, migration-threshold 1, no fencing; clusters of three
-and more may stop what lost its quorum. Of two copies it touches neither, as documented
-(`multiple-active=block`), or it chooses at once, as with `stop_unexpected`.
+`tools.lab.simulated.plan` chooses the next operation, and the shipped resource agent runs it. The
+configuration matches the example cluster: resource stickiness, `migration-threshold=1` and no
+fencing. With three or more nodes, a partition that loses quorum may stop its resources.
+
+If a resource is active on multiple nodes, Pacemaker either leaves it alone
+(`multiple-active=block`, the documented setting) or immediately stops all instances but one
+(`stop_unexpected`).
 """
 
 from __future__ import annotations
@@ -15,14 +17,14 @@ from tests.simulation.model.pacemaker_view import build_view
 from tests.simulation.product import ClusterView
 
 REJOIN_SECONDS = (0.5, 3.0)
-"""From the start of Pacemaker's daemons, where Corosync runs, until they are members."""
+"""The time that a restarted Pacemaker takes to rejoin the cluster if Corosync kept running."""
 
 
 class PacemakerCluster(Transitions):
-    """One cluster, and what is done to it: by systemd, by faults and by `crm_resource`."""
+    """The operations that systemd, faults and `crm_resource` apply to a cluster."""
 
     def start(self, peer: Peer) -> None:
-        """Starts Pacemaker, and Corosync where it is not there; what runs is probed later."""
+        """Start Pacemaker, and Corosync if it is not running. Resources are probed later."""
         crashed, peer.stack, peer.stack_since = peer.stack == "crashed", "up", self._loop.now
         peer.leaving = peer.left_cleanly = peer.pending = False
         peer.unprobed = True
@@ -30,48 +32,48 @@ class PacemakerCluster(Transitions):
         peer.view = (peer.name,)
         if not crashed:
             self.corosync.reset_links(peer)
-        disk = peer.partition.cib
-        cib = Cib(move_constraints=dict(disk.move_constraints), epoch=disk.epoch)
-        # Where Corosync has members, they take it in before it would elect itself.
-        alone_after = REJOIN_SECONDS[1] + 0.1 if crashed else DC_DEADTIME_SECONDS
-        peer.partition = Partition(peer.view, peer.name, self._loop.now + alone_after, cib)
-        for here in peer.resources.values():
-            here.role, here.failed, here.busy = "Stopped", False, False
-            here.waiting = []  # of an earlier life
+        saved_cib = peer.partition.cib
+        cib = Cib(move_constraints=dict(saved_cib.move_constraints), epoch=saved_cib.epoch)
+        # If Corosync kept running, the node rejoins before it would elect itself as the DC.
+        election_delay = REJOIN_SECONDS[1] + 0.1 if crashed else DC_DEADTIME_SECONDS
+        peer.partition = Partition(peer.view, peer.name, self._loop.now + election_delay, cib)
+        for local in peer.resources.values():
+            local.role, local.failed, local.busy = "Stopped", False, False
+            local.waiting = []  # Discard the operations of the previous Pacemaker process.
         self.corosync.refresh()
         if crashed:
             self._loop.at(self._rng.uniform(*REJOIN_SECONDS), self.corosync.reform)
         self._alert(peer)
-        self._loop.at(alone_after, lambda: self.schedule(peer.partition), peer.process)
+        self._loop.at(election_delay, lambda: self.schedule(peer.partition), peer.process)
 
     def stop(self, peer: Peer) -> None:
-        """Asks for a clean leave: resources stop first."""
+        """Request a clean shutdown, which stops the node's resources first."""
         if peer.stack == "up":
             peer.leaving = True
             self.schedule(peer.partition)
 
     def crash(self, peer: Peer) -> None:
-        """Pacemaker is gone, and Corosync tells the others at once; what ran here runs on."""
-        for here in peer.resources.values():
-            here.survived_crash = here.survived_crash or (
-                here.role == "Started" and not here.failed and not here.busy
+        """Kill Pacemaker. Its resources keep running, and its peers are notified immediately."""
+        for local in peer.resources.values():
+            local.survived_crash = local.survived_crash or (
+                local.role == "Started" and not local.failed and not local.busy
             )
         peer.stack = "crashed"
         peer.leaving = peer.pending = False
         self._loop.at(0.05, self.corosync.reform)
 
     def disable(self, resource: str) -> None:
-        """Nobody is to run a resource."""
+        """Stop a resource on all nodes."""
         self.configuration.disabled.add(resource)
         self.on_configuration_changed()
 
     def enable(self, resource: str) -> None:
-        """A resource may run again."""
+        """Allow a disabled resource to run again."""
         self.configuration.disabled.discard(resource)
         self.on_configuration_changed()
 
     def on_configuration_changed(self) -> None:
-        """The configuration changed: everybody sees it, and acts on it."""
+        """Alert all running nodes and run the scheduler in every partition."""
         for peer in self.peers.values():
             if peer.stack == "up":
                 self._alert(peer)
@@ -82,64 +84,80 @@ class PacemakerCluster(Transitions):
             self.schedule(peer.partition)
 
     def clean_up(self, peer: Peer, resource: str, node: str) -> None:
-        """`crm_resource --cleanup`: forgets, and probes what it no longer knows."""
+        """Run `crm_resource --cleanup`: clear the failure, and probe the resource if it failed."""
         peer.partition.cib.failures.pop((resource, node), None)
-        there = self.peers[node]
-        here = there.resources[resource]
-        if here.failed and not here.busy:
-            here.role, here.failed, here.busy = "Stopped", False, True
-            self._end_monitor(here)
-            self._probe(there, resource)
+        target = self.peers[node]
+        local = target.resources[resource]
+        if local.failed and not local.busy:
+            local.role, local.failed, local.busy = "Stopped", False, True
+            self._cancel_monitor(local)
+            self._probe(target, resource)
         self.schedule(peer.partition)
 
     def refresh(self, peer: Peer, resource: str, node: str) -> None:
-        """`crm_resource --refresh`: forgets all that is known of a copy, and probes it anew."""
-        there = self.peers[node]
-        here = there.resources[resource]
-        if here.busy or there.stack != "up":
+        """Run `crm_resource --refresh`: clear a resource's history on a node and probe it."""
+        target = self.peers[node]
+        local = target.resources[resource]
+        if local.busy or target.stack != "up":
             return
         peer.partition.cib.failures.pop((resource, node), None)
-        self._set(here, "Stopped")
-        here.failed, here.busy = False, True
-        self._end_monitor(here)
-        self._probe(there, resource)
+        self._set_role(local, "Stopped")
+        local.failed, local.busy = False, True
+        self._cancel_monitor(local)
+        self._probe(target, resource)
 
     def move(self, peer: Peer, resource: str, node: str, seconds: float) -> None:
-        """`crm_resource --move --force` with a lifetime: prefers a node, bans the present one."""
+        """Run `crm_resource --move --force --lifetime`: prefer a node and ban the active one."""
         active = [
             name
             for name in peer.partition.members
             if self.peers[name].resources[resource].role != "Stopped"
         ]
         banned = next(
-            (n for n in (*active, self._wanted(peer.partition, resource)[1]) if n != node), None
+            (
+                n
+                for n in (*active, self._get_move_constraint(peer.partition, resource)[1])
+                if n != node
+            ),
+            None,
         )
         self._constrain(peer, resource, (node, banned), seconds)
 
     def ban(self, peer: Peer, resource: str, node: str, seconds: float) -> None:
-        """`crm_resource --ban` with a lifetime."""
-        self._constrain(peer, resource, (self._wanted(peer.partition, resource)[0], node), seconds)
+        """Run `crm_resource --ban --lifetime`."""
+        self._constrain(
+            peer, resource, (self._get_move_constraint(peer.partition, resource)[0], node), seconds
+        )
 
     def _constrain(
-        self, peer: Peer, resource: str, to_and_off: tuple[str | None, str | None], seconds: float
+        self,
+        peer: Peer,
+        resource: str,
+        preferred_and_banned: tuple[str | None, str | None],
+        seconds: float,
     ) -> None:
-        peer.partition.cib.move_constraints[resource] = (*to_and_off, self._loop.now + seconds)
-        # Pacemaker looks again when a constraint with a lifetime ends.
+        peer.partition.cib.move_constraints[resource] = (
+            *preferred_and_banned,
+            self._loop.now + seconds,
+        )
+        # Pacemaker runs its scheduler again when a constraint expires.
         self._loop.at(seconds + 0.1, self._schedule_all)
         peer.partition.cib.epoch += 1
         self.schedule(peer.partition)
 
     def clear(self, peer: Peer, resource: str, node: str) -> None:
-        """`crm_resource --clear` of one node, which ends an operator's ban as well."""
+        """Run `crm_resource --clear` for one node, which also removes an operator's ban."""
         if self.configuration.bans.pop((resource, node), 0):
             self.on_configuration_changed()
-        to, banned, until = peer.partition.cib.move_constraints.pop(resource, (None, None, 0.0))
-        left = to if to != node else None, banned if banned != node else None
-        if any(left):
-            peer.partition.cib.move_constraints[resource] = (*left, until)
+        preferred, banned, until = peer.partition.cib.move_constraints.pop(
+            resource, (None, None, 0.0)
+        )
+        remaining = preferred if preferred != node else None, banned if banned != node else None
+        if any(remaining):
+            peer.partition.cib.move_constraints[resource] = (*remaining, until)
         peer.partition.cib.epoch += 1
         self.schedule(peer.partition)
 
     def build_view(self, peer: Peer) -> ClusterView:
-        """What `crm_mon` shows on this node, as the agent's parser reads it."""
+        """Return what `crm_mon` shows on a node, in the form that the agent's parser produces."""
         return build_view(self, peer)

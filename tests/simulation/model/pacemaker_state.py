@@ -1,4 +1,4 @@
-"""What the modelled Pacemaker remembers: resources on nodes, sides of a cluster and their CIBs."""
+"""The state of the simulated Pacemaker: nodes, their resources, partitions and CIBs."""
 
 from __future__ import annotations
 
@@ -19,27 +19,34 @@ class LocalResource:
     busy: bool = False
     monitors: int = 0
     waiting: list[Callable[[], None]] = field(default_factory=list)
-    """The operation that runs now, and those after it."""
+    """The queue of operations, starting with the one that is running."""
 
     found_stopped: bool = False
-    """Its monitor said that it does not run here: it is no second copy any more."""
+    """True if a monitor found the resource stopped, so it no longer counts as active here."""
 
     survived_crash: bool = False
-    """It goes on by itself, well, since Pacemaker died: nobody has looked at it yet."""
+    """True if the resource kept running when Pacemaker crashed, and has not been probed since."""
 
     kill: Callable[[], None] | None = None
-    """Ends the operation that runs now where it stands."""
+    """Kills the running operation."""
 
 
 @dataclass
 class Cib:
-    """What one side of a cluster remembers in common."""
+    """The cluster information base (CIB) that the nodes of one partition share.
+
+    Attributes:
+        failures: The action that failed, by resource and node.
+        last_on: The node that last ran each resource.
+        move_constraints: The preferred node, banned node and expiration time, by resource.
+        epoch: The version of the configuration on disk. The highest one wins in a merge.
+        left: The nodes that shut down cleanly.
+    """
 
     failures: dict[tuple[str, str], str] = field(default_factory=dict)
     last_on: dict[str, str] = field(default_factory=dict)
     move_constraints: dict[str, tuple[str | None, str | None, float]] = field(default_factory=dict)
     epoch: int = 0
-    """Of the configuration, which is on disk: where two differ, the higher one wins."""
 
     left: set[str] = field(default_factory=set)
 
@@ -53,14 +60,16 @@ class Partition:
     ready_at: float
     cib: Cib
     waits_for: list[Peer] = field(default_factory=list)
-    """Nodes whose operations have to end before the others may join."""
+    """Nodes whose operations must finish before the other nodes can join."""
 
 
 class Peer:
     """Corosync and Pacemaker on one node.
 
-    `stack` is `up`, `down`, `dead` where Corosync is gone under Pacemaker, and `crashed` where
-    Pacemaker is gone and Corosync is not.
+    Attributes:
+        stack: `up`, `down`, `dead` (only Corosync has died) or `crashed` (only Pacemaker has).
+        view: The Corosync membership as this node knows it.
+        generation: The number of times that Pacemaker has started on this node.
     """
 
     def __init__(self, name: str, number: int, resources: Sequence[str]) -> None:
@@ -72,29 +81,29 @@ class Peer:
         self.leaving = False
         self.pending = False
         self.unprobed = False
-        """Whether Pacemaker has yet to look at what runs here: so long it shows nothing."""
+        """True until Pacemaker probes this node. Until then, it shows all resources as stopped."""
 
         self.generation = 0
         self.attribute = (-1, "")
-        """The transient attribute with the instance id, and in which life it was set."""
+        """The generation that set the transient instance ID attribute, and its value."""
         self.partition = Partition((name,), name, 0.0, Cib())
         self.resources = {resource: LocalResource() for resource in resources}
 
 
-def state_of(here: LocalResource) -> str:
-    if here.failed:
+def state_of(local: LocalResource) -> str:
+    if local.failed:
         return "failed"
-    return {"Stopped": "stopped", "Starting": "starting"}.get(here.role, "started")
+    return {"Stopped": "stopped", "Starting": "starting"}.get(local.role, "started")
 
 
 def is_busy(peer: Peer) -> bool:
-    return any(here.busy for here in peer.resources.values())
+    return any(local.busy for local in peer.resources.values())
 
 
 def merge_cibs(nodes: Sequence[Peer], sources: list[Partition], chosen: Partition) -> Cib:
-    """One CIB of several; of its failures, each node's own word takes priority."""
+    """Merge the CIBs of several partitions. A node's failures come from its own partition."""
     newest = max(sources, key=lambda partition: (partition.cib.epoch, partition is chosen)).cib
-    # Not by what a side thinks its members are: one that stood still thinks of long ago.
+    # Do not use `Partition.members`, which is out of date in a partition that was frozen.
     owner = {node.name: node.partition for node in nodes}
     cib = Cib(
         {},

@@ -1,4 +1,4 @@
-"""What the modelled Pacemaker does by itself: memberships, operations and monitors."""
+"""The automatic behavior of the simulated Pacemaker: elections, scheduling and monitors."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ OPERATION_SECONDS = 20.0
 NOT_RUNNING = 7
 
 Run = Callable[[Peer, str, str, float, Callable[[int], None]], Callable[[], None] | None]
-"""Runs the resource agent: peer, resource, action, time-out; calls back with the exit code.
+"""Runs a resource agent, given the peer, resource, action, timeout and an exit code callback.
 
-What it returns ends the action where it stands.
+It returns a function that kills the action, or None if the action cannot be killed.
 """
 
 
 class Transitions:
-    """One cluster. `alert` is called with a peer that has something new to look at."""
+    """The scheduler of one cluster. `alert` is called with each peer that sees a change."""
 
     def __init__(
         self,
@@ -57,90 +57,92 @@ class Transitions:
             rng,
             list(self.peers.values()),
             token_seconds=token_seconds,
-            reformed=self._reformed,  # type: ignore[arg-type]
+            on_membership=self._on_membership,  # type: ignore[arg-type]
         )
 
     @property
     def now(self) -> float:
-        """True time."""
+        """The virtual time, without any node's clock error."""
         return self._loop.now
 
     def quorate(self, partition: Partition) -> bool:
-        """Whether a side says that it has quorum; each half of a two-node cluster does."""
+        """Return True if a partition has quorum. In two-node mode, both partitions do."""
         size, votes, mode = (
             len(self.configuration.names),
             len(partition.members),
             self.quorum_mode(),
         )
         if mode == "device":
-            return 2 * (votes + (partition is self._side_with_device())) > size + 1
+            return 2 * (votes + (partition is self._choose_device_partition())) > size + 1
         return mode == "two_node" or 2 * votes > size
 
-    def _side_with_device(self) -> Partition | None:
-        """The side that the quorum device votes for: the largest, or that of the lowest node."""
-        living = [p for p in self.peers.values() if p.stack == "up" and p.process.alive]
-        sides = [p.partition for p in living if not p.process.frozen]
+    def _choose_device_partition(self) -> Partition | None:
+        """Return the partition with the device's vote: the largest, then by lowest node ID."""
+        running = [p for p in self.peers.values() if p.stack == "up" and p.process.alive]
+        partitions = [p.partition for p in running if not p.process.frozen]
         return max(
-            sides, key=lambda partition: (len(partition.members), -_lowest(partition)), default=None
+            partitions,
+            key=lambda partition: (len(partition.members), -_get_lowest_node_id(partition)),
+            default=None,
         )
 
     def _operate(
         self, peer: Peer, resource: str, action: str, seconds: float, done: Callable[[int], None]
     ) -> None:
-        """Runs an operation once the one before it has ended: Pacemaker never runs two at once."""
-        here, life = peer.resources[resource], peer.generation
-        waiting = here.waiting
+        """Queue an operation. A node runs only one operation at a time on each resource."""
+        local, generation = peer.resources[resource], peer.generation
+        waiting = local.waiting
 
-        def ended(code: int) -> None:
+        def on_exit(code: int) -> None:
             waiting.pop(0)
-            if peer.generation != life or peer.stack == "crashed":
-                return  # who began it does not hear of it any more
+            if peer.generation != generation or peer.stack == "crashed":
+                return  # The Pacemaker process that started the operation has exited.
             if waiting and peer.stack == "up":
                 waiting[0]()
             done(code)
 
         def begin() -> None:
-            here.kill = self._run(peer, resource, action, seconds, ended)
+            local.kill = self._run(peer, resource, action, seconds, on_exit)
 
         waiting.append(begin)
         if len(waiting) == 1:
             waiting[0]()
 
     def _probe(self, peer: Peer, resource: str) -> None:
-        probed = self._probed(peer, resource)
+        probed = self._create_probe_callback(peer, resource)
         self._operate(peer, resource, "monitor", OPERATION_SECONDS, probed)
 
-    def _probed(self, peer: Peer, resource: str) -> Callable[[int], None]:
+    def _create_probe_callback(self, peer: Peer, resource: str) -> Callable[[int], None]:
         def done(code: int) -> None:
-            here = peer.resources[resource]
-            here.busy = here.survived_crash = False
+            local = peer.resources[resource]
+            local.busy = local.survived_crash = False
             if code == 0:
-                self._set(here, "Started")
+                self._set_role(local, "Started")
                 peer.partition.cib.last_on.setdefault(resource, peer.name)
-                # Pacemaker schedules no monitor for what it finds blocked.
+                # Pacemaker schedules no recurring monitor for a blocked resource.
                 if not self._is_blocked(peer.partition, resource):
-                    self._observer(peer, resource)
+                    self._start_monitor(peer, resource)
             self.schedule(peer.partition)
 
         return done
 
     def lose_corosync(self, peer: Peer, stack: str) -> None:
-        """Corosync is gone: with its node or its host (`down`), or under Pacemaker (`dead`)."""
-        # Until the membership says so, the others go on believing in what ran there.
+        """Stop Corosync, either together with Pacemaker (`down`) or on its own (`dead`)."""
+        # Until the membership changes, the other nodes assume that this node's resources still run.
         peer.stack = stack
         peer.leaving = peer.pending = False
-        for here in peer.resources.values():
-            here.survived_crash = False
+        for local in peer.resources.values():
+            local.survived_crash = False
         self.corosync.refresh()
         self._alert(peer)
 
-    def _reformed(self, members: tuple[str, ...], nodes: list[Peer]) -> None:
-        """A new membership: one CIB is copied, or several become one; a DC is elected."""
+    def _on_membership(self, members: tuple[str, ...], nodes: list[Peer]) -> None:
+        """Form a partition for a new membership: merge the CIBs and elect a DC."""
         rng = self._rng
         sources: list[Partition] = []
-        # Who has just started brings nothing but what it has on disk, and joins at once.
-        settled = [n for n in nodes if not n.unprobed]
-        for node in settled or nodes:
+        # A node that has just started has only its CIB on disk, and joins immediately.
+        established = [n for n in nodes if not n.unprobed]
+        for node in established or nodes:
             if node.partition not in sources:
                 sources.append(node.partition)
         chosen = sources[0] if len(sources) == 1 else rng.choice(sources)
@@ -151,7 +153,7 @@ class Transitions:
         if len(sources) > 1:
             partition.ready_at = self._loop.now + rng.uniform(0.3, 1.0)
             partition.waits_for = [n for n in nodes if n.partition is chosen]
-        # Whoever is heard of again did not leave.
+        # A node that rejoins no longer counts as shut down.
         partition.cib.left -= set(members)
         for node in nodes:
             node.pending = len(sources) > 1 and node.partition is not chosen and not node.unprobed
@@ -163,12 +165,12 @@ class Transitions:
         self._loop.at(partition.ready_at - self._loop.now, lambda: self.schedule(partition))
 
     def schedule(self, partition: Partition) -> None:
-        """Begins what Pacemaker would do next on this side, if it is ready to do anything."""
-        if self._loop.now < partition.ready_at or not self._dc_acts(partition):
+        """Start the next operations in a partition, if its DC is ready."""
+        if self._loop.now < partition.ready_at or not self._is_dc_running(partition):
             return
         peers = [self.peers[name] for name in partition.members]
         peers = [p for p in peers if p.partition is partition and not p.left_cleanly]
-        if not self._all_have_joined(partition, peers) or not self._all_are_probed(peers):
+        if not self._finish_joins(partition, peers) or not self._probe_new_nodes(peers):
             return
         for resource in peers[0].resources:
             self._schedule_resource(partition, peers, resource)
@@ -176,7 +178,7 @@ class Transitions:
             if peer.leaving and not is_busy(peer):
                 self._leave_if_empty(peer)
 
-    def _all_have_joined(self, partition: Partition, peers: list[Peer]) -> bool:
+    def _finish_joins(self, partition: Partition, peers: list[Peer]) -> bool:
         if any(p.partition is partition and is_busy(p) for p in partition.waits_for):
             return False
         partition.waits_for = []
@@ -186,22 +188,23 @@ class Transitions:
                 self._alert(peer)
         return True
 
-    def _all_are_probed(self, peers: list[Peer]) -> bool:
-        """Looks at what runs on nodes whose Pacemaker has just started, before anything else.
+    def _probe_new_nodes(self, peers: list[Peer]) -> bool:
+        """Start the probes on nodes that have just joined; return False if they must wait.
 
-        What is under way ends first: a start, for as long as it waits.
+        Probes precede all new operations, but running operations finish first. That includes a
+        start that is still waiting for its IP.
         """
         new = [peer for peer in peers if peer.unprobed]
         if new and any(map(is_busy, peers)):
             return False
         for peer in new:
             peer.unprobed = False
-            for resource, here in peer.resources.items():
-                here.busy = True
+            for resource, local in peer.resources.items():
+                local.busy = True
                 self._probe(peer, resource)
         return True
 
-    def _dc_acts(self, partition: Partition) -> bool:
+    def _is_dc_running(self, partition: Partition) -> bool:
         dc = self.peers[partition.dc]
         return (
             dc.partition is partition
@@ -211,33 +214,37 @@ class Transitions:
         )
 
     def _schedule_resource(self, partition: Partition, peers: list[Peer], resource: str) -> None:
-        wanted_on, _ = self._wanted(partition, resource)
+        preferred, _ = self._get_move_constraint(partition, resource)
         if not self.configuration.manages(resource) or self._is_blocked(partition, resource):
             return
         lost_quorum = self.configuration.requires_quorum and not self.quorate(partition)
-        members, allowed = [], self._allowed(partition, peers, resource)
-        copies = sum(peer.resources[resource].role == "Started" for peer in peers)
+        members, allowed = [], self._list_allowed_nodes(partition, peers, resource)
+        active_count = sum(peer.resources[resource].role == "Started" for peer in peers)
         for peer in peers:
-            here = peer.resources[resource]
+            local = peer.resources[resource]
             banned = peer not in allowed
-            # Of several copies Pacemaker keeps one on a node it may use, by the order of nodes.
+            # If a resource is active on multiple nodes, the first allowed node keeps it.
             order = float(self._order[peer.name] + banned * len(self.names))
-            since = here.since if copies < 2 else order
+            since = local.since if active_count < 2 else order
             members.append(
-                PlanMember(peer.name, here.role, since, banned or lost_quorum, peer.leaving)
+                PlanMember(peer.name, local.role, since, banned or lost_quorum, peer.leaving)
             )
-            if here.busy and here.role == "Stopped":
-                return  # its probe has not ended
-        # Of a clone each copy is as if it were alone.
+            if local.busy and local.role == "Stopped":
+                return  # The probe is still running.
+        # Each instance of a clone is scheduled independently.
         groups = [[m] for m in members] if self.configuration.clones[resource] > 0 else [members]
         for group in groups:
-            self._begin(next_step(group, partition.cib.last_on.get(resource), wanted_on), resource)
+            self._start_operation(
+                next_step(group, partition.cib.last_on.get(resource), preferred), resource
+            )
 
-    def _allowed(self, partition: Partition, peers: list[Peer], resource: str) -> list[Peer]:
-        """Where a resource may run. A group goes where all of it may, if there is such a node."""
+    def _list_allowed_nodes(
+        self, partition: Partition, peers: list[Peer], resource: str
+    ) -> list[Peer]:
+        """Return the nodes that may run a resource, preferring those that may run its group."""
 
         def may_run(peer: Peer, name: str) -> bool:
-            banned = peer.name == self._wanted(partition, name)[1]
+            banned = peer.name == self._get_move_constraint(partition, name)[1]
             failed = (name, peer.name) in partition.cib.failures
             return not (banned or failed or self.configuration.forbids(name, peer.name))
 
@@ -250,122 +257,124 @@ class Transitions:
         return [
             peer
             for peer in allowed
-            if (here := peer.resources[first]).role == "Started" and not here.failed
+            if (local := peer.resources[first]).role == "Started" and not local.failed
         ]
 
-    def _begin(self, step: Step | None, resource: str) -> None:
-        """Begins one operation, unless its node cannot do it now."""
+    def _start_operation(self, step: Step | None, resource: str) -> None:
+        """Start an operation, unless its node is busy or down."""
         if step is None:
             return
         peer, group = self.peers[step.node], self.configuration.group
         if group and step.operation == "stop" and peer.resources[group[-1]].role != "Stopped":
             resource = group[-1]
-        here = peer.resources[resource]
-        if here.busy or peer.stack != "up" or not peer.process.alive:
+        local = peer.resources[resource]
+        if local.busy or peer.stack != "up" or not peer.process.alive:
             return
-        self._set(here, "Starting" if step.operation == "start" else "Stopping")
-        here.busy = True
+        self._set_role(local, "Starting" if step.operation == "start" else "Stopping")
+        local.busy = True
         action = step.operation
         self._operate(
             peer,
             resource,
             action,
             self._start_seconds if action == "start" else OPERATION_SECONDS,
-            lambda code: self._ended(peer, resource, action, code),
+            lambda code: self._on_operation_finished(peer, resource, action, code),
         )
         self._alert(peer)
 
     def _is_blocked(self, partition: Partition, resource: str) -> bool:
-        """Whether Pacemaker sees several copies and is not to choose between them."""
+        """Return True if `multiple-active=block` prevents all operations on a resource."""
         if (
             not self.configuration.blocks_multiple_active
             or resource in self.configuration.third_party
         ):
             return False
-        seen = [
+        members = [
             p for p in map(self.peers.__getitem__, partition.members) if p.partition is partition
         ]
-        here = [peer.resources[resource] for peer in seen if not peer.left_cleanly]
-        return sum(copy.role != "Stopped" and not copy.found_stopped for copy in here) > 1
+        instances = [peer.resources[resource] for peer in members if not peer.left_cleanly]
+        return sum(each.role != "Stopped" and not each.found_stopped for each in instances) > 1
 
-    def _wanted(self, partition: Partition, resource: str) -> tuple[str | None, str | None]:
-        wanted = partition.cib.move_constraints.get(resource)
-        if wanted is None or self._loop.now > wanted[2]:
+    def _get_move_constraint(
+        self, partition: Partition, resource: str
+    ) -> tuple[str | None, str | None]:
+        constraint = partition.cib.move_constraints.get(resource)
+        if constraint is None or self._loop.now > constraint[2]:
             return None, None
-        return wanted[0], wanted[1]
+        return constraint[0], constraint[1]
 
-    def _ended(self, peer: Peer, resource: str, action: str, code: int) -> None:
-        here = peer.resources[resource]
-        here.busy = False
+    def _on_operation_finished(self, peer: Peer, resource: str, action: str, code: int) -> None:
+        local = peer.resources[resource]
+        local.busy = False
         if peer.stack == "down":
             return
         cib = peer.partition.cib
         if action == "stop":
-            self._set(here, "Stopped")
-            here.failed = False
+            self._set_role(local, "Stopped")
+            local.failed = False
         else:
-            self._set(here, "Started")
-            here.failed = code != 0
+            self._set_role(local, "Started")
+            local.failed = code != 0
             if code:
                 cib.failures[resource, peer.name] = action
             else:
                 cib.last_on[resource] = peer.name
-                self._observer(peer, resource)
+                self._start_monitor(peer, resource)
         self._alert(peer)
         self.schedule(peer.partition)
 
-    def _observer(self, peer: Peer, resource: str) -> None:
-        """The recurring monitor of a resource that was started."""
-        here = peer.resources[resource]
-        here.monitors += 1
-        number = here.monitors
+    def _start_monitor(self, peer: Peer, resource: str) -> None:
+        """Schedule the recurring monitor of a resource that has started."""
+        local = peer.resources[resource]
+        local.monitors += 1
+        number = local.monitors
 
-        def monitored(code: int) -> None:
-            if here.monitors != number or here.role != "Started":
+        def on_result(code: int) -> None:
+            if local.monitors != number or local.role != "Started":
                 return
             if code and peer.stack == "up":
-                self._failed(peer, resource, gone=code == NOT_RUNNING)
+                self._on_monitor_failed(peer, resource, is_stopped=code == NOT_RUNNING)
                 return
-            self._loop.at(MONITOR_SECONDS, again, peer.process)
+            self._loop.at(MONITOR_SECONDS, run_monitor, peer.process)
 
-        def again() -> None:
+        def run_monitor() -> None:
             if self.configuration.maintenance:
-                self._loop.at(MONITOR_SECONDS, again, peer.process)
-            elif here.monitors == number and here.role == "Started":
-                self._operate(peer, resource, "monitor", OPERATION_SECONDS, monitored)
+                self._loop.at(MONITOR_SECONDS, run_monitor, peer.process)
+            elif local.monitors == number and local.role == "Started":
+                self._operate(peer, resource, "monitor", OPERATION_SECONDS, on_result)
 
-        self._loop.at(MONITOR_SECONDS, again, peer.process)
+        self._loop.at(MONITOR_SECONDS, run_monitor, peer.process)
 
-    def _failed(self, peer: Peer, resource: str, *, gone: bool = False) -> None:
-        peer.resources[resource].failed, peer.resources[resource].found_stopped = True, gone
+    def _on_monitor_failed(self, peer: Peer, resource: str, *, is_stopped: bool = False) -> None:
+        peer.resources[resource].failed, peer.resources[resource].found_stopped = True, is_stopped
         peer.partition.cib.failures[resource, peer.name] = "monitor"
         self._alert(peer)
         self.schedule(peer.partition)
 
     def _leave_if_empty(self, peer: Peer) -> None:
         managed = {r: h for r, h in peer.resources.items() if self.configuration.manages(r)}
-        if any(here.role != "Stopped" for here in managed.values()):
-            return  # What is not managed stays as it is.
+        if any(local.role != "Stopped" for local in managed.values()):
+            return  # Only managed resources must stop before the node leaves.
         for name in peer.partition.members:
             if name != peer.name:
                 self.peers[name].partition.cib.left.add(peer.name)
         peer.left_cleanly = True
         self.lose_corosync(peer, "down")
 
-    def _set(self, here: LocalResource, role: Role) -> None:
-        here.role, here.since, here.found_stopped = role, self._loop.now, False
+    def _set_role(self, local: LocalResource, role: Role) -> None:
+        local.role, local.since, local.found_stopped = role, self._loop.now, False
 
     @staticmethod
-    def _end_monitor(here: LocalResource) -> None:
-        """Cancels the recurring monitor, and kills one that runs."""
-        here.monitors += 1
-        if here.waiting and here.kill:
-            here.kill()
+    def _cancel_monitor(local: LocalResource) -> None:
+        """Cancel the recurring monitor, and kill it if it is running."""
+        local.monitors += 1
+        if local.waiting and local.kill:
+            local.kill()
 
     def quorum_mode(self) -> str:
-        """What `corosync-quorumtool` tells of the cluster."""
+        """Return the quorum mode that `corosync-quorumtool` reports."""
         return self.configuration.mode
 
 
-def _lowest(partition: Partition) -> int:
+def _get_lowest_node_id(partition: Partition) -> int:
     return min(int(name.removeprefix("n")) for name in partition.members)

@@ -1,4 +1,4 @@
-"""What `crm_mon` shows of the modelled Pacemaker."""
+"""The output of `crm_mon` for the simulated Pacemaker."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from tests.simulation.product import UNREACHABLE_SUFFIX, ClusterView, NodeMember
 if TYPE_CHECKING:
     from tests.simulation.model.pacemaker_transitions import Transitions
 
-RED = ("Pacemaker node health is red",)
+HEALTH_PROBLEMS = ("Pacemaker node health is red",)
 
 
 def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
-    """What `crm_mon` shows on this node, as the agent's parser reads it."""
+    """Return what `crm_mon` shows on a node, in the form that the agent's parser produces."""
     if peer.stack in ("down", "crashed"):
         return ClusterView(state="offline")
     if peer.stack == "dead":
@@ -33,27 +33,27 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
         )
     lost = frozenset(n for n in names if n not in partition.members and n not in partition.cib.left)
     roles, running_on, failed_here, incomplete = {}, {}, set(), {}
-    for resource, here in peer.resources.items():
-        roles[resource] = state_of(here)
-        half = cluster.configuration.partial_groups[resource] > 0
-        if half and roles[resource] == "started":
-            # A group whose first members run alone: nobody knows if the others follow.
+    for resource, local in peer.resources.items():
+        roles[resource] = state_of(local)
+        is_partial = cluster.configuration.partial_groups[resource] > 0
+        if is_partial and roles[resource] == "started":
+            # Only the first members of the group are running, and the others may never start.
             roles[resource], incomplete[resource] = "starting", "started"
         running_on[resource] = frozenset(
             name
             for name in partition.members
-            if not half
+            if not is_partial
             and state_of(cluster.peers[name].resources[resource]) == "started"
             and not (peer.pending and name != peer.name)
         )
         if (resource, peer.name) in partition.cib.failures:
             failed_here.add(resource)
-    tops = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
+    top_level = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
     online = [cluster.peers[name] for name in partition.members]
-    said = {p.name: p.attribute[1] for p in online if p.attribute[0] == p.generation}
-    banned = [name for name in tops if cluster.configuration.bans[name, peer.name]]
+    attributes = {p.name: p.attribute[1] for p in online if p.attribute[0] == p.generation}
+    banned = [name for name in top_level if cluster.configuration.bans[name, peer.name]]
     missing = [name for name in cluster.configuration.group if roles[name] != "started"]
-    is_broken = any(roles[name] == "stopped" and name in failed_here for name in missing)
+    has_group_failed = any(roles[name] == "stopped" and name in failed_here for name in missing)
     return ClusterView(
         state="pending" if peer.pending else cluster.configuration.state_of(peer.name),
         is_in_transition=any(
@@ -61,14 +61,14 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
             for name in partition.members
             for resource in peer.resources
         ),
-        health_problems=RED if cluster.configuration.unhealthy[peer.name] > 0 else (),
+        health_problems=HEALTH_PROBLEMS if cluster.configuration.unhealthy[peer.name] > 0 else (),
         membership=NodeMembership(
             dc=partition.dc,
             quorate=cluster.quorate(partition),
             members=partition.members,
-            instance_ids=tuple(value.partition("@")[0] for value in said.values()),
+            instance_ids=tuple(value.partition("@")[0] for value in attributes.values()),
             reporting=frozenset(
-                name for name, value in said.items() if not value.endswith(UNREACHABLE_SUFFIX)
+                name for name, value in attributes.items() if not value.endswith(UNREACHABLE_SUFFIX)
             ),
             online=frozenset(
                 n for n in partition.members if cluster.configuration.state_of(n) == "online"
@@ -80,11 +80,12 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
         resources=ResourceStatus(
             roles=roles,
             running_on=running_on,
-            top_level=tops,
+            top_level=top_level,
             incomplete_groups=frozenset([GROUP] if missing else []),
-            failed_groups=frozenset([GROUP] if is_broken else []),
+            failed_groups=frozenset([GROUP] if has_group_failed else []),
             banned_here={
-                tops[r]: frozenset(b for b in banned if tops[b] == tops[r]) for r in banned
+                top_level[r]: frozenset(b for b in banned if top_level[b] == top_level[r])
+                for r in banned
             },
             failed_here=frozenset(failed_here),
             partially_started=incomplete,

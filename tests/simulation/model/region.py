@@ -1,6 +1,6 @@
-"""A modelled region: EventBridge and Lambda around the shipped arbiter.
+"""A simulated AWS region, in which EventBridge and Lambda invoke the shipped arbiter.
 
-Each invocation is a task that may crash or stall at any of its calls; `ports` carries these out.
+Each invocation is a task that can crash or stall at any AWS call. `ports` implements the calls.
 """
 
 from __future__ import annotations
@@ -42,25 +42,25 @@ from tests.simulation.product import (
     ClusterState,
     Dependencies,
     Ec2Error,
+    Reconciler,
     encode_state_response,
     load_policy,
 )
-from tests.simulation.product import Reconciler as WatchFunction
 from tests.support.fake_telemetry import format_log_line
 from tests.support.lambda_context import FakeLambdaContext
 
-MOST_CALLS = 6
+MAX_FAILING_CALL = 6
 LAG_SECONDS = 3.0
-"""So long after the first stale read, others may be stale; AWS says "usually within a second"."""
-STALE_READS = 0.05
+"""How long reads can stay stale. According to AWS, they are usually consistent within a second."""
+STALE_READ_RATE = 0.05
 RETRY_SECONDS = (30.0, 59.0)
-WATCH_SECONDS, WATCH_FUNCTION_SECONDS = 60.0, 55.0
-OPERATE_SECONDS = 25.0
-"""When Lambda tries a failed asynchronous invocation again, while the event is young enough."""
+"""The delay before Lambda retries a failed asynchronous invocation, within the event's age limit."""
+RECONCILER_INTERVAL_SECONDS, RECONCILER_TIMEOUT_SECONDS = 60.0, 55.0
+API_TIMEOUT_SECONDS = 25.0
 
 
 class Telemetry:
-    """Counts what the arbiter tells; keeps the sentences where somebody wants to read them."""
+    """Passes the arbiter's log to the timeline, and the rules that it applies to the digest."""
 
     def __init__(self, log: Callable[[str], None], record_rule: Callable[[str], None]) -> None:
         self._log, self._record_rule = log, record_rule
@@ -75,7 +75,7 @@ class Telemetry:
         """Ignore a refused request, because the timeline shows the operator's response."""
 
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:
-        """Not counted."""
+        """Ignore the metric."""
 
     def rejected(self, reason: str, details: str, **_: Any) -> None:
         """Add the rejection to the timeline."""
@@ -87,7 +87,7 @@ class Telemetry:
 
 
 class Region:
-    """What is beyond the nodes. `observer` is told of every write and call that took effect."""
+    """The AWS services of a run. `observer` is notified of each write and call that takes effect."""
 
     def __init__(
         self,
@@ -98,12 +98,12 @@ class Region:
         log: Callable[[str], None],
     ) -> None:
         self.loop, self.rng, self.error_rates, self.observer = loop, rng, error_rates, observer
-        self._store: MemoryStore = self._table()
+        self._store: MemoryStore = self._create_table()
         self.ec2 = ModelEc2()
         self.routes = RouteTables(self.ec2)
         self.mover_providers: dict[str, Any] = {}
         self.reconciler_providers: dict[str, Any] = {}
-        """The providers other than that of Elastic IPs, for moves and for the reconciler."""
+        """The providers of overlay IPs, for the mover and for the reconciler."""
 
         self.clock_skews: tuple[float, ...] = ()
         self.clock_offset = 0.0
@@ -112,14 +112,14 @@ class Region:
         self.has_url = False
         self.newer_component = ""
         self.move_seconds = (0.2, 0.9)
-        self._number = 0
-        self._kept_back: dict[str, Callable[[], None] | None] = {}
-        self._held: dict[str, list[Callable[[], None]]] = {}
-        self._lags_since: dict[str, float] = {}
+        self._invocation_count = 0
+        self._delayed_claims: dict[str, Callable[[], None] | None] = {}
+        self._held_reports: dict[str, list[Callable[[], None]]] = {}
+        self._stale_since: dict[str, float] = {}
         self._statuses: dict[str, tuple[ClusterState | None, ClusterStatus | None]] = {}
         self.policy = load_policy()
         ports = RegionPorts(self)
-        self._seen_by_watch: dict[str, Any] = {}
+        self._reconciler_items: dict[str, Any] = {}
         self.arbiter = Arbiter(
             store=ports,
             providers={ELASTIC_IP: ports.floating_ips},
@@ -129,7 +129,7 @@ class Region:
             clock=self.clock_ms,
             notifier=FakeNotifier(self),
         )
-        loop.at(WATCH_SECONDS * rng.random(), self._look)
+        loop.at(RECONCILER_INTERVAL_SECONDS * rng.random(), self._run_reconciler)
 
     @property
     def arbiter(self) -> Arbiter:
@@ -160,7 +160,7 @@ class Region:
         ports = Ports(self)
         dependencies = Dependencies(
             self.arbiter,
-            ReconcilerStore(self, self._seen_by_watch),
+            ReconcilerStore(self, self._reconciler_items),
             Preflight(self),
             sleep=lambda seconds: ports.wait(ports.invocation(), seconds),
         )
@@ -180,12 +180,12 @@ class Region:
         self.publish(self._handler_for(event))
 
     def set_policy(self, **times: int) -> None:
-        """Deploys the arbiter with other times."""
+        """Redeploy the arbiter with different timeouts."""
         self.policy = dataclasses.replace(self.policy, **times)
         self.arbiter = dataclasses.replace(self.arbiter, policy=self.policy)
 
     def enable_overlay_ips(self) -> None:
-        """Deploys the arbiter as with `EnableOverlayIps=true`."""
+        """Redeploy the arbiter as if with `EnableOverlayIps=true`."""
         self.mover_providers = {ROUTE_KIND: create_mover_provider(self, self.routes)}
         self.reconciler_providers = {ROUTE_KIND: create_reconciler_provider(self, self.routes)}
         providers = {**self.arbiter.providers, **self.mover_providers}
@@ -193,7 +193,7 @@ class Region:
 
     @property
     def store(self) -> MemoryStore:
-        """The table: an invocation's own one, else the one that nodes read."""
+        """The table that the running invocation started with, or otherwise the current table."""
         invocation = current_invocation()
         return invocation.store if invocation else self._store
 
@@ -202,13 +202,13 @@ class Region:
         self._store = store
 
     def replace_table(self) -> None:
-        """The table is lost, and another one, which is empty, takes its place."""
-        self._store = self._table()
+        """Replace the table with an empty one, as if it had been deleted and recreated."""
+        self._store = self._create_table()
         self._statuses.clear()
-        self._seen_by_watch = {}
+        self._reconciler_items = {}
         self.observer.on_table_replaced()
 
-    def _table(self) -> ObservedStore:
+    def _create_table(self) -> ObservedStore:
         store = ObservedStore()
         store.on_registration = self.observer.on_registration
         store.on_pause = self.observer.on_pause_written
@@ -216,28 +216,30 @@ class Region:
 
     @property
     def uses_replaced_table(self) -> bool:
-        """Whether the invocation that runs now still works on a table that was replaced."""
+        """True if the running invocation still uses a table that has been replaced."""
         return self.store is not self._store
 
     def clock_error(self) -> float:
-        """By how much the clock of the invocation that runs now is off."""
+        """Return the clock error of the running invocation, in seconds."""
         invocation = current_invocation()
         return self.clock_offset + (invocation.clock_offset if invocation else 0.0)
 
     def clock_ms(self) -> int:
-        """The arbiter's clock: that of the environment in which the invocation runs."""
+        """Return the time in the execution environment of the running invocation."""
         return int((self.loop.now + EPOCH_SECONDS + self.clock_error()) * 1000)
 
-    def _look(self) -> None:
-        """The watch function, each minute."""
-        self.loop.at(WATCH_SECONDS, self._look)
-        memory = ReconcilerStore(self, self._seen_by_watch)
+    def _run_reconciler(self) -> None:
+        """Invoke the reconciler, and schedule its next run in a minute."""
+        self.loop.at(RECONCILER_INTERVAL_SECONDS, self._run_reconciler)
+        store = ReconcilerStore(self, self._reconciler_items)
         preflight = Preflight(self)
-        handler = WatchFunction(self.arbiter, preflight, memory, lambda _: None)
-        self.invoke(lambda: handler({}, self._context()), retries=0, seconds=WATCH_FUNCTION_SECONDS)
+        handler = Reconciler(self.arbiter, preflight, store, lambda _: None)
+        self.invoke(
+            lambda: handler({}, self._context()), retries=0, seconds=RECONCILER_TIMEOUT_SECONDS
+        )
 
     def publish(self, handle: Callable[[], None]) -> None:
-        """One event on a bus: lost, late, doubled, or delivered."""
+        """Publish an event on the bus, which may drop, delay or duplicate it."""
         error_rates, rng = self.error_rates, self.rng
         if error_rates.should_inject("event_loss"):
             return
@@ -250,15 +252,20 @@ class Region:
             self.loop.at(delay, lambda: self.invoke(handle))
 
     def status(self, cluster_id: str, *, consistent: bool) -> ClusterStatus | None:
-        """What a node reads; without consistency it may be what somebody read before."""
+        """Return the state that a node reads. An eventually consistent read may be stale."""
         snapshot = self._store.read(cluster_id)
-        known = self._statuses.get(cluster_id)
-        if known and known[0] is snapshot:
-            return known[1]
-        lags_for = self.loop.now - self._lags_since.setdefault(cluster_id, self.loop.now)
-        if known and not consistent and self.rng.random() < STALE_READS and lags_for < LAG_SECONDS:
-            return known[1]
-        del self._lags_since[cluster_id]
+        cached = self._statuses.get(cluster_id)
+        if cached and cached[0] is snapshot:
+            return cached[1]
+        stale_seconds = self.loop.now - self._stale_since.setdefault(cluster_id, self.loop.now)
+        if (
+            cached
+            and not consistent
+            and self.rng.random() < STALE_READ_RATE
+            and stale_seconds < LAG_SECONDS
+        ):
+            return cached[1]
+        del self._stale_since[cluster_id]
         status = None if snapshot is None else self._as_status(snapshot)
         self._statuses[cluster_id] = (snapshot, status)
         return status
@@ -272,51 +279,51 @@ class Region:
         return versions.from_newer_agents(report) if is_newer else report.to_detail()
 
     def deliver(self, report: NodeReport) -> None:
-        """A report comes in now, whatever the weather."""
+        """Deliver a report immediately, bypassing the bus and its errors."""
         self.invoke(
             self._handler_for(lambda_runtime.report_event(self._to_json(report), self.loop.now)),
             retries=0,
         )
 
     def report(self, report: NodeReport) -> None:
-        """A node's report reaches the bus."""
+        """Accept a node's report on the bus."""
         self.observer.on_report_sent(self.observer.node(report.instance_id), report)
         event = lambda_runtime.report_event(self._to_json(report), self.loop.now)
         handle = self._handler_for(event)
-        if report.instance_id in self._held:
-            self._held[report.instance_id].append(handle)
-        elif report.instance_id not in self._kept_back:
+        if report.instance_id in self._held_reports:
+            self._held_reports[report.instance_id].append(handle)
+        elif report.instance_id not in self._delayed_claims:
             self.publish(handle)
         elif report.awaiting:
-            self._kept_back[report.instance_id] = handle
+            self._delayed_claims[report.instance_id] = handle
 
     def invoke_by_url(
-        self, report: NodeReport, answered: Callable[[ClusterStatus | None], None]
+        self, report: NodeReport, on_response: Callable[[ClusterStatus | None], None]
     ) -> None:
-        """A node's report comes by the function's URL; the answer is the state, or nothing."""
+        """Send a report via the function URL. The callback gets the state, or None on an error."""
         self.observer.on_report_sent(self.observer.node(report.instance_id), report)
         if self.is_delaying_claim(report.instance_id):
-            return  # what keeps a node's words back does so on every way
+            return  # A fault that withholds a node's reports applies to both transports.
         handle = self._handler_for(lambda_runtime.url_request(self._to_json(report), self.loop.now))
 
-        def done(response: Any, _invocation: Invocation) -> None:
-            self.loop.at(0.01, lambda: answered(self._status_in(response)))
+        def on_done(response: Any, _create_invocation: Invocation) -> None:
+            self.loop.at(0.01, lambda: on_response(self._parse_response(response)))
 
         self.loop.at(
-            self.rng.uniform(0.01, 0.05), lambda: self.call(handle, done, FUNCTION_SECONDS)
+            self.rng.uniform(0.01, 0.05), lambda: self.call(handle, on_done, FUNCTION_SECONDS)
         )
 
     def deliver_duplicate(self, report: NodeReport) -> None:
-        """A report that was delivered long ago is delivered again, with its own stamp."""
+        """Deliver an old report again, with its original timestamp."""
         sent_at = self.observer.sent_at.get((report.instance_id, report.incarnation, report.seq))
         if sent_at is None:
-            return  # it never left its node
+            return  # The node never sent this report.
         self.invoke(
             self._handler_for(lambda_runtime.report_event(self._to_json(report), sent_at)),
             retries=0,
         )
 
-    def _status_in(self, response: Any) -> ClusterStatus | None:
+    def _parse_response(self, response: Any) -> ClusterStatus | None:
         """Return the state in a response of the function URL, or None for an error."""
         if not isinstance(response, dict) or response["statusCode"] != HTTPStatus.OK:
             return None
@@ -326,30 +333,30 @@ class Region:
         )
 
     def hold_reports(self, instance_id: str) -> list[Callable[[], None]]:
-        """From now on the bus keeps all that a node says; returns where."""
-        return self._held.setdefault(instance_id, [])
+        """Start to withhold all reports of a node, and return the list that collects them."""
+        return self._held_reports.setdefault(instance_id, [])
 
     def delay_claim(self, instance_id: str) -> None:
-        """From now on the bus keeps the last claim of a node, and loses all else that it says."""
-        self._kept_back[instance_id] = None
+        """Start to withhold the latest claim of a node, and to drop its other reports."""
+        self._delayed_claims[instance_id] = None
 
     def is_delaying_claim(self, instance_id: str) -> bool:
-        """Whether it does so now."""
-        return instance_id in self._kept_back or instance_id in self._held
+        """Return True if `delay_claim` or `hold_reports` is in effect for a node."""
+        return instance_id in self._delayed_claims or instance_id in self._held_reports
 
     def release_reports(self, instance_id: str) -> None:
-        """What was kept back arrives, but for what is held; then all is as before."""
-        self._held.pop(instance_id, None)
-        handle = self._kept_back.pop(instance_id, None)
+        """Resume normal delivery, and deliver the delayed claim but not the held reports."""
+        self._held_reports.pop(instance_id, None)
+        handle = self._delayed_claims.pop(instance_id, None)
         if handle:
             self.invoke(handle)
 
     def invoke(
         self, handle: Callable[[], Any], retries: int = 1, seconds: float = FUNCTION_SECONDS
     ) -> None:
-        """One asynchronous invocation."""
-        invocation = self._invocation()
-        # The ports end each invocation after the same time: a longer one begins later for them.
+        """Start an asynchronous invocation with a timeout of `seconds`."""
+        invocation = self._create_invocation()
+        # The ports apply one timeout to all invocations, so a later start simulates a longer one.
         invocation.started += seconds - FUNCTION_SECONDS
 
         def run() -> None:
@@ -367,36 +374,36 @@ class Region:
     def call(
         self,
         handle: Callable[[], Any],
-        answered: Callable[[Any, Invocation], None],
-        seconds: float = OPERATE_SECONDS,
+        on_response: Callable[[Any, Invocation], None],
+        seconds: float = API_TIMEOUT_SECONDS,
     ) -> None:
-        """One synchronous invocation by an operator; an error is answered as it is."""
-        invocation = self._invocation()
+        """Start a synchronous invocation. The callback gets the response or the exception."""
+        invocation = self._create_invocation()
         invocation.started += seconds - FUNCTION_SECONDS
 
         def run() -> None:
             try:
                 self._fail_if_down()
-                answer = handle()
+                response = handle()
             except (Killed, ServiceError, RuntimeError) as error:
-                answer = error
-            except Exception as error:  # noqa: BLE001 - the operator sees whatever it was
-                answer = error
-            answered(answer, invocation)
+                response = error
+            except Exception as error:  # noqa: BLE001 - the caller receives every error
+                response = error
+            on_response(response, invocation)
 
         task = self.loop.spawn(run)
         task.invocation = invocation
 
-    def _invocation(self) -> Invocation:
-        self._number += 1
-        invocation = Invocation(self._number, self.loop.now, self._store)
+    def _create_invocation(self) -> Invocation:
+        self._invocation_count += 1
+        invocation = Invocation(self._invocation_count, self.loop.now, self._store)
         error_rates = self.error_rates
         if self.clock_skews:
             invocation.clock_offset = self.rng.choice(self.clock_skews)
         for kind in ("invocation_crash", "invocation_stall"):
             if error_rates.should_inject(kind):
                 invocation.planned_failure = f"{kind}_{self.rng.choice(('before', 'after'))}"
-                invocation.fails_at_call = self.rng.randint(1, MOST_CALLS)
+                invocation.fails_at_call = self.rng.randint(1, MAX_FAILING_CALL)
         return invocation
 
     def _fail_if_down(self) -> None:
@@ -404,5 +411,5 @@ class Region:
             raise Killed
 
     def limit_to_fault_phase(self, seconds: float) -> float:
-        """Cuts a delay so that what is late still comes before the calm end of a run."""
+        """Shorten a delay so that it ends before the recovery phase starts."""
         return max(0.0, min(seconds, self.faults_end_at - 1.0 - self.loop.now))

@@ -1,8 +1,4 @@
-"""What stands between the shipped arbiter and the modelled services: notes, counts and tags.
-
-The calls themselves are carried out by `ports`; here is what judges want to know of them, and what
-only the watch function asks for.
-"""
+"""Extends `ports` with notifications to the observer, and with the reconciler's calls."""
 
 from __future__ import annotations
 
@@ -45,12 +41,12 @@ DESCRIBE_SECONDS, DRY_RUN_SECONDS = 0.3, 0.15
 
 
 def current_invocation() -> Invocation | None:
-    """The invocation that runs now, None outside of all."""
+    """Return the running Lambda invocation, or None if the caller is not part of one."""
     return getattr(getcurrent(), "invocation", None)
 
 
 class ObservedStore(MemoryStore):
-    """Notes what an invocation changed, even where the reply never reaches it."""
+    """Records the writes of each invocation, including those whose response is lost."""
 
     on_registration: Callable[[str], None] | None = None
     on_pause: Callable[[ClusterState, int], None] | None = None
@@ -66,9 +62,9 @@ class ObservedStore(MemoryStore):
         purpose, stored = classify_write(before, after, entry), self.read(before.cluster_id)
         outcome = super().write(before, after, read_set, entry)
         if purpose == "decision":
-            return self._noted("address", outcome)
+            return self._record_write("address", outcome)
         if purpose == "pause":
-            self._noted("pause", outcome)
+            self._record_write("pause", outcome)
             if isinstance(outcome, Committed) and stored and self.on_pause:
                 self.on_pause(stored, after.paused_until_ms)
         if (
@@ -83,34 +79,34 @@ class ObservedStore(MemoryStore):
         return outcome
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
-        """As the memory store does."""
+        """Register a node and notify the observer."""
         former = super().register(cluster_id, node, addresses)
         if self.on_registration:
             self.on_registration(cluster_id)
         return former
 
     def append_history(self, entry: HistoryEntry) -> None:
-        """As the memory store does."""
+        """Add a history entry and record it as a write of the running invocation."""
         super().append_history(entry)
         if invocation := current_invocation():
             invocation.writes += (f"history {entry.prefixed_message}",)
 
     @staticmethod
-    def _noted(what: str, outcome: Committed | Conflict) -> Committed | Conflict:
+    def _record_write(kind: str, outcome: Committed | Conflict) -> Committed | Conflict:
         invocation = current_invocation()
         if invocation and isinstance(outcome, Committed):
-            invocation.writes += (what,)
+            invocation.writes += (kind,)
         return outcome
 
 
 class CountedEc2(ElasticIpPort):
-    """Counts the calls, which the weather makes slow."""
+    """Reports each EC2 call to the observer, and injects slow and throttled calls."""
 
-    def _come(self, seconds: float) -> Invocation:
+    def _begin_call(self, seconds: float) -> Invocation:
         region = self._region
         if region.error_rates.should_inject("ec2_slow"):
             seconds += region.rng.uniform(1.0, 5.0)
-        return super()._come(seconds)
+        return super()._begin_call(seconds)
 
     def associate(
         self,
@@ -122,11 +118,10 @@ class CountedEc2(ElasticIpPort):
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        """As the port does."""
         self._region.observer.on_ec2_call("associate", allocation_id)
         if self._region.ec2.calls_to_throttle:
             self._region.ec2.calls_to_throttle -= 1
-            self._come(0.3)
+            self._begin_call(0.3)
             raise Ec2Error("RequestLimitExceeded", "throttled once", FailureKind.THROTTLED)
         return super().associate(
             allocation_id,
@@ -136,35 +131,33 @@ class CountedEc2(ElasticIpPort):
             trust_describe=trust_describe,
         )
 
-    def dry_run(self, _allocation_id: str, interface_id: str, *_place: str) -> str | None:
-        """Why EC2 would refuse."""
+    def dry_run(self, _allocation_id: str, interface_id: str, *_target: str) -> str | None:
+        """Return the error code with which EC2 would refuse the move, or None."""
         self._region.observer.record("ec2-call", call="dry-run", subject=interface_id)
-        self._come(DRY_RUN_SECONDS)
+        self._begin_call(DRY_RUN_SECONDS)
         if self._region.error_rates.should_inject("ec2_error"):
             raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
         refused = self._region.ec2.refused[interface_id] > 0
         return "InvalidNetworkInterfaceID.NotFound" if refused else None
 
     def disassociate(self, association_id: str) -> None:
-        """As the port does."""
         self._region.observer.on_ec2_call("disassociate", "")
         super().disassociate(association_id)
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """As the port does."""
         self._region.observer.on_ec2_call("locate", allocation_id)
         return super().locate(allocation_id, after_ms)
 
 
 class RegionPorts(Ports):
-    """The inventory with its counts, and the tags that EC2 has now."""
+    """Ports whose inventory calls are counted and reflect changes to tags."""
 
     def __init__(self, region: Region) -> None:
         super().__init__(region)
         self.floating_ips: CountedEc2 = CountedEc2(region)
 
     def describe_node(self, instance_id: str) -> tuple[str, Node] | None:
-        """EC2's facts of an instance, with no cluster where it has no tag."""
+        """Return an instance's cluster ID, which is empty if it is untagged, and its EC2 data."""
         region = self._region
         region.observer.on_ec2_call("describe", instance_id)
         self._describe()
@@ -176,7 +169,7 @@ class RegionPorts(Ports):
         return found.cluster_id, found.node
 
     def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
-        """EC2's addresses that are tagged for a cluster."""
+        """Return the floating IPs of all kinds that are tagged for a cluster."""
         region = self._region
         region.observer.on_ec2_call("describe", cluster_id)
         self._describe()
@@ -188,35 +181,35 @@ class RegionPorts(Ports):
         return found
 
     def _describe(self) -> None:
-        self._come(0.1)
+        self._begin_call(0.1)
         if self._region.error_rates.should_inject("ec2_error"):
             raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
 
 
 class FakeNotifier:
-    """The announcer: what is sent is counted."""
+    """Sends the arbiter's notifications to the observer."""
 
     def __init__(self, region: Region) -> None:
         self._region = region
         self._waiting: list[Notification] = []
 
-    def enqueue(self, announcement: Notification) -> None:
-        """Takes one in."""
-        self._waiting.append(announcement)
+    def enqueue(self, notification: Notification) -> None:
+        """Queue a notification."""
+        self._waiting.append(notification)
 
     def flush(self) -> bool:
-        """Sends what was taken in."""
+        """Send the queued notifications."""
         waiting, self._waiting = self._waiting, []
-        for one in waiting:
-            about = one.detail.get("resource") or one.detail.get("key", "")
-            observer, cluster_id = self._region.observer, one.detail.get("cluster_id", "")
-            observer.record("alert", cluster=cluster_id, **describe_notification(one))
-            observer.on_alert(one.detail_type, cluster_id, about)
+        for notification in waiting:
+            subject = notification.detail.get("resource") or notification.detail.get("key", "")
+            observer, cluster_id = self._region.observer, notification.detail.get("cluster_id", "")
+            observer.record("alert", cluster=cluster_id, **describe_notification(notification))
+            observer.on_alert(notification.detail_type, cluster_id, subject)
         return True
 
 
 class Preflight(CountedEc2):
-    """What the watch asks of EC2, which changes nothing; it is also the provider of Elastic IPs."""
+    """The reconciler's read-only EC2 client, which is also its provider of Elastic IPs."""
 
     @property
     def providers(self) -> Providers:
@@ -228,52 +221,54 @@ class Preflight(CountedEc2):
         return Ec2.scan_tags(cast("Ec2", self))
 
     def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
-        """As the shipped kind: the whole Internet reaches them."""
+        """Return no findings, as the shipped provider does, because Elastic IPs are public."""
         return []
 
     def describe_tagged(self, cluster_id: str | None = None) -> dict[str, TaggedAddresses]:
-        """The tagged addresses, and where they are."""
+        """Return the tagged Elastic IPs and their associations, by cluster."""
         ec2 = self._region.ec2
-        self._asked()
+        self._begin_describe()
         found: dict[str, TaggedAddresses] = {}
         for owner in sorted({owner for owner, _ in ec2.addresses.values()}):
             addresses = ec2.list_tagged_addresses(owner)
             if addresses and cluster_id in (None, owner):
                 now = self._loop.now
-                places = {a.allocation_id: ec2.describe(now, a.allocation_id) for a in addresses}
-                found[owner] = TaggedAddresses(addresses, places)
+                associations = {
+                    a.allocation_id: ec2.describe(now, a.allocation_id) for a in addresses
+                }
+                found[owner] = TaggedAddresses(addresses, associations)
         return found
 
     def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
-        """The tagged instances."""
+        """Return the tagged instances, by instance ID."""
         ec2 = self._region.ec2
-        self._asked()
+        self._begin_describe()
         return {
             instance_id: (found.cluster_id, found.node)
             for instance_id, found in ec2.instances.items()
             if instance_id not in ec2.untagged | ec2.terminated
         }
 
-    def _asked(self) -> None:
+    def _begin_describe(self) -> None:
         self._region.observer.record("ec2-call", call="describe", subject=None)
-        self._come(DESCRIBE_SECONDS)
+        self._begin_call(DESCRIBE_SECONDS)
         if self._region.error_rates.should_inject("ec2_error"):
             raise Ec2Error("RequestLimitExceeded", "throttled", FailureKind.THROTTLED)
 
 
 class ReconcilerStore:
-    """What the watch remembers from one minute to the next, in the table."""
+    """The items that the reconciler keeps in the table between its runs."""
 
-    def __init__(self, region: Region, kept: dict[str, Any]) -> None:
-        self._dynamodb = Ports(region)._dynamodb  # noqa: SLF001 - the same table
-        self._region, self._kept = region, kept
+    def __init__(self, region: Region, items: dict[str, Any]) -> None:
+        self._call_dynamodb = Ports(region)._call_dynamodb  # noqa: SLF001 - the same table
+        self._region, self._items = region, items
 
     def list_cluster_ids(self) -> frozenset[str]:
-        """The clusters that were looked at before."""
-        return self._dynamodb(lambda: self._kept.get("", frozenset()))
+        """Return the clusters that earlier runs checked."""
+        return self._call_dynamodb(lambda: self._items.get("", frozenset()))
 
     def read_clusters(self, cluster_ids: Sequence[str]) -> list[ClusterRecord]:
-        """None of them, so that each is read alone, in a call that the weather may strike."""
+        """Fail the batch read, so that each cluster is read in a separate call that can fail."""
         return [ClusterRecord(each, error="left out") for each in cluster_ids]
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
@@ -283,29 +278,29 @@ class ReconcilerStore:
             entries = [e for e in self._region.store.history.values() if e.cluster_id == cluster_id]
             return tuple(sorted(entries, key=lambda e: (e.at_ms, e.version), reverse=True)[:limit])
 
-        return self._dynamodb(query)
+        return self._call_dynamodb(query)
 
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
-        """Nobody silences anything here."""
+        """Do nothing, because simulated operators never silence alerts."""
 
     def record_run(self, at_ms: int) -> int:
-        """Remembers this run, and gives the one before."""
-        before, self._kept["*"] = self._kept.get("*", 0), at_ms
+        """Store the time of this run, and return the time of the previous one."""
+        before, self._items["*"] = self._items.get("*", 0), at_ms
         return int(before)
 
     def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
-        """Remembers which clusters there are."""
-        self._dynamodb(lambda: self._kept.__setitem__("", cluster_ids))
+        """Store the IDs of the known clusters."""
+        self._call_dynamodb(lambda: self._items.__setitem__("", cluster_ids))
 
     def read_last_check(self, cluster_id: str) -> CheckResult:
-        """What the last look at the cluster found."""
-        found: CheckResult = self._dynamodb(lambda: self._kept.get(cluster_id, CheckResult()))
+        """Return the result of a cluster's last check."""
+        found: CheckResult = self._call_dynamodb(lambda: self._items.get(cluster_id, CheckResult()))
         return found
 
-    def save_check(self, cluster_id: str, seen: CheckResult) -> None:
-        """Remembers what a look found."""
-        self._dynamodb(lambda: self._kept.__setitem__(cluster_id, seen))
+    def save_check(self, cluster_id: str, result: CheckResult) -> None:
+        """Store the result of a cluster's check."""
+        self._call_dynamodb(lambda: self._items.__setitem__(cluster_id, result))
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
-        """Nobody looks from there."""
+        """Return no results, because the simulation has no external probe."""
         return {}

@@ -1,6 +1,7 @@
-"""The shipped resource agent `ocf/eip`, run as a task: its source, with a machine of the model.
+"""Runs the source of the shipped resource agent, `ocf/eip`, as a simulated task.
 
-Its files, its clock and its socket are replaced; every decision in it is the shipped one.
+Only its files, clock, socket and metadata request are replaced. The shipped code makes every
+decision.
 """
 
 from __future__ import annotations
@@ -21,14 +22,14 @@ from tests.simulation.model.clock import Loop, Process
 SOURCE = ROOT / "node_agent/ocf/eip"
 _LAST_LINE = "sys.exit(main())\n"
 KILLED = -9
-"""The exit status of what Pacemaker itself has ended."""
+"""The exit status of an action that Pacemaker killed."""
 
-Ask = Callable[[dict[str, Any], float], str]
-"""Asks the node's agent: a request and how long to wait; an empty answer when it is away."""
+CallAgent = Callable[[dict[str, Any], float], str]
+"""Sends a request to the agent with a timeout. The response is "" if the agent is unreachable."""
 
 
 @functools.lru_cache(maxsize=1)
-def _code() -> types.CodeType:
+def _compile_source() -> types.CodeType:
     text = SOURCE.read_text()
     if not text.endswith(_LAST_LINE):
         raise AssertionError(f"{SOURCE} no longer ends with {_LAST_LINE!r}")
@@ -36,7 +37,7 @@ def _code() -> types.CodeType:
 
 
 class _FakeFile(io.StringIO):
-    """An open file of the model."""
+    """An open file on a simulated node."""
 
     def __init__(self, files: dict[str, tuple[str, float]], path: str, mode: str) -> None:
         if mode == "r" and path not in files:
@@ -45,30 +46,35 @@ class _FakeFile(io.StringIO):
         self.files, self.path, self.writes = files, path, mode == "w"
 
     def close(self) -> None:
-        """Keeps what was written."""
+        """Save the written content."""
         if not self.closed and self.writes:
             self.files[self.path] = (self.getvalue(), clock.time.time())
         super().close()
 
 
 class ResourceAgent:
-    """One node's resource agents; `files` are those that a reboot empties."""
+    """The resource agent on one node. `files` holds the files in /run, which a reboot deletes."""
 
     def __init__(
         self,
         loop: Loop,
         resources: tuple[str, ...],
-        ask: Ask,
+        call_agent: CallAgent,
         metadata_ips: Callable[[], tuple[str, ...]],
         parent: Callable[[], int],
     ) -> None:
         self.files: dict[str, tuple[str, float]] = {}
-        self._loop, self._ask, self._metadata_ips, self._parent = loop, ask, metadata_ips, parent
-        self._spaces = {resource: self._space(resource) for resource in resources}
+        self._loop, self._call_agent, self._metadata_ips, self._parent = (
+            loop,
+            call_agent,
+            metadata_ips,
+            parent,
+        )
+        self._namespaces = {resource: self._create_namespace(resource) for resource in resources}
 
-    def _space(self, resource: str) -> dict[str, Any]:
-        space: dict[str, Any] = {"__name__": "eip", "__builtins__": __builtins__}
-        exec(_code(), space)  # noqa: S102 - the shipped source itself
+    def _create_namespace(self, resource: str) -> dict[str, Any]:
+        namespace: dict[str, Any] = {"__name__": "eip", "__builtins__": __builtins__}
+        exec(_compile_source(), namespace)  # noqa: S102 - the shipped source itself
         files = self.files
 
         def unlink(path: str) -> None:
@@ -87,12 +93,12 @@ class ResourceAgent:
 
         def call_daemon(json_fields: str, seconds: float) -> str:
             request = json.loads(f'{{"resource":"{resource}",{json_fields}}}')
-            answer = self._ask(request, seconds)
+            response = self._call_agent(request, seconds)
             if getcurrent().killed:  # type: ignore[attr-defined]
-                self._loop.pause()  # for good: it is told, and does nothing more
-            return answer
+                self._loop.pause()  # A killed task never resumes.
+            return response
 
-        space.update(
+        namespace.update(
             os=os,
             time=clock.time,
             open=lambda path, mode="r": _FakeFile(files, path, mode),
@@ -106,10 +112,10 @@ class ResourceAgent:
             create_flag=lambda kind: files.__setitem__(f"{kind}.{resource}", ("", 0.0)),
             sys=types.SimpleNamespace(stderr=io.StringIO()),
         )
-        return space
+        return namespace
 
     def is_marked_started(self, resource: str) -> bool:
-        """Whether the resource agent holds the resource for started here."""
+        """Return True if the resource agent's state file marks the resource as started."""
         return f"/run/mark-{resource}" in self.files
 
     def run(
@@ -120,27 +126,26 @@ class ResourceAgent:
         seconds: float,
         done: Callable[[int], None],
     ) -> Callable[[], None]:
-        """Runs one action; 124 stands for Pacemaker's time-out, `KILLED` for what is returned.
+        """Run an action, and return a function that kills it.
 
-        Returns:
-            What ends the action where it stands.
+        `done` receives the exit status, which is 124 after a timeout and `KILLED` after a kill.
         """
-        ended: list[int] = []
+        exit_codes: list[int] = []
 
-        def end(code: int) -> None:
-            if not ended:
-                ended.append(code)
+        def finish(code: int) -> None:
+            if not exit_codes:
+                exit_codes.append(code)
                 timer.cancel()
                 done(code)
 
-        timer = self._loop.at(seconds, lambda: end(124), process)
-        space = self._spaces[resource]
-        space["os"].environ["OCF_RESKEY_CRM_meta_timeout"] = f"{1000 * seconds:.0f}"
-        task = self._loop.spawn(lambda: end(space[action]()), process)
+        timer = self._loop.at(seconds, lambda: finish(124), process)
+        namespace = self._namespaces[resource]
+        namespace["os"].environ["OCF_RESKEY_CRM_meta_timeout"] = f"{1000 * seconds:.0f}"
+        task = self._loop.spawn(lambda: finish(namespace[action]()), process)
         task.pacemaker_generation = self._parent()
 
         def kill() -> None:
             task.killed = True
-            end(KILLED)
+            finish(KILLED)
 
         return kill

@@ -1,7 +1,7 @@
-"""The modelled EC2 client of the shipped adapter of routes, and that adapter with its notes.
+"""A simulated EC2 client for the shipped route provider.
 
-Each call takes virtual time and meets the weather by itself, so that some tables of an address may
-change while others do not. Errors are botocore's own: shipped code judges them.
+Each call takes virtual time and can fail independently, so a move may change only some of an IP's
+route tables. The client raises real botocore errors, which the shipped code classifies.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from botocore.config import Config
 from botocore.exceptions import ClientError, ReadTimeoutError
 
 from tests.simulation.model import clock
-from tests.simulation.model.ports import _Steps
+from tests.simulation.model.ports import SimulatedClient
 from tests.simulation.product import (
     EC2_CONFIG,
     EC2_RECONCILER_CONFIG,
@@ -30,42 +30,42 @@ if TYPE_CHECKING:
     from tests.simulation.model.region import Region
     from tests.simulation.model.routes import RouteTables
 
-LOOK_SECONDS, CHANGE_SECONDS, SLOW_SECONDS = (0.1, 0.4), (0.2, 0.9), (1.0, 5.0)
+DESCRIBE_SECONDS, CHANGE_SECONDS, SLOW_SECONDS = (0.1, 0.4), (0.2, 0.9), (1.0, 5.0)
 LATE_SECONDS = (5.0, 120.0)
-FATES = ("invocation_crash", "invocation_stall")
-"""What can befall an invocation at each of these calls anew: a move is many of them."""
+INVOCATION_FAILURES = ("invocation_crash", "invocation_stall")
+"""These failures are drawn again for each call, because one move consists of many calls."""
 
 BAD_REQUEST, FORBIDDEN, DRY_RUN, UNAVAILABLE = 400, 403, 412, 503
 
 
-class RouteClient(_Steps):
-    """The calls of boto3's EC2 client that concern routes; `config` has its time-outs."""
+class RouteClient(SimulatedClient):
+    """The route operations of boto3's EC2 client. `config` provides the read timeout."""
 
     def __init__(self, region: Region, tables: RouteTables, config: Config) -> None:
         super().__init__(region)
         self._tables = tables
-        self._patience: float = config.read_timeout  # type: ignore[attr-defined]
+        self._timeout_seconds: float = config.read_timeout  # type: ignore[attr-defined]
 
     def describe_route_tables(
         self,
         *,
-        Filters: Sequence[Mapping[str, Any]],  # noqa: N803 - as boto3 has it
+        Filters: Sequence[Mapping[str, Any]],  # noqa: N803 - boto3's parameter name
     ) -> dict[str, Any]:
-        """What EC2 tells now, in one page."""
-        (wanted,) = Filters
-        table_ids = wanted["Values"] if wanted["Name"] == "route-table-id" else None
+        """Return the matching route tables in a single page."""
+        (table_filter,) = Filters
+        table_ids = table_filter["Values"] if table_filter["Name"] == "route-table-id" else None
 
-        def log() -> dict[str, Any]:
+        def describe() -> dict[str, Any]:
             return {"RouteTables": self._tables.describe(self._loop.now, table_ids)}
 
-        return self._call("DescribeRouteTables", LOOK_SECONDS, log)
+        return self._call("DescribeRouteTables", DESCRIBE_SECONDS, describe)
 
     def replace_route(self, **parameters: Any) -> dict[str, Any]:
-        """Leads an existing route elsewhere."""
+        """Change the target of an existing route."""
         return self._change("ReplaceRoute", parameters)
 
     def create_route(self, **parameters: Any) -> dict[str, Any]:
-        """Makes a route where there is none."""
+        """Create a route that does not exist yet."""
         return self._change("CreateRoute", parameters)
 
     def _change(self, operation: str, parameters: Mapping[str, Any]) -> dict[str, Any]:
@@ -74,14 +74,14 @@ class RouteClient(_Steps):
         destination = parameters["DestinationCidrBlock"]
         snapshot = self.invocation().snapshot
         cluster_id = snapshot.cluster_id if snapshot else ""
-        known = snapshot.addresses.values() if snapshot else ()
-        terms = [a.term for a in known if f":{destination}=" in a.allocation_id]
+        addresses = snapshot.addresses.values() if snapshot else ()
+        terms = [a.term for a in addresses if f":{destination}=" in a.allocation_id]
         term = (*terms, 0)[0]
 
-        def act() -> dict[str, Any]:
-            self._refuse(operation, table_id, destination, interface_id)
+        def execute() -> dict[str, Any]:
+            self._validate_change(operation, table_id, destination, interface_id)
             if parameters.get("DryRun"):
-                raise _error(operation, "DryRunOperation", DRY_RUN)
+                raise _build_error(operation, "DryRunOperation", DRY_RUN)
             change = self._tables.change(
                 self._loop.now,
                 table_id,
@@ -94,99 +94,99 @@ class RouteClient(_Steps):
             region.observer.on_route_changed(cluster_id, change)
             return {"Return": True}
 
-        return self._call(operation, CHANGE_SECONDS, act, changes=not parameters.get("DryRun"))
+        return self._call(operation, CHANGE_SECONDS, execute, is_write=not parameters.get("DryRun"))
 
-    def _refuse(self, operation: str, table_id: str, destination: str, interface_id: str) -> None:
-        """EC2's own reasons against a change.
-
-        Raises:
-            ClientError: there is one.
-        """
-        led = self._tables.target(table_id, destination)
-        if led is None:
-            raise _error(operation, "InvalidRouteTableID.NotFound", BAD_REQUEST)
+    def _validate_change(
+        self, operation: str, table_id: str, destination: str, interface_id: str
+    ) -> None:
+        """Raise `ClientError` if EC2 would reject this change."""
+        target = self._tables.target(table_id, destination)
+        if target is None:
+            raise _build_error(operation, "InvalidRouteTableID.NotFound", BAD_REQUEST)
         if self._tables.is_forbidden(table_id):
-            raise _error(operation, "UnauthorizedOperation", FORBIDDEN)
+            raise _build_error(operation, "UnauthorizedOperation", FORBIDDEN)
         if self._region.ec2.refused[interface_id] > 0:
-            raise _error(operation, "InvalidNetworkInterfaceID.NotFound", BAD_REQUEST)
-        wrong = {
-            "CreateRoute": "RouteAlreadyExists" if led else "",
-            "ReplaceRoute": "" if led else "InvalidParameterValue",
+            raise _build_error(operation, "InvalidNetworkInterfaceID.NotFound", BAD_REQUEST)
+        error_code = {
+            "CreateRoute": "RouteAlreadyExists" if target else "",
+            "ReplaceRoute": "" if target else "InvalidParameterValue",
         }[operation]
-        if wrong:
-            raise _error(operation, wrong, BAD_REQUEST)
+        if error_code:
+            raise _build_error(operation, error_code, BAD_REQUEST)
 
     def _call(
         self,
         operation: str,
-        between: tuple[float, float],
-        act: Callable[[], dict[str, Any]],
+        latency_range: tuple[float, float],
+        execute: Callable[[], dict[str, Any]],
         *,
-        changes: bool = False,
+        is_write: bool = False,
     ) -> dict[str, Any]:
-        """One call that meets the weather.
+        """Make one call, with the latency and errors that the current error rates produce.
 
         Raises:
-            ClientError: EC2 refused it.
-            ReadTimeoutError: the client gave up, whatever becomes of the call.
+            ClientError: EC2 rejected the call.
+            ReadTimeoutError: The client timed out. The call may still take effect.
         """
         region, error_rates, invocation = self._region, self._region.error_rates, self.invocation()
         region.observer.record("ec2-call", call=operation, subject=None)
         invocation.calls += 1
         number = invocation.calls
-        for planned_failure in FATES:
+        for planned_failure in INVOCATION_FAILURES:
             if error_rates.should_inject(planned_failure):
                 when = region.rng.choice(("before", "after"))
                 invocation.planned_failure, invocation.fails_at_call = (
                     f"{planned_failure}_{when}",
                     number,
                 )
-        self._strike(invocation, "before", number)
-        seconds = region.rng.uniform(*between)
+        self._inject_failure(invocation, "before", number)
+        seconds = region.rng.uniform(*latency_range)
         if error_rates.should_inject("ec2_slow"):
             seconds += region.rng.uniform(*SLOW_SECONDS)
-        if error_rates.should_inject("ec2_error") or (changes and self._throttles_once()):
-            self.wait(invocation, min(seconds, self._patience))
-            raise _error(operation, "RequestLimitExceeded", UNAVAILABLE)
-        if changes and error_rates.should_inject("ec2_late"):
+        if error_rates.should_inject("ec2_error") or (is_write and self._consume_throttle()):
+            self.wait(invocation, min(seconds, self._timeout_seconds))
+            raise _build_error(operation, "RequestLimitExceeded", UNAVAILABLE)
+        if is_write and error_rates.should_inject("ec2_late"):
             seconds = region.limit_to_fault_phase(region.rng.uniform(*LATE_SECONDS))
-        if seconds > self._patience:
-            if changes:
-                self._loop.at(seconds, lambda: _unheard(act))
-            self.wait(invocation, self._patience)
+        if seconds > self._timeout_seconds:
+            if is_write:
+                self._loop.at(seconds, lambda: _execute_late(execute))
+            self.wait(invocation, self._timeout_seconds)
             raise ReadTimeoutError(endpoint_url="ec2.example")
         self.wait(invocation, seconds)
-        answer = act()
-        if changes and error_rates.should_inject("ec2_lost_reply"):
-            self.wait(invocation, self._patience - seconds)
+        response = execute()
+        if is_write and error_rates.should_inject("ec2_lost_reply"):
+            self.wait(invocation, self._timeout_seconds - seconds)
             raise ReadTimeoutError(endpoint_url="ec2.example")
-        self._strike(invocation, "after", number)
-        return answer
+        self._inject_failure(invocation, "after", number)
+        return response
 
-    def _throttles_once(self) -> bool:
-        throttles = self._region.ec2.calls_to_throttle > 0
-        self._region.ec2.calls_to_throttle -= throttles
-        return throttles
-
-
-def _unheard(act: Callable[[], object]) -> None:
-    with suppress(ClientError):  # Nobody hears EC2's no any more.
-        act()
+    def _consume_throttle(self) -> bool:
+        is_throttled = self._region.ec2.calls_to_throttle > 0
+        self._region.ec2.calls_to_throttle -= is_throttled
+        return is_throttled
 
 
-def _error(operation: str, code: str, status: int) -> ClientError:
-    answer: Any = {
-        "Error": {"Code": code, "Message": "as EC2 says"},
+def _execute_late(execute: Callable[[], object]) -> None:
+    with suppress(ClientError):  # The client has already timed out.
+        execute()
+
+
+def _build_error(operation: str, code: str, status: int) -> ClientError:
+    response: Any = {
+        "Error": {"Code": code, "Message": "simulated error"},
         "ResponseMetadata": {"HTTPStatusCode": status},
     }
-    return ClientError(answer, operation)
+    return ClientError(response, operation)
 
 
 class ObservedRoutes(RouteProvider):
-    """The shipped adapter; judges are told of its calls as of those for Elastic IPs."""
+    """The shipped route provider, which also reports its calls to the observer."""
 
-    def __init__(self, region: Region, tables: RouteTables, changes: Config, looks: Config) -> None:
-        clients = (RouteClient(region, tables, config) for config in (changes, looks))
+    def __init__(
+        self, region: Region, tables: RouteTables, write_config: Config, read_config: Config
+    ) -> None:
+        clients = (RouteClient(region, tables, config) for config in (write_config, read_config))
         super().__init__(
             *(cast("EC2Client", client) for client in clients),
             monotonic=clock.time.monotonic,
@@ -194,7 +194,7 @@ class ObservedRoutes(RouteProvider):
             new_pool=cast("Callable[[int], Executor]", clock.Pool),
         )
         self._region = region
-        self._steps = _Steps(region)
+        self._simulated_client = SimulatedClient(region)
 
     def associate(
         self,
@@ -206,9 +206,8 @@ class ObservedRoutes(RouteProvider):
         allow_reassociation: bool = True,
         trust_describe: bool = False,
     ) -> str:
-        """As shipped."""
         self._region.observer.on_ec2_call("associate", allocation_id)
-        self._region.observer.on_associate_call(self._steps.invocation(), allocation_id)
+        self._region.observer.on_associate_call(self._simulated_client.invocation(), allocation_id)
         return super().associate(
             allocation_id,
             interface_id,
@@ -218,16 +217,15 @@ class ObservedRoutes(RouteProvider):
         )
 
     def locate(self, allocation_id: str, after_ms: int = 0) -> Association | None:
-        """As shipped."""
         self._region.observer.on_ec2_call("locate", allocation_id)
         return super().locate(allocation_id, after_ms)
 
 
 def create_mover_provider(region: Region, tables: RouteTables) -> ObservedRoutes:
-    """The adapter with the clients of the functions that move addresses."""
+    """Create the provider with the client settings of the functions that move IPs."""
     return ObservedRoutes(region, tables, EC2_CONFIG, EC2_ROUTE_READ_CONFIG)
 
 
 def create_reconciler_provider(region: Region, tables: RouteTables) -> ObservedRoutes:
-    """The adapter with the client of the watch, which only looks."""
+    """Create the provider with the client settings of the reconciler, which only reads."""
     return ObservedRoutes(region, tables, EC2_RECONCILER_CONFIG, EC2_RECONCILER_CONFIG)

@@ -1,4 +1,4 @@
-"""A neighboring version: today's code, with fields that the shipped readers do not know."""
+"""Simulates a newer version of a component by adding fields that the shipped code does not know."""
 
 from __future__ import annotations
 
@@ -16,32 +16,36 @@ ADDED = {"new_text": "x", "new_number": 7, "new_flag": True, "new_map": {"list":
 
 
 def from_newer_agents(report: NodeReport) -> dict[str, Any]:
-    """Return a report's JSON, if every second node has a newer agent."""
+    """Return a report as JSON, with unknown fields added on every second node."""
     detail = report.to_detail()
     if int(report.instance_id[-1], 16) % 2:
         return detail
     resources = detail.pop("resources")
-    suspects = [_with_more(suspect) for suspect in detail["suspects"]]
-    return {**_with_more(detail), "resources": _each(resources), "suspects": suspects}
+    suspects = [_extend_recursively(suspect) for suspect in detail["suspects"]]
+    return {
+        **_extend_recursively(detail),
+        "resources": _extend_records(resources),
+        "suspects": suspects,
+    }
 
 
 def from_newer_stack(snapshot: ClusterState) -> key.ClusterStatus:
-    """What a node reads of the state that a newer stack wrote."""
+    """Return the status that a node reads if a newer stack wrote the state."""
     return read_item(newer_item(encode_state_for_nodes(snapshot)))
 
 
 def newer_item(item: Mapping[str, Any]) -> dict[str, Any]:
-    """A plain state item with unknown keys, also in each node, report and address."""
+    """Add unknown keys to a state item and to each of its nodes, reports and addresses."""
     parts = (key.NODES, key.REPORTS, key.ADDRESSES)
-    return {**item, **ADDED, **{part: _each(item[part]) for part in parts}}
+    return {**item, **ADDED, **{part: _extend_records(item[part]) for part in parts}}
 
 
-def _each(records: Mapping[str, Any]) -> dict[str, Any]:
+def _extend_records(records: Mapping[str, Any]) -> dict[str, Any]:
     return {name: record | ADDED for name, record in records.items()}
 
 
-def _with_more(value: Any) -> Any:
-    """Adds to an object, and to the objects in it."""
+def _extend_recursively(value: Any) -> Any:
+    """Add unknown fields to a JSON object and to all objects nested in it."""
     if not isinstance(value, dict):
         return value
-    return {name: _with_more(inner) for name, inner in value.items()} | ADDED
+    return {name: _extend_recursively(inner) for name, inner in value.items()} | ADDED
