@@ -16,7 +16,10 @@ from tests.simulation.shrink import get_violated_checks
 from tests.simulation.world import Result
 from tools.lab.limits import Suite, describe_usage, format_usage
 
-CONDITIONAL_CHECKS = (ONE_MOVE_PER_FAULT, SERVES_DURING_FAULTS, FINAL_FAILOVER)
+RECOVERY_TIME = "recovery is in time"
+"""Counts only the runs in which a ready cluster still had an outage for the check to time."""
+
+CONDITIONAL_CHECKS = (ONE_MOVE_PER_FAULT, RECOVERY_TIME, SERVES_DURING_FAULTS, FINAL_FAILOVER)
 
 
 @dataclass
@@ -48,6 +51,7 @@ class Summary:
             getattr(self, name).update(getattr(result, name))
         self.allowances_used.update(result.allowances_used)
         self.applied.update(result.applied)
+        self.applied[RECOVERY_TIME] += any(result.recovery)
         self.claim_to_grant += result.claim_to_grant
         self.misplaced_seconds += result.misplaced_seconds
         self.settle.append(result.settle_seconds)
@@ -112,7 +116,7 @@ class Summary:
         yield "moves per fault, in runs with serial faults: " + _format_counts(
             document["moves_per_fault"]
         )
-        yield f"moves from a node that was running the resource: {document['moves_from_running_node']}"
+        yield f"moves from a node that ran the resource: {document['moves_from_running_node']}"
         yield from format_usage(Suite.SIMULATION, self.allowances_used)
         yield "runs by violated invariant: " + _format_counts(document["violations_by_kind"])
         applied = document["runs_by_conditional_check"].items()

@@ -24,7 +24,7 @@ def create_split_brain(sim: ScriptedRun) -> ScriptedRun:
 
 def force_failover(sim: ScriptedRun, target: Node, resource: str = "eip") -> None:
     payload = {"action": "failover", "force": True}
-    sim.world._operator_orders(sim.cluster, target, resource, payload, 0.0)  # noqa: SLF001
+    sim.world._request_move(sim.cluster, target, resource, payload, 0.0)  # noqa: SLF001
 
 
 def cut_power(sim: ScriptedRun, node: Node) -> None:

@@ -37,7 +37,7 @@ def make_migrating_cluster(seed: int, nodes: int = 2, *, overlay: bool = False) 
     started_runs: list[ScriptedRun] = []
 
     def install_other_agent(cluster: SimulatedCluster, node: Node) -> None:
-        view, run_action = node.pacemaker_view, node._run_plain  # noqa: SLF001
+        view, run_action = node.pacemaker_view, node._run_third_party  # noqa: SLF001
 
         def run_and_move(resource: str, action: str, done: Callable[[int], None]) -> None:
             def finish(exit_code: int) -> None:
@@ -52,7 +52,7 @@ def make_migrating_cluster(seed: int, nodes: int = 2, *, overlay: bool = False) 
         node.pacemaker_view = lambda: with_fields(
             view(), resources__externally_managed=(WEB,) if view().resources.roles else ()
         )
-        node._run_plain = run_and_move  # type: ignore[method-assign] # noqa: SLF001
+        node._run_third_party = run_and_move  # type: ignore[method-assign] # noqa: SLF001
 
     def prepare(cluster: SimulatedCluster) -> None:
         for node in cluster.nodes:

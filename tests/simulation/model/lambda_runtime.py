@@ -24,7 +24,7 @@ class Killed(BaseException):
 
 
 class ServiceError(StoreError):
-    """A DynamoDB call failed or timed out. If the arbiter does not catch it, the invocation ends."""
+    """A DynamoDB call failed or timed out. Unless the arbiter catches it, the invocation ends."""
 
 
 @dataclass

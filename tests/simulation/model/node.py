@@ -185,7 +185,7 @@ class Node:
     ) -> Callable[[], None] | None:
         """Run an action as Pacemaker's executor does; return a function that kills it, if any."""
         if self.is_third_party(resource):
-            self._run_plain(resource, action, done)
+            self._run_third_party(resource, action, done)
             return None
         was_marked, stop_count = (
             self.resource_agent.is_marked_started(resource),
@@ -204,7 +204,7 @@ class Node:
             self.region.observer.on_start(self, resource)
         return self.resource_agent.run(self.peer.process, resource, action, seconds, on_exit)
 
-    def _run_plain(self, resource: str, action: str, done: Callable[[int], None]) -> None:
+    def _run_third_party(self, resource: str, action: str, done: Callable[[int], None]) -> None:
         """Run an action of a third-party resource agent, which does not contact our agent."""
         running = self._third_party_running
 

@@ -30,7 +30,7 @@ class PublicIpConnectivity:
 
     def __init__(self, clusters: Iterable[SimulatedCluster], seed: int) -> None:
         self._nodes = {node.interface_id: node for each in clusters for node in each.nodes}
-        self._rng = random.Random(f"{seed} ways")  # noqa: S311 - a run must be repeatable
+        self._rng = random.Random(f"{seed} ways")  # noqa: S311 - runs must be reproducible
 
     def on_association_changed(self, ip_change: AssociationChange) -> None:
         """Temporarily disconnect the nodes that lost and gained the Elastic IP."""

@@ -54,7 +54,7 @@ LAG_SECONDS = 3.0
 """How long reads can stay stale. According to AWS, they are usually consistent within a second."""
 STALE_READ_RATE = 0.05
 RETRY_SECONDS = (30.0, 59.0)
-"""The delay before Lambda retries a failed asynchronous invocation, within the event's age limit."""
+"""The delay before Lambda retries a failed asynchronous invocation, up to the event's age limit."""
 RECONCILER_INTERVAL_SECONDS, RECONCILER_TIMEOUT_SECONDS = 60.0, 55.0
 API_TIMEOUT_SECONDS = 25.0
 
@@ -87,7 +87,7 @@ class Telemetry:
 
 
 class Region:
-    """The AWS services of a run. `observer` is notified of each write and call that takes effect."""
+    """The AWS services of a run. `observer` is notified of each call that takes effect."""
 
     def __init__(
         self,
