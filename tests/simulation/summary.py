@@ -78,9 +78,9 @@ class Summary:
             "errors_by_kind": dict(self.error_counts.most_common()),
             "grants_by_rule": dict(sorted(self.moves.items())),
             "failover_requests": {
-                k: v for k, v in sorted(self.counts.items()) if k.startswith("order ")
+                k: v for k, v in sorted(self.counts.items()) if k.startswith("request ")
             },
-            "moves_from_running_node": self.counts["moves off a node that ran it"],
+            "moves_from_running_node": self.counts["moves from a running node"],
             "claim_to_grant_seconds": _describe_distribution(self.claim_to_grant),
             "misplaced_seconds_per_fault": _describe_distribution(self.misplaced_seconds),
             "moves_per_fault": {str(k): v for k, v in sorted(self.moves_per_fault.items())},

@@ -62,7 +62,7 @@ def track_request(
     node, counts = observer.node(request.target), observer.world.result.counts
     cluster = observer.get_cluster(node)
     if resource not in node.peer.resources:  # A tag has given the IP a name that Pacemaker lacks.
-        counts["order taken back, or its target could not serve"] += 1
+        counts["request canceled, or its target could not serve"] += 1
         return
     group = cluster.pacemaker.configuration.group or (resource,)
     is_canceled = (
@@ -82,15 +82,15 @@ def track_request(
         queries.is_running(node, r) and not queries.is_elsewhere(observer, cluster, r, [node])
         for r in group
     ):
-        counts[f"order served within 15 s{suffix}"] += 1
+        counts[f"request served within 15 s{suffix}"] += 1
     elif is_canceled or not can_complete:
-        counts["order taken back, or its target could not serve"] += 1
+        counts["request canceled, or its target could not serve"] += 1
     elif observer.now - requested_at < Limit.FAILOVER_REQUEST.seconds:
         observer.world.loop.at(
             0.5, lambda: track_request(observer, resource, request, requested_at)
         )
     else:
-        counts[f"order not served within 15 s{suffix}"] += 1
+        counts[f"request not served within 15 s{suffix}"] += 1
         observer.check(check_request_completes_in_time, request, requested_at, has_ip)
 
 

@@ -142,7 +142,7 @@ class RegionObserver(Observer):
             and not queries.is_requested_move(self, old, after)
         ):
             was_running = queries.is_running(self.node(old.holder), old.resource)
-            result.counts["moves off a node that ran it"] += was_running
+            result.counts["moves from a running node"] += was_running
         started_at = self.starts.get((after.holder or "", after.resource))
         is_waiting = (
             started_at is not None and self.now - started_at < self.world.setup.start_seconds

@@ -31,7 +31,7 @@ class RunObserver(RegionObserver, NodeObserver):
         if self.world.region.uses_replaced_table:
             return  # The table that stored the request has been replaced.
         outcome = response.get("outcome") if isinstance(response, dict) else type(response).__name__
-        self.world.result.counts[f"order {action} {outcome}"] += 1
+        self.world.result.counts[f"request {action} {outcome}"] += 1
         if not isinstance(response, dict) and outcome != "Killed":
             self.record_violation(
                 f"operator_gets_response: {action} of {request_id} ended with {response!r}"
