@@ -1,7 +1,7 @@
 """Tests of each assumption about undocumented AWS behavior, both when it holds and when it fails.
 
-docs/internals/aws-assumptions.md describes the expected behavior in each case. The assumptions about the tags of
-network interfaces are tested with the arbitration function.
+docs/internals/aws-assumptions.md describes the expected behavior in each case. The assumptions
+about the tags of network interfaces are tested with the arbitration function.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Setup:
 
 
 @pytest.fixture
-def guesses(aws: AwsEmulator) -> Iterator[Assumptions]:
+def assumptions(aws: AwsEmulator) -> Iterator[Assumptions]:
     yield aws.assumptions
     for name in Assumptions.__slots__:
         setattr(aws.assumptions, name, getattr(Assumptions(), name))
@@ -207,27 +207,27 @@ SCENARIOS: dict[str, Callable[[Setup], None]] = {
 
 
 @pytest.mark.parametrize("assumption_holds", [False, True])
-@pytest.mark.parametrize("guess", SCENARIOS)
+@pytest.mark.parametrize("assumption", SCENARIOS)
 def test_behavior_is_as_documented_whether_or_not_assumption_holds(
     new_cluster: NewCluster,
     local: LocalArbiter,
-    guesses: Assumptions,
-    guess: str,
+    assumptions: Assumptions,
+    assumption: str,
     assumption_holds: bool,
 ) -> None:
     cluster = new_cluster()
     cluster.settle_on_n1()
-    setattr(guesses, guess, assumption_holds)
-    SCENARIOS[guess](Setup(cluster, local, new_cluster, assumption_holds))
+    setattr(assumptions, assumption, assumption_holds)
+    SCENARIOS[assumption](Setup(cluster, local, new_cluster, assumption_holds))
 
 
 @pytest.mark.parametrize(
-    "guess", sorted({*Assumptions.__slots__} - {"credentials_identify_instance"})
+    "assumption", sorted({*Assumptions.__slots__} - {"credentials_identify_instance"})
 )
 def test_new_cluster_starts_and_fails_over_when_nonessential_assumption_is_wrong(
-    cluster: Cluster, local: LocalArbiter, guesses: Assumptions, guess: str
+    cluster: Cluster, local: LocalArbiter, assumptions: Assumptions, assumption: str
 ) -> None:
-    setattr(guesses, guess, not getattr(guesses, guess))
+    setattr(assumptions, assumption, not getattr(assumptions, assumption))
     cluster.send(cluster.stands_by("n2", next_report_within_ms=LONG_DEADLINE_MS))
     cluster.send(cluster.keeps_claiming("n1", lost=()))
     cluster.send(cluster.runs("n1", for_ms=0, next_report_within_ms=LONG_DEADLINE_MS))

@@ -83,7 +83,8 @@ def delivered(sample: str, event: dict[str, Any], **given: str) -> list[dict[str
                 json.loads(build_target_input(_resolve_target(sample, target, given), event))
             )
             if "InputTransformer" in target:
-                jsonschema.validate(payloads[-1], PAGER if sample == "pager" else CHAT)
+                payload_schema = PAGER if sample == "pager" else CHAT
+                jsonschema.Draft202012Validator(payload_schema).validate(payloads[-1])
     return payloads
 
 

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import functools
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 import pytest
+from botocore.loaders import create_loader
 from eip_arbiter_cli.__main__ import main
 
 from tools.lab.emulator.cloud import AwsEmulator
 
 VARIABLES = ("AWS_PROFILE", "AWS_DEFAULT_REGION", "EIP_ARBITER_STACK", "EIP_ARBITER_CONFIG")
+LOADER = functools.cache(create_loader)
+"""A cached loader, so that botocore does not reload its service models for each CLI run."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +60,7 @@ def shell(aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> p
 @pytest.fixture
 def run(shell: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Run:
     """Return a function that runs `eip-arbiter` with the given arguments."""
+    shell.setattr("botocore.session.create_loader", LOADER)
 
     def command(*arguments: str) -> CliResult:
         shell.setattr("sys.argv", ["eip-arbiter", *arguments])
@@ -66,8 +71,3 @@ def run(shell: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Run:
         return CliResult(int(exit_info.value.code or 0), captured.out, captured.err)
 
     return command
-
-
-def words(text: str) -> Sequence[str]:
-    """Split a table into words, so that line wrapping does not affect a comparison."""
-    return text.split()

@@ -24,6 +24,7 @@ from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.health.problems import HealthChecker
 
 from tests import ROOT
+from tests.support.cleanup import remove_new_resources
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_notifier import Silent
 from tests.support.invocations import Invocations
@@ -84,17 +85,22 @@ def local(module_arbiter: LocalArbiter) -> Iterator[LocalArbiter]:
 @pytest.fixture
 def new_cluster(
     aws: AwsEmulator, invocations: Invocations, local: LocalArbiter, tmp_path: Path
-) -> NewCluster:
+) -> Iterator[NewCluster]:
     """Return a factory for clusters of `nodes` nodes. Other arguments are passed to `World`."""
+    worlds: list[World] = []
 
     def make(nodes: int = 2, **more: object) -> Cluster:
         cluster_id = f"web-{next(_numbers)}"
         names = [f"n{number}" for number in range(1, nodes + 1)]
         folder = tmp_path / cluster_id
         world = World(aws, folder, cluster_id=cluster_id, node_names=names, **more)  # type: ignore[arg-type]
+        worlds.append(world)
         return Cluster(aws, world, invocations, local)
 
-    return make
+    with remove_new_resources(aws):
+        yield make
+    for world in worlds:
+        world.stop_tracking()
 
 
 @pytest.fixture

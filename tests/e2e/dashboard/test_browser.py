@@ -37,6 +37,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.world import World
 
 PHONE, DESKTOP = (390, 844), (1400, 900)
+BACKGROUND_COLOR_SCRIPT = "return getComputedStyle(document.body).backgroundColor"
 XSS_PAYLOAD = "<img src=x onerror=document.title='owned'><script>document.title='owned'</script>"
 
 pytestmark = pytest.mark.timeout(180)
@@ -94,7 +95,7 @@ def fits_window(browser: Chrome) -> bool:
     return bool(browser.execute_script(script))
 
 
-@pytest.fixture
+@pytest.fixture(scope="class")
 def demo() -> Iterator[str]:
     """Start the demo as `make demo ARGS=--serve` does, and yield the URL of its page."""
     # The demo does not use pytest's temporary directory, whose path is too long for the agents'
@@ -121,68 +122,66 @@ def active_node(browser: Chrome) -> tuple[str, str]:
     return match[1], {"n1": "n2", "n2": "n1"}[match[1]]
 
 
-def test_buttons_switch_over_and_power_off_a_node(demo: str, browser: Chrome) -> None:
-    browser.set_window_size(*DESKTOP)
-    browser.get(demo)
-    wait_for_text(browser, "Failover: would work")
-    active, standby = active_node(browser)
+class TestDemo:
+    """Tests that share one running demo. Each test leaves the demo's cluster healthy."""
 
-    press(browser, f"Switch over to {standby}")
-    wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
-    press(browser, "No")
-    wait_for_text(browser, f"203.0.113.1 is on {active}")
-    press(browser, f"Switch over to {standby}")
-    press(browser, "Yes")
-    wait_for_text(browser, '"outcome": "accepted"')
-    press(browser, "Back")
-    # Pacemaker moves the service, the failover request ends, and a failback becomes possible.
-    wait_for_text(
-        browser, f"203.0.113.1 is on {standby}", "Failover: would work", "switchover requested"
-    )
+    def test_switchover_button_works_by_keyboard_and_keeps_focus_after_refresh(
+        self, demo: str, browser: Chrome
+    ) -> None:
+        browser.get(demo)
+        active, standby = active_node(browser)
+        wait_for_text(browser, f"Switch over to {standby}")
+        focused_text_script = "return document.activeElement.textContent"
 
-    press(browser, f"Power off {standby}")
-    wait_for_text(browser, f"203.0.113.1 is on {active}", f"Power on {standby}", "R070")
-    press(browser, f"Power on {standby}")
-    wait_for_text(browser, "Failover: would work", f"Power off {standby}")
+        def tab_reaches_button() -> bool:
+            ActionChains(browser).send_keys(Keys.TAB).perform()
+            return bool(browser.execute_script(focused_text_script) == f"Switch over to {standby}")
 
+        eventually(tab_reaches_button)
+        before = browser.find_element(By.CSS_SELECTOR, ".eip")
+        eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
+        assert browser.execute_script(focused_text_script) == f"Switch over to {standby}"
+        ActionChains(browser).send_keys(Keys.ENTER).perform()
+        wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
 
-def test_switchover_button_works_by_keyboard_and_keeps_focus_after_refresh(
-    demo: str, browser: Chrome
-) -> None:
-    browser.get(demo)
-    active, standby = active_node(browser)
-    wait_for_text(browser, f"Switch over to {standby}")
-    focused_text_script = "return document.activeElement.textContent"
+    def test_confirmation_keeps_dark_theme_and_has_touch_sized_buttons(
+        self, demo: str, browser: Chrome
+    ) -> None:
+        browser.set_window_size(*PHONE)
+        browser.get(f"{demo}?theme=dark")
+        _, standby = active_node(browser)
+        press(browser, f"Switch over to {standby}")
+        wait_for_text(browser, "connections will drop")
+        assert browser.execute_script(BACKGROUND_COLOR_SCRIPT) == "rgb(15, 27, 42)"
+        no, yes = browser.find_elements(By.TAG_NAME, "button")
+        assert (no.text, yes.text) == ("No", "Yes")
+        assert no.size == yes.size
+        assert no.size["height"] >= 44
+        assert fits_window(browser)
 
-    def tab_reaches_button() -> bool:
-        ActionChains(browser).send_keys(Keys.TAB).perform()
-        return bool(browser.execute_script(focused_text_script) == f"Switch over to {standby}")
+    def test_buttons_switch_over_and_power_off_a_node(self, demo: str, browser: Chrome) -> None:
+        browser.set_window_size(*DESKTOP)
+        browser.get(demo)
+        wait_for_text(browser, "Failover: would work")
+        active, standby = active_node(browser)
 
-    eventually(tab_reaches_button)
-    before = browser.find_element(By.CSS_SELECTOR, ".eip")
-    eventually(lambda: before != browser.find_element(By.CSS_SELECTOR, ".eip"))
-    assert browser.execute_script(focused_text_script) == f"Switch over to {standby}"
-    ActionChains(browser).send_keys(Keys.ENTER).perform()
-    wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
+        press(browser, f"Switch over to {standby}")
+        wait_for_text(browser, f"Switch over to {standby}?", f"is running on {active}")
+        press(browser, "No")
+        wait_for_text(browser, f"203.0.113.1 is on {active}")
+        press(browser, f"Switch over to {standby}")
+        press(browser, "Yes")
+        wait_for_text(browser, '"outcome": "accepted"')
+        press(browser, "Back")
+        # Pacemaker moves the service, the failover request ends, and a failback is possible.
+        wait_for_text(
+            browser, f"203.0.113.1 is on {standby}", "Failover: would work", "switchover requested"
+        )
 
-
-BACKGROUND_COLOR_SCRIPT = "return getComputedStyle(document.body).backgroundColor"
-
-
-def test_confirmation_keeps_dark_theme_and_has_touch_sized_buttons(
-    demo: str, browser: Chrome
-) -> None:
-    browser.set_window_size(*PHONE)
-    browser.get(f"{demo}?theme=dark")
-    _, standby = active_node(browser)
-    press(browser, f"Switch over to {standby}")
-    wait_for_text(browser, "connections will drop")
-    assert browser.execute_script(BACKGROUND_COLOR_SCRIPT) == "rgb(15, 27, 42)"
-    no, yes = browser.find_elements(By.TAG_NAME, "button")
-    assert (no.text, yes.text) == ("No", "Yes")
-    assert no.size == yes.size
-    assert no.size["height"] >= 44
-    assert fits_window(browser)
+        press(browser, f"Power off {standby}")
+        wait_for_text(browser, f"203.0.113.1 is on {active}", f"Power on {standby}", "R070")
+        press(browser, f"Power on {standby}")
+        wait_for_text(browser, "Failover: would work", f"Power off {standby}")
 
 
 @pytest.mark.parametrize("size", [PHONE, DESKTOP], ids=["phone", "desk"])
@@ -191,8 +190,9 @@ def test_pages_fit_window_and_unhealthy_clusters_are_visible_without_scrolling(
     browser: Chrome, tmp_path: Path, size: tuple[int, int], theme: str
 ) -> None:
     names = ("", *(record.cluster_id for record in ill()))
+    clusters = fleet(*ill(), *well(295))
     for name in names:
-        show(browser, fleet(*ill(), *well(295)), tmp_path, size=size, theme=theme, cluster=name)
+        show(browser, clusters, tmp_path, size=size, theme=theme, cluster=name)
         assert fits_window(browser), name
         if name == "":
             last = browser.find_elements(By.CSS_SELECTOR, ".warn.state, .bad.state")[-1]

@@ -24,9 +24,9 @@ MOVE_RESOURCES = (
 )
 CALLED_BY_LAMBDA = {
     # Lambda itself makes these calls, so the emulator's journal does not record them.
-    "logs:CreateLogStream": "writes what the function prints",
-    "logs:PutLogEvents": "writes what the function prints",
-    "sqs:SendMessage": "Lambda sends what failed to the dead-letter queue",
+    "logs:CreateLogStream": "Lambda logs the function's output",
+    "logs:PutLogEvents": "Lambda logs the function's output",
+    "sqs:SendMessage": "Lambda sends failed events to the dead-letter queue",
 }
 FUNCTIONS = ("Arbitration", "ArbitrationUrgent", "Reconciler", "Api", "Dashboard")
 
@@ -157,11 +157,11 @@ def test_every_recorded_call_is_allowed_by_its_role(
 
 
 RARELY_USED = {
-    ("Arbitration", "ec2:DisassociateAddress"): "a move that EC2 has failed for a minute",
-    ("Reconciler", "ec2:DisassociateAddress"): "the same, when no report comes",
+    ("Arbitration", "ec2:DisassociateAddress"): "associations have failed for a minute",
+    ("Reconciler", "ec2:DisassociateAddress"): "the same, if no node reports",
     ("Api", "ec2:DisassociateAddress"): "the same, after an operator's command",
-    ("Reconciler", "dynamodb:UpdateItem"): "R031 commits and settles",
-    ("Reconciler", "sns:Publish"): "a problem that lasts",
+    ("Reconciler", "dynamodb:UpdateItem"): "rule R031 commits and confirms a move",
+    ("Reconciler", "sns:Publish"): "a problem lasts long enough for an alert",
 }
 
 

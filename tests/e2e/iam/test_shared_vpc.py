@@ -39,33 +39,29 @@ def role() -> Any:
     return resolver.resolve(template["Resources"]["Role"]["Properties"])
 
 
-def evaluate_assume_role(role: Any, account: str, name: str) -> str:
-    """Return IAM's decision for a caller whose own policy allows it to assume the role."""
-    principal = f"arn:aws:iam::{account}:role/{name}"
-    context = {"aws:PrincipalArn": principal}
+def evaluate_assume_role(role: Any, account: str, *names: str) -> list[str]:
+    """Return IAM's decision for each caller. The callers' own policies allow the request."""
     trust = role["AssumeRolePolicyDocument"]
-    return evaluate(
-        [([ASSUME_POLICY], Request("sts:AssumeRole", ROLE, context, principal, trust))]
-    )[0]
+    arns = [f"arn:aws:iam::{account}:role/{name}" for name in names]
+    requests = [
+        Request("sts:AssumeRole", ROLE, {"aws:PrincipalArn": arn}, arn, trust) for arn in arns
+    ]
+    return evaluate([([ASSUME_POLICY], request) for request in requests])
 
 
 def test_only_functions_that_move_ips_may_assume_role(role: Any) -> None:
     mover_roles = [
         f"eip-arbiter-{name}Role-1ABCDEFGHIJKL" for name in ("Arbitration", "Api", "Reconciler")
     ]
-    assert [evaluate_assume_role(role, ARBITER_ACCOUNT, name) for name in mover_roles] == [
-        "Allowed"
-    ] * 3
+    assert evaluate_assume_role(role, ARBITER_ACCOUNT, *mover_roles) == ["Allowed"] * 3
     others = ["eip-arbiter-DashboardRole-1ABCDEFGHIJKL", "my-node-role", "other-ArbitrationRole-1"]
-    assert "Allowed" not in [evaluate_assume_role(role, ARBITER_ACCOUNT, name) for name in others]
-    assert evaluate_assume_role(role, "777788889999", mover_roles[0]) != "Allowed"
+    assert "Allowed" not in evaluate_assume_role(role, ARBITER_ACCOUNT, *others)
+    assert "Allowed" not in evaluate_assume_role(role, "777788889999", *mover_roles)
 
 
 def test_role_with_matching_name_may_assume_role_as_documented_limitation(role: Any) -> None:
-    assert (
-        evaluate_assume_role(role, ARBITER_ACCOUNT, "eip-arbiter-ArbitrationRole-of-mallory")
-        == "Allowed"
-    )
+    name = "eip-arbiter-ArbitrationRole-of-mallory"
+    assert evaluate_assume_role(role, ARBITER_ACCOUNT, name) == ["Allowed"]
 
 
 def test_role_may_only_describe_routes_and_change_them_in_tagged_tables(role: Any) -> None:

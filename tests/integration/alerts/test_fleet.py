@@ -1,7 +1,8 @@
-"""Tests for alert delivery, including a run of 40 clusters on a simulated clock.
+"""Tests for alert delivery, including a run of many clusters on a simulated clock.
 
 The shipped arbiter, reconciler and notifier run in this process, and use the table, the bus and
-the topic of the deployed template. Set `MINUTES=120` for a longer run.
+the topic of the deployed template. By default, each kind of problem occurs once. Set `MINUTES=120`
+for a long run of 40 clusters with random problems.
 """
 
 from __future__ import annotations
@@ -34,6 +35,20 @@ from tools.lab.mailbox import Mailbox
 
 pytestmark = pytest.mark.timeout(1_800)
 
+RANDOM_RUN_MINUTES = int(os.environ.get("MINUTES", "0"))
+
+
+def plan_problems(cluster_ids: list[str]) -> list[InjectedProblem]:
+    """Return random problems for a long run, or else one problem of each kind at varying times."""
+    if minutes := RANDOM_RUN_MINUTES:
+        return generate_problems(cluster_ids, minutes, seed=2, most_gap=max(minutes // 4, 6))
+    problems = []
+    for index, kind in enumerate(KINDS):
+        begins = 2 + index % 2
+        duration = 1 if kind == "a blip" else 4 + index % 3
+        problems.append(InjectedProblem(cluster_ids[index], kind, begins, begins + duration))
+    return problems
+
 
 def simulate_minute(cluster: Cluster, problem: InjectedProblem | None, minute: int) -> None:
     """Apply the operator's action and send the nodes' reports for one minute."""
@@ -57,7 +72,9 @@ def simulate_minute(cluster: Cluster, problem: InjectedProblem | None, minute: i
 def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     aws: AwsEmulator, local: LocalArbiter, new_cluster: Callable[..., Cluster]
 ) -> None:
-    minutes, clusters = int(os.environ.get("MINUTES", "16")), [new_cluster() for _ in range(40)]
+    minutes = RANDOM_RUN_MINUTES or 11
+    # In the default run, the last cluster stays healthy.
+    clusters = [new_cluster() for _ in range(40 if RANDOM_RUN_MINUTES else len(KINDS) + 1)]
     for cluster in clusters:
         local.settle_on_n1(cluster)
     events, mailbox = list[dict[str, Any]](), Mailbox(aws)
@@ -67,15 +84,9 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     reconciler = Reconciler(
         arbiter, Ec2(local.ec2), fleet_store, lambda _: None, local.settings.cli_options
     )
-    problems = generate_problems(
-        [c.id for c in clusters], minutes, seed=2, most_gap=max(minutes // 4, 6)
-    )
-    problems_by_minute, start_ms, pager_events, heartbeats = (
-        by_minute(problems),
-        local.now_ms,
-        [],
-        0,
-    )
+    problems = plan_problems([cluster.id for cluster in clusters])
+    problems_by_minute, start_ms = by_minute(problems), local.now_ms
+    pager_events, heartbeats = [], 0
     names = {n.instance_id: name for c in clusters for name, n in c.world.nodes.items()}
     for minute in range(1, minutes):
         local.now_ms = start_ms + 60_000 * minute
@@ -88,7 +99,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
             heartbeats += not sent
         events.clear()
     print(f"{len(problems)} problems, {len(pager_events) // 2} alerts")  # noqa: T201 - for `-rP`
-    assert len(pager_events) > 40
+    assert len(pager_events) >= 2 * sum(bool(alert_key) for alert_key, _, _ in KINDS.values())
     assert list_paging_errors(problems, pager_events) == []
     assert heartbeats == minutes - 1
     assert len(mailbox.receive()) == len(pager_events)

@@ -113,13 +113,11 @@ class TestQueries:
         assert (address["active_node"], address["address"]) == ("n1", web.public_ip)
         assert run("--json", "history", web.id).response["entries"][0]["rule"]
 
-    def test_plan_defaults_to_the_active_node(self, run: Run, web: Cluster) -> None:
-        assert run("plan", web.id, "--json").response["node"] == "n1"
-        assert run("plan", web.id, "--node", "n2", "--json").response["node"] == "n2"
-
-    def test_plan_for_a_standby_node_shows_that_the_address_stays(
+    def test_plan_defaults_to_the_active_node_and_shows_no_move_for_a_standby_node(
         self, run: Run, web: Cluster
     ) -> None:
+        assert run("plan", web.id, "--json").response["node"] == "n1"
+        assert run("plan", web.id, "--node", "n2", "--json").response["node"] == "n2"
         row = run("plan", web.id, "--node", "n2").out.splitlines()[1]
         assert row.startswith(f"{web.public_ip} (eip)  n1    stays  ")
 
@@ -249,9 +247,9 @@ class TestActions:
 
 
 class TestErrors:
-    def test_unreachable_api_exits_with_5(self, run: Run, aws: AwsEmulator, web: Cluster) -> None:
+    def test_unreachable_api_exits_with_5(self, run: Run, aws: AwsEmulator) -> None:
         aws.faults.set("error", service="lambda")
-        result = run("status", web.id)
+        result = run("status", "web")
         assert (result.status, len(result.err.splitlines())) == (5, 1)
 
     def test_action_with_an_unknown_outcome_exits_with_4(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import functools
 import itertools
 import re
 import subprocess
@@ -16,7 +15,6 @@ from urllib.parse import urlsplit
 
 import pytest
 from botocore.client import BaseClient
-from botocore.loaders import create_loader
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED
 from eip_arbiter_cli import installer
 from eip_arbiter_cli.account import _has_internet_access
@@ -30,8 +28,6 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.s3 import Bucket
 from tools.release import deploy
 
-LOADER = functools.cache(create_loader)
-"""A cached loader, so that botocore does not reload its service models for each CLI run."""
 GATEWAY_ROUTE = {"DestinationCidrBlock": "0.0.0.0/0", "GatewayId": "igw-1"}
 VIP = "10.99.0.10"
 BUCKET = "eip-arbiter-installer-123456789012-eu-central-1"
@@ -60,7 +56,6 @@ def fake_installer(monkeypatch: pytest.MonkeyPatch, aws: AwsEmulator) -> None:
     monkeypatch.setattr(installer, "POLL_INTERVAL_SECONDS", 0.01)
     # The arbiter that moves routes runs in the test process. See `enable_overlay_ips`.
     monkeypatch.setitem(aws.stack.parameters, "EnableOverlayIps", "true")
-    monkeypatch.setattr("botocore.session.create_loader", LOADER)
     aws.s3.buckets.clear()
     aws.s3.clock_offset_seconds = 0
 

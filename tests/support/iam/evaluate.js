@@ -1,11 +1,12 @@
-// Reads a list of simulations on stdin and writes, for each, "Allowed", a denial, or its errors.
+// Reads a JSON list of IAM simulations from stdin, and writes a JSON list of results to stdout.
+// Each result is "Allowed", the kind of denial, or the errors of an invalid simulation.
 import { runSimulation } from '@cloud-copilot/iam-simulate'
 
 let text = ''
 for await (const chunk of process.stdin) text += chunk
-const answers = []
+const results = []
 for (const simulation of JSON.parse(text)) {
-  const answer = await runSimulation(simulation, {})
-  answers.push(answer.overallResult ?? answer.analysis?.result ?? JSON.stringify(answer))
+  const result = await runSimulation(simulation, {})
+  results.push(result.overallResult ?? result.analysis?.result ?? JSON.stringify(result))
 }
-process.stdout.write(JSON.stringify(answers))
+process.stdout.write(JSON.stringify(results))

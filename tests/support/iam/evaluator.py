@@ -1,4 +1,4 @@
-"""Asks a real evaluator whether policies allow a request; which requests is the tests' business."""
+"""Evaluates IAM policies with the npm package iam-simulate."""
 
 from __future__ import annotations
 
@@ -15,9 +15,14 @@ ACCOUNT = "123456789012"
 
 @dataclass(frozen=True)
 class Request:
-    """One call as IAM sees it: `action` on one `resource`, with the keys of its context.
+    """A request for IAM to authorize.
 
-    `resource_policy` is the resource's own, such as a role's trust policy.
+    Attributes:
+        action: The IAM action, such as `ec2:AssociateAddress`.
+        resource: The ARN of the resource.
+        context: The values of the condition keys.
+        principal: The ARN of the caller.
+        resource_policy: The resource-based policy, such as a role's trust policy.
     """
 
     action: str
@@ -27,8 +32,8 @@ class Request:
     resource_policy: Any = None
 
 
-def evaluate(asked: Sequence[tuple[Sequence[Any], Request]]) -> list[str]:
-    """Tells "Allowed" or a denial for each pair of identity policies and a request."""
+def evaluate(checks: Sequence[tuple[Sequence[Any], Request]]) -> list[str]:
+    """Return "Allowed" or the kind of denial for each pair of identity policies and a request."""
     simulations = [
         {
             "identityPolicies": [
@@ -41,13 +46,16 @@ def evaluate(asked: Sequence[tuple[Sequence[Any], Request]]) -> list[str]:
             "request": {
                 "principal": request.principal,
                 "action": request.action,
-                "resource": {"resource": request.resource, "accountId": _owner(request)},
+                "resource": {
+                    "resource": request.resource,
+                    "accountId": _get_resource_account(request),
+                },
                 "contextVariables": dict(request.context),
             },
         }
-        for policies, request in asked
+        for policies, request in checks
     ]
-    done = subprocess.run(
+    process = subprocess.run(
         ["node", "evaluate.js"],
         cwd=FOLDER,
         input=json.dumps(simulations),
@@ -56,11 +64,11 @@ def evaluate(asked: Sequence[tuple[Sequence[Any], Request]]) -> list[str]:
         timeout=110,
         check=True,
     )
-    answers: list[str] = json.loads(done.stdout)
-    return answers
+    decisions: list[str] = json.loads(process.stdout)
+    return decisions
 
 
-def _owner(request: Request) -> str:
-    """The account that the resource is in: the caller's own where its ARN names none."""
+def _get_resource_account(request: Request) -> str:
+    """Return the account ID in the resource's ARN, or the caller's account ID if there is none."""
     fields = request.resource.split(":")
     return fields[4] if len(fields) > 4 and fields[4] else request.principal.split(":")[4]

@@ -99,6 +99,11 @@ class Journal:
         with self._lock:
             self._subscribers.append(callback)
 
+    def unsubscribe(self, callback: Callable[[Entry], None]) -> None:
+        """Stop calling `callback`."""
+        with self._lock:
+            self._subscribers.remove(callback)
+
     def calls(
         self,
         *,

@@ -158,6 +158,10 @@ class World:
         self._aws.journal.subscribe(self._on_journal_entry)
         self._write_metadata(self._next_version(), dict(self._associations))
 
+    def stop_tracking(self) -> None:
+        """Stop rewriting the metadata files after each move in the emulator."""
+        self._aws.journal.unsubscribe(self._on_journal_entry)
+
     def subscribe_to_connectivity(self, callback: Callable[[str, bool], None]) -> None:
         """Break a node's connections whenever it loses its path to AWS, and notify `callback`.
 
