@@ -1,13 +1,11 @@
 """Tests for alert delivery, including a run of many clusters on a simulated clock.
 
 The shipped arbiter, reconciler and notifier run in this process, and use the table, the bus and
-the topic of the deployed template. By default, each kind of problem occurs once. Set `MINUTES=120`
-for a long run of 40 clusters with random problems.
+the topic of the deployed template. tests/unit/reconciler/test_alerts.py tests random problems.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -27,21 +25,16 @@ from tests.support.random_problems import (
     KINDS,
     InjectedProblem,
     by_minute,
-    generate_problems,
     list_paging_errors,
 )
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
 
-pytestmark = pytest.mark.timeout(1_800)
-
-RANDOM_RUN_MINUTES = int(os.environ.get("MINUTES", "0"))
+pytestmark = pytest.mark.timeout(300)
 
 
 def plan_problems(cluster_ids: list[str]) -> list[InjectedProblem]:
-    """Return random problems for a long run, or else one problem of each kind at varying times."""
-    if minutes := RANDOM_RUN_MINUTES:
-        return generate_problems(cluster_ids, minutes, seed=2, most_gap=max(minutes // 4, 6))
+    """Return one problem of each kind, each in its own cluster, at varying times."""
     problems = []
     for index, kind in enumerate(KINDS):
         begins = 2 + index % 2
@@ -72,9 +65,9 @@ def simulate_minute(cluster: Cluster, problem: InjectedProblem | None, minute: i
 def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
     aws: AwsEmulator, local: LocalArbiter, new_cluster: Callable[..., Cluster]
 ) -> None:
-    minutes = RANDOM_RUN_MINUTES or 11
-    # In the default run, the last cluster stays healthy.
-    clusters = [new_cluster() for _ in range(40 if RANDOM_RUN_MINUTES else len(KINDS) + 1)]
+    minutes = 11
+    # The last cluster stays healthy.
+    clusters = [new_cluster() for _ in range(len(KINDS) + 1)]
     for cluster in clusters:
         local.settle_on_n1(cluster)
     events, mailbox = list[dict[str, Any]](), Mailbox(aws)
@@ -98,8 +91,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
             pager_events += [(minute, sent["event_action"], key)] if sent else []
             heartbeats += not sent
         events.clear()
-    print(f"{len(problems)} problems, {len(pager_events) // 2} alerts")  # noqa: T201 - for `-rP`
-    assert len(pager_events) >= 2 * sum(bool(alert_key) for alert_key, _, _ in KINDS.values())
+    assert len(pager_events) == 2 * sum(bool(alert_key) for alert_key, _, _ in KINDS.values())
     assert list_paging_errors(problems, pager_events) == []
     assert heartbeats == minutes - 1
     assert len(mailbox.receive()) == len(pager_events)

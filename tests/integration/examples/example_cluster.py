@@ -1,4 +1,4 @@
-"""The classic environment beside the arbiter's stack, and what its nodes would say there."""
+"""Deploys the example cluster next to the arbiter's stack, and sends reports for its nodes."""
 
 from __future__ import annotations
 
@@ -7,99 +7,96 @@ import itertools
 import json
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
 
+from tests import ROOT
 from tests.support.builders import node_report
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.stack import Stack, deploy_stack
 from tools.lab.emulator.world import StackWorld
 
-ROOT = Path(__file__).parents[3]
 TEMPLATE = ROOT / "examples/cluster/template.yaml"
-PARAMETERS = {
+REQUIRED_PARAMETERS = {
     "AgentPackageUrl": "https://packages.example/eip-agent_0.3.0_all.deb",
     "AgentPackageSha256": "0" * 64,
     "AdminCidr": "192.0.2.0/24",
 }
-CLAIM_SECONDS = 40.0
-NUMBERS = itertools.count(1)
-"""Each report has a higher number than the one before."""
+CLAIM_TIMEOUT_SECONDS = 40.0
 
 
-@dataclass(frozen=True)
-class Classic:
-    """Both stacks in one account."""
+def deploy_example(aws: AwsEmulator, stack_name: str, **parameters: str) -> Stack:
+    """Deploy the example's template. Required parameters default to placeholder values."""
+    return deploy_stack(aws.context, TEMPLATE, stack_name, {**REQUIRED_PARAMETERS, **parameters})
 
-    aws: AwsEmulator
-    stack: Stack
-    world: StackWorld
+
+class ExampleCluster:
+    """The example cluster with the nodes n1 and n2. The constructor deploys its stack."""
+
+    def __init__(self, aws: AwsEmulator, folder: Path, **parameters: str) -> None:
+        self.aws = aws
+        self.stack = deploy_example(aws, "example", **parameters)
+        outputs = self.stack.outputs
+        nodes = {"n1": outputs["FirstInstance"], "n2": outputs["SecondInstance"]}
+        self.world = StackWorld(aws, folder / "metadata", "web", nodes)
+        self._resources = ("eip", "vip") if "OverlayIp" in parameters else ("eip",)
+        self._sequence_numbers = itertools.count(1)
 
     def ref(self, logical_id: str) -> str:
+        """Return the value of CloudFormation's `Ref` for a resource of the stack."""
         return self.stack.resources[logical_id].ref
 
-    def instances(self) -> list[dict[str, Any]]:
+    def describe_instances(self) -> list[dict[str, Any]]:
         ids = [node.instance_id for node in self.world.nodes.values()]
-        found = self.aws.client("ec2").describe_instances(InstanceIds=ids)["Reservations"]
-        return [instance for reservation in found for instance in reservation["Instances"]]
+        reservations = self.aws.client("ec2").describe_instances(InstanceIds=ids)["Reservations"]
+        return [instance for reservation in reservations for instance in reservation["Instances"]]
 
+    def read_user_data(self) -> str:
+        """Return the script that n1 runs on its first boot."""
+        response = self.aws.client("ec2").describe_instance_attribute(
+            InstanceId=self.world.nodes["n1"].instance_id, Attribute="userData"
+        )
+        return base64.b64decode(response["UserData"]["Value"]).decode()
 
-def deployed(aws: AwsEmulator, folder: Path, **parameters: str) -> Classic:
-    """The environment with these parameters, its nodes by their names."""
-    stack = deploy_stack(aws.context, TEMPLATE, "classic", {**PARAMETERS, **parameters})
-    nodes = {"n1": stack.outputs["FirstInstance"], "n2": stack.outputs["SecondInstance"]}
-    return Classic(aws, stack, StackWorld(aws, folder / "metadata", "web", nodes))
+    def send_report(self, name: str, **changes: Any) -> None:
+        """Publish a node's report on the event bus. `changes` apply to all of its resources."""
+        aws, node = self.aws, self.world.nodes[name]
+        report = node_report(int(name[1:]), seq=next(self._sequence_numbers), **changes)
+        report = replace(
+            report,
+            cluster_id="web",
+            instance_id=node.instance_id,
+            availability_zone=node.availability_zone,
+            resources=dict.fromkeys(self._resources, report.resources["eip"]),
+        )
+        entry = {
+            "EventBusName": aws.outputs["BusName"],
+            "Source": build_event_source("aws", aws.region, aws.account_id, node.instance_id),
+            "DetailType": DETAIL_TYPE,
+            "Detail": json.dumps(report.to_detail()),
+        }
+        assert aws.client("events", name).put_events(Entries=[entry])["FailedEntryCount"] == 0
 
+    def assert_switchover_works(self, has_routes: Callable[[str], bool] = lambda _: True) -> None:
+        """Start the resources on n1, move them to n2, and assert that the floating IPs follow.
 
-def user_data(classic: Classic) -> str:
-    """What the first node runs at its first boot."""
-    instance = classic.instances()[0]["InstanceId"]
-    found = classic.aws.client("ec2").describe_instance_attribute(
-        InstanceId=instance, Attribute="userData"
-    )
-    return base64.b64decode(found["UserData"]["Value"]).decode()
+        `has_routes` receives a node's name, and returns True if the overlay IP is routed there.
+        """
+        self.send_report("n2", public_ips=())
+        self._claim_until_moved("n1", has_routes)
+        public_ip = self.stack.outputs["PublicAddress"]
+        self.send_report("n1", state="stopped", public_ips=(public_ip,), cause="release")
+        self._claim_until_moved("n2", has_routes)
 
-
-def say(classic: Classic, node: str, *about_too: str, **changes: Any) -> None:
-    """A report of one of the stack's instances, put on the bus as its agent would.
-
-    What it says of `eip` it says of the resources in `about_too` as well.
-    """
-    about = classic.world.nodes[node]
-    report = replace(
-        node_report(int(node[1:]), seq=next(NUMBERS), **changes),
-        cluster_id="web",
-        instance_id=about.instance_id,
-        availability_zone=about.availability_zone,
-    )
-    (found,) = report.resources.values()
-    report = replace(report, resources=dict.fromkeys(("eip", *about_too), found))
-    entry = {
-        "EventBusName": classic.aws.outputs["BusName"],
-        "Source": build_event_source(
-            "aws", classic.aws.region, classic.aws.account_id, about.instance_id
-        ),
-        "DetailType": DETAIL_TYPE,
-        "Detail": json.dumps(report.to_detail()),
-    }
-    answer = classic.aws.client("events", node).put_events(Entries=[entry])
-    assert answer["FailedEntryCount"] == 0
-
-
-def claim(
-    classic: Classic, node: str, granted: Callable[[], bool], what: str, *about_too: str
-) -> None:
-    """The node claims until it is granted.
-
-    As its agent does, it says so again: on a busy machine a call may come to nothing.
-    """
-    awaiting, deadline = ("eip", *about_too), time.monotonic() + CLAIM_SECONDS
-    while not granted():
-        assert time.monotonic() < deadline, f"not within {CLAIM_SECONDS} s: {what}"
-        about = {"state": "starting", "for_ms": 0, "awaiting": awaiting, "cause": "claim"}
-        say(classic, node, *about_too, public_ips=(), **about)
-        time.sleep(1)
+    def _claim_until_moved(self, name: str, has_routes: Callable[[str], bool]) -> None:
+        """Repeat a node's claim as its agent would, because calls time out on a busy machine."""
+        deadline = time.monotonic() + CLAIM_TIMEOUT_SECONDS
+        claim = {"state": "starting", "for_ms": 0, "awaiting": self._resources, "cause": "claim"}
+        while self.world.holder() != name or not has_routes(name):
+            assert time.monotonic() < deadline, f"the floating IPs did not move to {name}"
+            self.send_report(name, public_ips=(), **claim)
+            time.sleep(1)

@@ -1,4 +1,4 @@
-"""The address follows the active node, whatever CloudFormation does with the tags of interfaces."""
+"""Tests the example cluster whether or not its launch template tags the network interfaces."""
 
 from __future__ import annotations
 
@@ -6,29 +6,30 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.examples.example_cluster import ROOT, claim, deployed, say
+from tests import ROOT
+from tests.integration.examples.example_cluster import ExampleCluster
+from tools.lab.emulator.assumptions import INSTANT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered
 
 
 @pytest.mark.parametrize(
-    ("tagged", "checked"),
+    ("tagged", "tag_required"),
     [(False, False), (True, False), (True, True)],
     ids=["untagged", "tagged", "tagged-and-needed"],
 )
-def test_the_address_follows_the_active_node_in_a_region_with_a_poor_zone(
-    tmp_path: Path, tagged: bool, checked: bool
+def test_switchover_works_with_tagged_or_untagged_interfaces(
+    tmp_path: Path, tagged: bool, tag_required: bool
 ) -> None:
-    with AwsEmulator(ROOT / "template.yaml", work_dir=tmp_path, minute_seconds=0) as aws:
+    with AwsEmulator(
+        ROOT / "template.yaml", work_dir=tmp_path, minute_seconds=0, latencies=INSTANT
+    ) as aws:
         aws.assumptions.launch_template_tags_interfaces = tagged
-        aws.assumptions.by_instance_checks_interface = checked
+        aws.assumptions.by_instance_checks_interface = tag_required
+        # Also cover a region in which one zone does not offer the instance type.
         with not_offered("t4g.micro", "eu-central-1b"):
-            classic = deployed(aws, tmp_path)
-        ids = [node.interface_id for node in classic.world.nodes.values()]
-        found = aws.client("ec2").describe_network_interfaces(NetworkInterfaceIds=ids)
-        assert [bool(each.get("TagSet")) for each in found["NetworkInterfaces"]] == [tagged] * 2
-        say(classic, "n2", public_ips=())
-        claim(classic, "n1", lambda: classic.world.holder() == "n1", "the address is on n1")
-        ip = classic.stack.outputs["PublicAddress"]
-        say(classic, "n1", state="stopped", public_ips=(ip,), cause="release")
-        claim(classic, "n2", lambda: classic.world.holder() == "n2", "the address is on n2")
+            example = ExampleCluster(aws, tmp_path)
+        ids = [node.interface_id for node in example.world.nodes.values()]
+        response = aws.client("ec2").describe_network_interfaces(NetworkInterfaceIds=ids)
+        assert [bool(each.get("TagSet")) for each in response["NetworkInterfaces"]] == [tagged] * 2
+        example.assert_switchover_works()

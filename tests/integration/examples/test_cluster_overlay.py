@@ -1,4 +1,4 @@
-"""The classic environment with an overlay address: three route tables lead to the active node."""
+"""Tests for the example cluster with an overlay IP, which uses three route tables."""
 
 from __future__ import annotations
 
@@ -7,82 +7,66 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.examples.example_cluster import (
-    PARAMETERS,
-    ROOT,
-    TEMPLATE,
-    Classic,
-    claim,
-    deployed,
-    say,
-    user_data,
-)
+from tests import ROOT
+from tests.integration.examples.example_cluster import ExampleCluster, deploy_example
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
-from tools.lab.emulator.stack import deploy_stack
 
-VIP = "10.99.0.10"
+OVERLAY_IP = "10.99.0.10"
 TABLES = ("Routes", "FirstClientRoutes", "SecondClientRoutes")
 
 
 @pytest.fixture(scope="module")
-def classic(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Classic]:
-    folder = tmp_path_factory.mktemp("classic")
-    routes = {"EnableOverlayIps": "true"}
+def example(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleCluster]:
+    folder = tmp_path_factory.mktemp("example")
+    parameters = {"EnableOverlayIps": "true"}
     with AwsEmulator(
-        ROOT / "template.yaml", work_dir=folder, minute_seconds=0, parameters=routes
+        ROOT / "template.yaml", work_dir=folder, minute_seconds=0, parameters=parameters
     ) as aws:
-        yield deployed(aws, folder, OverlayIp=VIP)
+        yield ExampleCluster(aws, folder, OverlayIp=OVERLAY_IP)
 
 
-def leads_to(classic: Classic) -> list[str]:
-    """The interface to which each table leads, "" without a route."""
-    ids = [classic.ref(table) for table in TABLES]
-    found = classic.aws.client("ec2").describe_route_tables(RouteTableIds=ids)["RouteTables"]
+def read_route_targets(example: ExampleCluster) -> list[str]:
+    """Return the overlay IP's target interface in each route table, or "" if it has no route."""
+    ids = [example.ref(table) for table in TABLES]
+    descriptions = example.aws.client("ec2").describe_route_tables(RouteTableIds=ids)["RouteTables"]
     by_id = {
         table["RouteTableId"]: route["NetworkInterfaceId"]
-        for table in found
+        for table in descriptions
         for route in table["Routes"]
-        if route.get("DestinationCidrBlock") == f"{VIP}/32"
+        if route.get("DestinationCidrBlock") == f"{OVERLAY_IP}/32"
     }
     return [by_id.get(table, "") for table in ids]
 
 
-def test_clients_in_both_zones_have_a_table_of_their_own(classic: Classic) -> None:
-    ec2 = classic.aws.client("ec2")
-    subnets = [classic.ref(f"{which}ClientSubnet") for which in ("First", "Second")]
-    found = ec2.describe_subnets(SubnetIds=subnets)["Subnets"]
-    assert len({subnet["AvailabilityZone"] for subnet in found}) == 2
+def test_each_zone_has_a_client_subnet_with_its_own_route_table(example: ExampleCluster) -> None:
+    ec2 = example.aws.client("ec2")
+    subnets = [example.ref(f"{prefix}ClientSubnet") for prefix in ("First", "Second")]
+    descriptions = ec2.describe_subnets(SubnetIds=subnets)["Subnets"]
+    assert len({subnet["AvailabilityZone"] for subnet in descriptions}) == 2
     by_subnet = {
         association["SubnetId"]: table["RouteTableId"]
         for table in ec2.describe_route_tables()["RouteTables"]
         for association in table["Associations"]
         if "SubnetId" in association
     }
-    assert [by_subnet[subnet] for subnet in subnets] == [classic.ref(t) for t in TABLES[1:]]
+    assert [by_subnet[subnet] for subnet in subnets] == [example.ref(t) for t in TABLES[1:]]
 
 
-def test_the_address_follows_a_claim_in_all_tables_beside_the_elastic_ip(classic: Classic) -> None:
-    interfaces = {name: node.interface_id for name, node in classic.world.nodes.items()}
-    assert leads_to(classic) == ["", "", ""], "the stack makes no route itself"
-
-    def are_on(node: str) -> bool:
-        return leads_to(classic) == [interfaces[node]] * 3 and classic.world.holder() == node
-
-    say(classic, "n2", "vip", public_ips=())
-    claim(classic, "n1", lambda: are_on("n1"), "all tables and the Elastic IP lead to n1", "vip")
-    say(classic, "n1", "vip", state="stopped", cause="release")
-    claim(classic, "n2", lambda: are_on("n2"), "all tables and the Elastic IP lead to n2", "vip")
+def test_switchover_moves_all_routes_and_the_elastic_ip(example: ExampleCluster) -> None:
+    interfaces = {name: node.interface_id for name, node in example.world.nodes.items()}
+    assert read_route_targets(example) == ["", "", ""], "the stack must not create the routes"
+    example.assert_switchover_works(
+        lambda node: read_route_targets(example) == [interfaces[node]] * 3
+    )
 
 
-def test_the_nodes_know_the_address(classic: Classic) -> None:
-    text = user_data(classic)
-    assert f"\noverlay_address='{VIP}'\nSETTINGS\n" in text
+def test_user_data_contains_the_overlay_ip(example: ExampleCluster) -> None:
+    text = example.read_user_data()
+    assert f"\noverlay_address='{OVERLAY_IP}'\nSETTINGS\n" in text
     subprocess.run(["sh", "-n"], input=text, text=True, check=True, timeout=10)
 
 
-def test_an_address_in_the_vpc_is_refused(classic: Classic) -> None:
+def test_overlay_ip_inside_the_vpc_range_is_rejected(example: ExampleCluster) -> None:
     with pytest.raises(TemplateError, match="OverlayIp"):
-        deploy_stack(
-            classic.aws.context, TEMPLATE, "wrong", {**PARAMETERS, "OverlayIp": "10.0.5.5"}
-        )
+        deploy_example(example.aws, "invalid", OverlayIp="10.0.5.5")

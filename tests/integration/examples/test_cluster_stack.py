@@ -1,4 +1,4 @@
-"""The classic environment as a stack: what it makes, and that the arbiter moves its address."""
+"""Tests for the resources of the example cluster's stack, and for moving its Elastic IP."""
 
 from __future__ import annotations
 
@@ -6,40 +6,23 @@ import base64
 import json
 import re
 import subprocess
-from collections.abc import Iterator
 from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
 
-from tests.integration.examples.example_cluster import (
-    PARAMETERS,
-    ROOT,
-    TEMPLATE,
-    Classic,
-    claim,
-    deployed,
-    say,
-    user_data,
-)
+from tests.integration.examples.example_cluster import ExampleCluster, deploy_example
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
-from tools.lab.emulator.stack import deploy_stack
 
 
 @pytest.fixture(scope="module")
-def classic(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Classic]:
-    folder = tmp_path_factory.mktemp("classic")
-    with AwsEmulator(ROOT / "template.yaml", work_dir=folder, minute_seconds=0) as aws:
-        yield deployed(aws, folder)
+def example(module_aws: AwsEmulator, tmp_path_factory: pytest.TempPathFactory) -> ExampleCluster:
+    return ExampleCluster(module_aws, tmp_path_factory.mktemp("example"))
 
 
-def tags(found: list[dict[str, str]]) -> dict[str, str]:
-    return {tag["Key"]: tag["Value"] for tag in found}
-
-
-def test_two_nodes_in_two_zones_have_the_addresses_that_were_asked_for(classic: Classic) -> None:
-    first, second = classic.instances()
+def test_nodes_run_in_two_zones_with_the_configured_private_ips(example: ExampleCluster) -> None:
+    first, second = example.describe_instances()
     assert [i["PrivateIpAddress"] for i in (first, second)] == ["10.0.0.10", "10.0.1.10"]
     zones = {i["Placement"]["AvailabilityZone"] for i in (first, second)}
     assert zones == {"eu-central-1a", "eu-central-1b"}
@@ -49,43 +32,42 @@ def test_two_nodes_in_two_zones_have_the_addresses_that_were_asked_for(classic: 
         assert instance["MetadataOptions"]["InstanceMetadataTags"] == "enabled"
 
 
-def test_the_instances_and_the_address_are_tagged_for_the_cluster(classic: Classic) -> None:
-    ec2 = classic.aws.client("ec2")
-    (address,) = ec2.describe_addresses(PublicIps=[classic.stack.outputs["PublicAddress"]])[
+def test_instances_and_elastic_ip_have_the_cluster_tag(example: ExampleCluster) -> None:
+    ec2 = example.aws.client("ec2")
+    (address,) = ec2.describe_addresses(PublicIps=[example.stack.outputs["PublicAddress"]])[
         "Addresses"
     ]
-    tagged = [i["Tags"] for i in classic.instances()]
-    for seen in (*tagged, address["Tags"]):
-        assert tags(seen)["eip-arbiter:cluster"] == "web"
+    for resource in (*example.describe_instances(), address):
+        assert {"Key": "eip-arbiter:cluster", "Value": "web"} in resource["Tags"]
 
 
-def test_the_nodes_reach_the_internet_and_each_other_and_others_reach_little(
-    classic: Classic,
+def test_nodes_have_internet_access_and_accept_only_cluster_and_admin_traffic(
+    example: ExampleCluster,
 ) -> None:
-    ec2 = classic.aws.client("ec2")
-    (vpc,) = ec2.describe_vpcs(VpcIds=[classic.ref("Network")])["Vpcs"]
+    ec2 = example.aws.client("ec2")
+    (vpc,) = ec2.describe_vpcs(VpcIds=[example.ref("Network")])["Vpcs"]
     assert vpc["CidrBlock"] == "10.0.0.0/16"
-    (routes,) = ec2.describe_route_tables(RouteTableIds=[classic.ref("Routes")])["RouteTables"]
-    ways = {
+    (routes,) = ec2.describe_route_tables(RouteTableIds=[example.ref("Routes")])["RouteTables"]
+    gateways = {
         r.get("DestinationCidrBlock") or r["DestinationIpv6CidrBlock"]: r["GatewayId"]
         for r in routes["Routes"]
     }
-    gateway = classic.ref("Gateway")
-    assert ways.pop("0.0.0.0/0") == ways.pop("::/0") == gateway
-    assert set(ways.values()) == {"local"}
+    gateway = example.ref("Gateway")
+    assert gateways.pop("0.0.0.0/0") == gateways.pop("::/0") == gateway
+    assert set(gateways.values()) == {"local"}
     associated = {a["SubnetId"] for a in routes["Associations"] if "SubnetId" in a}
-    assert associated == {classic.ref("FirstSubnet"), classic.ref("SecondSubnet")}
-    group = classic.ref("NodeGroup")
-    (found,) = ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"]
-    doors = {
+    assert associated == {example.ref("FirstSubnet"), example.ref("SecondSubnet")}
+    group = example.ref("NodeGroup")
+    (description,) = ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"]
+    ingress_rules = {
         (
             rule["IpProtocol"], rule["FromPort"], rule["ToPort"],
             *(r["CidrIp"] for r in rule["IpRanges"]),
             *(pair["GroupId"] for pair in rule["UserIdGroupPairs"]),
         )
-        for rule in found["IpPermissions"]
+        for rule in description["IpPermissions"]
     }  # fmt: skip
-    assert doors == {
+    assert ingress_rules == {
         ("tcp", 22, 22, "192.0.2.0/24"),
         ("tcp", 80, 80, "192.0.2.0/24"),
         ("udp", 5404, 5405, group),
@@ -94,58 +76,57 @@ def test_the_nodes_reach_the_internet_and_each_other_and_others_reach_little(
     }
 
 
-def test_the_nodes_reach_aws_by_ipv6_which_no_move_takes_away(classic: Classic) -> None:
-    ec2 = classic.aws.client("ec2")
-    (vpc,) = ec2.describe_vpcs(VpcIds=[classic.ref("Network")])["Vpcs"]
+def test_nodes_have_outbound_ipv6_to_reach_aws_without_the_elastic_ip(
+    example: ExampleCluster,
+) -> None:
+    ec2 = example.aws.client("ec2")
+    (vpc,) = ec2.describe_vpcs(VpcIds=[example.ref("Network")])["Vpcs"]
     (block,) = (ip_network(b["Ipv6CidrBlock"]) for b in vpc["Ipv6CidrBlockAssociationSet"])
-    ids = [classic.ref("FirstSubnet"), classic.ref("SecondSubnet")]
+    ids = [example.ref("FirstSubnet"), example.ref("SecondSubnet")]
     subnets = ec2.describe_subnets(SubnetIds=ids)["Subnets"]
     assert all(subnet["AssignIpv6AddressOnCreation"] for subnet in subnets)
-    parts = {
+    subnet_blocks = {
         ip_network(b["Ipv6CidrBlock"]) for s in subnets for b in s["Ipv6CidrBlockAssociationSet"]
     }
-    assert len(parts) == 2
-    assert all(part.subnet_of(block) and part.prefixlen == 64 for part in parts)  # type: ignore[arg-type]
-    (group,) = ec2.describe_security_groups(GroupIds=[classic.ref("NodeGroup")])["SecurityGroups"]
-    out = [rule for rule in group["IpPermissionsEgress"] if rule["Ipv6Ranges"]]
-    assert [rule["Ipv6Ranges"][0]["CidrIpv6"] for rule in out] == ["::/0"]
-    assert not any(rule["Ipv6Ranges"] for rule in group["IpPermissions"]), "nobody gets in by it"
+    assert len(subnet_blocks) == 2
+    assert all(cidr.subnet_of(block) and cidr.prefixlen == 64 for cidr in subnet_blocks)  # type: ignore[arg-type]
+    (group,) = ec2.describe_security_groups(GroupIds=[example.ref("NodeGroup")])["SecurityGroups"]
+    egress_rules = [rule for rule in group["IpPermissionsEgress"] if rule["Ipv6Ranges"]]
+    assert [rule["Ipv6Ranges"][0]["CidrIpv6"] for rule in egress_rules] == ["::/0"]
+    assert not any(rule["Ipv6Ranges"] for rule in group["IpPermissions"]), "inbound IPv6 is open"
 
 
-def test_the_role_has_the_policy_that_the_arbiters_stack_exports_and_the_key(
-    classic: Classic,
+def test_node_role_has_the_node_policy_and_may_read_the_corosync_key(
+    example: ExampleCluster,
 ) -> None:
-    role = classic.stack.resources["NodeRole"].properties
-    assert role["ManagedPolicyArns"] == [classic.aws.outputs["NodePolicyArn"]]
+    role = example.stack.resources["NodeRole"].properties
+    assert role["ManagedPolicyArns"] == [example.aws.outputs["NodePolicyArn"]]
     (policy,) = role["Policies"]
     (statement,) = policy["PolicyDocument"]["Statement"]
     assert statement["Action"] == "secretsmanager:GetSecretValue"
-    assert statement["Resource"] == classic.ref("ClusterKey")
-    key = classic.aws.client("secretsmanager").get_secret_value(SecretId=statement["Resource"])
-    assert 128 <= len(key["SecretString"].encode()) <= 4096, "what Corosync takes"
+    assert statement["Resource"] == example.ref("ClusterKey")
+    key = example.aws.client("secretsmanager").get_secret_value(SecretId=statement["Resource"])
+    assert 128 <= len(key["SecretString"].encode()) <= 4096, "Corosync's limits on the key size"
 
 
-def test_the_user_data_is_a_script_that_knows_the_arbiters_bus_and_table(classic: Classic) -> None:
-    text = user_data(classic)
-    assert f"bus='{classic.aws.outputs['BusName']}'" in text
-    assert f"table='{classic.aws.outputs['TableName']}'" in text
-    assert f"function_url='{classic.aws.outputs['FunctionUrl']}'" in text
-    assert "${" not in text, "nothing was left for the shell that CloudFormation should have said"
-    assert len(text.encode()) < 16 * 1024, "EC2 takes no more"
+def test_user_data_is_a_valid_script_with_the_arbiters_endpoints(example: ExampleCluster) -> None:
+    text = example.read_user_data()
+    assert f"bus='{example.aws.outputs['BusName']}'" in text
+    assert f"table='{example.aws.outputs['TableName']}'" in text
+    assert f"function_url='{example.aws.outputs['FunctionUrl']}'" in text
+    assert "${" not in text, "CloudFormation must substitute every variable"
+    assert len(text.encode()) < 16 * 1024, "EC2's limit on the size of user data"
     subprocess.run(["sh", "-n"], input=text, text=True, check=True, timeout=10)
 
 
-def test_a_claim_of_an_instance_brings_the_stacks_address_there_and_a_release_lets_it_go_on(
-    classic: Classic,
+def test_switchover_moves_the_elastic_ip_without_disassociating_it(
+    example: ExampleCluster,
 ) -> None:
-    assert classic.world.holder() is None, "the stack associates nothing itself"
-    say(classic, "n2", public_ips=())
-    claim(classic, "n1", lambda: classic.world.holder() == "n1", "the address is on n1")
-    ip = classic.stack.outputs["PublicAddress"]
-    say(classic, "n1", state="stopped", public_ips=(ip,), cause="release")
-    claim(classic, "n2", lambda: classic.world.holder() == "n2", "the address is on n2")
-    moves = [move for move in classic.aws.journal.moves() if move.public_ip == ip]
-    assert {move.operation for move in moves} == {"AssociateAddress"}, "never with nobody"
+    assert example.world.holder() is None, "the stack must not associate the Elastic IP"
+    example.assert_switchover_works()
+    ip = example.stack.outputs["PublicAddress"]
+    moves = [move for move in example.aws.journal.moves() if move.public_ip == ip]
+    assert {move.operation for move in moves} == {"AssociateAddress"}
     assert {move.principal for move in moves} == {"Arbitration"}
 
 
@@ -162,68 +143,62 @@ def test_a_claim_of_an_instance_brings_the_stacks_address_there_and_a_release_le
         ("ArbiterStack", "another", "no stack exports another-NodePolicyArn"),
     ],
 )
-def test_a_wrong_parameter_is_refused_by_its_name(
-    classic: Classic, name: str, value: str, message: str
+def test_invalid_parameter_is_rejected_with_a_specific_error(
+    example: ExampleCluster, name: str, value: str, message: str
 ) -> None:
     with pytest.raises(TemplateError, match=message):
-        deploy_stack(classic.aws.context, TEMPLATE, "wrong", {**PARAMETERS, name: value})
+        deploy_example(example.aws, "invalid", **{name: value})
 
 
-def test_private_endpoints_are_made_where_they_are_asked_for(classic: Classic) -> None:
-    assert not any("Endpoint" in made.type for made in classic.stack.resources.values())
-    other = deploy_stack(
-        classic.aws.context,
-        TEMPLATE,
-        "private",
-        {**PARAMETERS, "ClusterId": "private", "PrivateEndpoints": "yes"},
-    )
+def test_vpc_endpoints_are_created_only_if_enabled(example: ExampleCluster) -> None:
+    assert not any("Endpoint" in resource.type for resource in example.stack.resources.values())
+    stack = deploy_example(example.aws, "private", ClusterId="private", PrivateEndpoints="yes")
     services = {
-        made.properties["ServiceName"].rpartition(".")[2]: made.properties["VpcEndpointType"]
-        for made in other.resources.values()
-        if made.type == "AWS::EC2::VPCEndpoint"
+        resource.properties["ServiceName"].rpartition(".")[2]: resource.properties[
+            "VpcEndpointType"
+        ]
+        for resource in stack.resources.values()
+        if resource.type == "AWS::EC2::VPCEndpoint"
     }
     assert services == {"events": "Interface", "secretsmanager": "Interface", "dynamodb": "Gateway"}
 
 
-def test_the_systems_manager_may_run_commands_where_that_is_asked_for(classic: Classic) -> None:
-    managed = "arn:aws:iam::aws:policy/AmazonSSMManagedInstanceCore"
-    assert managed not in classic.stack.resources["NodeRole"].properties["ManagedPolicyArns"]
-    without = user_data(classic)
-    assert "ssm" not in without
-    other = deploy_stack(
-        classic.aws.context,
-        TEMPLATE,
-        "commands",
-        {**PARAMETERS, "ClusterId": "commands", "SystemsManager": "yes"},
-    )
-    assert managed in other.resources["NodeRole"].properties["ManagedPolicyArns"]
-    launched = other.resources["NodeTemplate"].properties["LaunchTemplateData"]["UserData"]
-    text = base64.b64decode(launched).decode()
+def test_systems_manager_agent_and_policy_are_added_only_if_enabled(
+    example: ExampleCluster,
+) -> None:
+    ssm_policy = "arn:aws:iam::aws:policy/AmazonSSMManagedInstanceCore"
+    assert ssm_policy not in example.stack.resources["NodeRole"].properties["ManagedPolicyArns"]
+    assert "ssm" not in example.read_user_data()
+    stack = deploy_example(example.aws, "commands", ClusterId="commands", SystemsManager="yes")
+    assert ssm_policy in stack.resources["NodeRole"].properties["ManagedPolicyArns"]
+    encoded = stack.resources["NodeTemplate"].properties["LaunchTemplateData"]["UserData"]
+    text = base64.b64decode(encoded).decode()
     subprocess.run(["sh", "-n"], input=text, text=True, check=True, timeout=10)
     package = "https://s3.eu-central-1.amazonaws.com/amazon-ssm-eu-central-1/latest/debian_"
     assert package in text
-    installed = text.index("dpkg --install /var/cache/eip-agent/ssm-agent.deb")
+    install_index = text.index("dpkg --install /var/cache/eip-agent/ssm-agent.deb")
     assert (
         text.index("apt-get install -y curl")
-        < installed
+        < install_index
         < text.index("example-cluster-bootstrap all")
     )
     (settings,) = re.findall(
-        "echo '(.*)' > /etc/amazon/ssm/amazon-ssm-agent.json", text[:installed]
+        "echo '(.*)' > /etc/amazon/ssm/amazon-ssm-agent.json", text[:install_index]
     )
     assert json.loads(settings)["Agent"] == {"Region": "eu-central-1", "UseDualStackEndpoint": True}
-    takes_a_lock = [line for line in text.splitlines() if re.search("apt-get|dpkg --install", line)]
-    assert ["retry '" in line for line in takes_a_lock] == [True, True]
+    # These commands need retries, because another process may hold the package manager's lock.
+    commands = [line for line in text.splitlines() if re.search("apt-get|dpkg --install", line)]
+    assert ["retry '" in line for line in commands] == [True, True]
 
 
 @pytest.mark.parametrize(("failures", "status"), [(119, 0), (120, 1)])
-def test_the_user_data_repeats_a_command_but_not_for_ever(
-    classic: Classic, tmp_path: Path, failures: int, status: int
+def test_user_data_tries_a_failing_command_up_to_120_times(
+    example: ExampleCluster, tmp_path: Path, failures: int, status: int
 ) -> None:
-    (function,) = re.findall(r"(?ms)^retry\(\) \{$.*?^\}$", user_data(classic))
+    (function,) = re.findall(r"(?ms)^retry\(\) \{$.*?^\}$", example.read_user_data())
     script = f"set -eu; sleep() {{ :; }}\n{function}\n"
     script += f"retry 'echo >> tries; [ $(wc -l < tries) -gt {failures} ]'"
-    done = subprocess.run(
+    process = subprocess.run(
         ["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60
     )
-    assert (done.returncode, "then run: sh " in done.stderr) == (status, bool(status))
+    assert (process.returncode, "then run: sh " in process.stderr) == (status, bool(status))
