@@ -11,4 +11,5 @@ from tests.support.stack_fixtures import (  # noqa: F401
     module_aws,
     new_cluster,
     routing,
+    shared_cluster,
 )

@@ -108,6 +108,22 @@ def cluster(new_cluster: NewCluster) -> Cluster:
     return new_cluster()
 
 
+@pytest.fixture(scope="module")
+def shared_cluster(
+    module_aws: AwsEmulator,
+    invocations: Invocations,
+    module_arbiter: LocalArbiter,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Cluster:
+    """Return a healthy cluster that the tests of a module share and must not change."""
+    directory = tmp_path_factory.mktemp("metadata")
+    cluster = Cluster(
+        module_aws, World(module_aws, directory, cluster_id="shared"), invocations, module_arbiter
+    )
+    cluster.settle_on_n1()
+    return cluster
+
+
 @pytest.fixture
 def dashboard(aws: AwsEmulator, local: LocalArbiter) -> Dashboard:
     """Build the dashboard in this process."""

@@ -70,15 +70,14 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
     ],
 )
 def test_action_refuses_unknown_fields(
-    cluster: Cluster, action: str, request_: dict[str, Any], accepted_fields: str
+    shared_cluster: Cluster, action: str, request_: dict[str, Any], accepted_fields: str
 ) -> None:
-    cluster.settle_on_n1()
-    before = cluster.table()
+    before = shared_cluster.table()
     unknown_fields = {"odd": 1, "b": 2, "a": 3, "c" * 100: 4, "\u0007": 5}
-    reason = refused(cluster.call_api(action, **request_, **unknown_fields))
+    reason = refused(shared_cluster.call_api(action, **request_, **unknown_fields))
     assert reason.startswith(f"{action} does not accept '\\x07', 'a', 'b' and 2 more: ")
     assert reason.endswith(f": it accepts {accepted_fields}")
-    assert cluster.table() == before
+    assert shared_cluster.table() == before
 
 
 def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) -> None:

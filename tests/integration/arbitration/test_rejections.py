@@ -12,30 +12,12 @@ import pytest
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import Invocations, dead_letters, lines, metrics
-from tests.support.local_arbiter import LocalArbiter
-from tools.lab.emulator.cloud import AwsEmulator
+from tests.support.invocations import dead_letters, lines, metrics
 from tools.lab.emulator.runtime import Invocation
-from tools.lab.emulator.world import CLUSTER_TAG, World
+from tools.lab.emulator.world import CLUSTER_TAG
 
 REJECTED = sorted((ROOT / "events" / "rejected").glob("*.json"))
 ACCEPTED = sorted((ROOT / "events" / "accepted").glob("*.json"))
-
-
-@pytest.fixture(scope="module")
-def shared_cluster(
-    module_aws: AwsEmulator,
-    invocations: Invocations,
-    module_arbiter: LocalArbiter,
-    tmp_path_factory: Any,
-) -> Cluster:
-    """Return a cluster that the tests in this module share and must not change."""
-    directory: Path = tmp_path_factory.mktemp("metadata")
-    cluster = Cluster(
-        module_aws, World(module_aws, directory, cluster_id="calm"), invocations, module_arbiter
-    )
-    cluster.settle_on_n1()
-    return cluster
 
 
 @dataclass
