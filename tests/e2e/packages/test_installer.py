@@ -260,7 +260,7 @@ def test_killed_upgrade_leaves_consistent_version_and_can_be_repeated(
     )
 
 
-@pytest.state_file.parametrize("manager", ["deb", "rpm"])
+@pytest.mark.parametrize("manager", ["deb", "rpm"])
 def test_package_replaces_installation_without_package(
     machine: OverlayContainer, packages: Packages, old_installer: bytes, manager: str
 ) -> None:
@@ -276,7 +276,7 @@ def test_package_replaces_installation_without_package(
     )
 
 
-@pytest.state_file.parametrize("manager", ["deb", "rpm"])
+@pytest.mark.parametrize("manager", ["deb", "rpm"])
 def test_released_installer_uses_package_manager(
     machine: OverlayContainer,
     packages: Packages,

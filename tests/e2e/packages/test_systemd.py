@@ -113,7 +113,7 @@ def test_restart_does_not_wait_for_unreachable_metadata_service(machine: Systemd
     )
 
 
-@pytest.mark.parametrize("removes", [False, True])
+@pytest.mark.parametrize("remove_ipc", [False, True])
 def test_pacemaker_shared_memory_survives_agent_restart(
     machine: SystemdContainer, remove_ipc: bool
 ) -> None:
