@@ -1,1 +1,7 @@
-"""Benchmarks: figures of this machine and this run, each beside a peer measured in the same run."""
+"""The benchmarks behind docs/internals/benchmarks.md."""
+
+# Importing `tests` also makes the shipped packages importable.
+from tests import ROOT
+
+RESULTS_FILE = ROOT / "tools/bench/results.json"
+"""The latest result of each benchmark: its `date`, `machine`, `data` and an optional `note`."""

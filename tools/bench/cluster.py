@@ -1,164 +1,131 @@
-"""The contest on a real cluster: Dummy, awseip and the project, one machine, one run.
-
-`python -m tools.bench.cluster PART --json FILE` runs a part in a sandbox of its own, on clusters
-of its own, and writes the samples.
-"""
+"""Run one benchmark on real Pacemaker clusters, and write its samples to a JSON file."""
 
 from __future__ import annotations
 
 import argparse
-import dataclasses
 import json
-import sys
-import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 from tools.bench.footprint import measure_footprint, measure_report_delays
+from tools.bench.tables import Samples
 from tools.lab.cluster import sandbox
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import OVERLAY_IP
 from tools.lab.environment import Environment, real_cluster
 from tools.lab.scenarios.peers import SUITE, SolutionContext
-from tools.lab.solutions import (
-    RESOURCE,
-    Awseip,
-    AwsVpcMoveIp,
-    Dummy,
-    EipArbiter,
-    Solution,
-)
+from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp, Dummy, EipArbiter, Solution
 
-TABLES = (3, 10)
-"""The route tables that carry an overlay address."""
-TOKEN_MS, SLOW_TOKEN_MS = 1000, 3000
-OUTAGES = 3
-"""So many runs of each outage at the most: each lasts a minute."""
-Samples = dict[str, dict[str, list[Any]]]
-"""Trial -> contender (or node) -> what came of each run, as plain values."""
+_MAX_OUTAGE_RUNS = 3
+"""Outage scenarios are repeated less often, because each takes over a minute."""
+_FEW_ROUTE_TABLES, _MANY_ROUTE_TABLES = 3, 10
+_IDLE_SECONDS_PER_RUN = 120
+_LINK_FAILURES_PER_RUN = 10
 
 
-class Contest:
-    """Runs trials and keeps what came of them."""
+@dataclass
+class Recorder:
+    """A runner for the lab's `peers` scenarios that collects their measurements.
 
-    def __init__(self, arguments: argparse.Namespace) -> None:
-        self.samples: Samples = {}
-        self._arguments, self._began = arguments, time.monotonic()
+    Attributes:
+        runs: The default number of runs of each scenario.
+        samples: The measurements so far.
+    """
 
-    def takeovers(self) -> None:
-        """Planned stops and power losses; what one monitor costs; link flaps."""
-        with real_cluster(token_ms=TOKEN_MS) as environment:
-            for solution in (Dummy(), Awseip(), EipArbiter()):
-                context = self._join(environment, solution)
-                self._measure("monitor CPU", context, "monitor")
-                for _ in range(self._arguments.rounds):
-                    self._measure("planned stop", context, "planned-stop")
-                self._power_losses(context, TOKEN_MS)
-                solution.remove(environment)
-            self._say(f"{self._arguments.flaps} flaps of the link")
-            times = measure_report_delays(context, self._arguments.flaps)
-            self.samples["Corosync to the wire"] = {solution.name: times}
+    runs: int
+    samples: Samples = field(default_factory=dict)
 
-    def slow_token(self) -> None:
-        """Power losses where Corosync waits longer before it gives a node up."""
-        with real_cluster(token_ms=SLOW_TOKEN_MS) as environment:
-            for solution in (Dummy(), Awseip(), EipArbiter()):
-                self._power_losses(self._join(environment, solution), SLOW_TOKEN_MS)
-                solution.remove(environment)
+    def measure(
+        self, context: SolutionContext, scenario: str, variant: str = "", runs: int | None = None
+    ) -> None:
+        """Run a scenario repeatedly, and record it as `scenario` or `scenario/variant`."""
+        for _ in range(runs or self.runs):
+            result = SUITE.run_scenario(context, scenario)
+            if result.failures:
+                raise ClusterError("; ".join(result.failures))
+            self.add(context, f"{scenario}/{variant}" if variant else scenario, result.values)
 
-    def _power_losses(self, context: SolutionContext, token_ms: int) -> None:
-        self._repeat(f"power loss, token {token_ms}", context, "power-loss")
-
-    def partitions(self) -> None:
-        """Partitions, their heals and what can take over then."""
-        with real_cluster(token_ms=TOKEN_MS) as environment:
-            for solution in (Awseip(), EipArbiter()):
-                context = self._join(environment, solution)
-                for _ in range(self._arguments.rounds):
-                    self._measure("partition", context, "partition")
-                solution.remove(environment)
-
-    def calm(self) -> None:
-        """What the agents take while nothing happens."""
-        with real_cluster(token_ms=TOKEN_MS) as environment:
-            self._join(environment, EipArbiter())
-            self._say(f"agents at calm cadence for {self._arguments.calm:.0f} s")
-            for name, found in measure_footprint(environment, self._arguments.calm).items():
-                self.samples.setdefault("agent", {})[name] = [dataclasses.asdict(found)]
-
-    def outages(self) -> None:
-        """AWS away from both, and from the holder alone until it dies."""
-        rounds = min(self._arguments.rounds, OUTAGES)
-        with real_cluster(token_ms=TOKEN_MS) as environment:
-            for solution in (Awseip(), EipArbiter()):
-                context = self._join(environment, solution)
-                for _ in range(rounds):
-                    self._measure("AWS refused", context, "aws-outage")
-                for _ in range(rounds):
-                    self._measure("AWS blackholed", context, "offline-power-loss")
-                solution.remove(environment)
-
-    def overlay(self) -> None:
-        """An overlay address in few route tables and in many; what comes of a table that fails."""
-        overlays = {RESOURCE: OVERLAY_IP}
-        for count in TABLES:
-            with real_cluster(resources=(), overlays=overlays, tables=count) as environment:
-                for solution in (Dummy(), AwsVpcMoveIp(), EipArbiter()):
-                    context = self._join(environment, solution)
-                    for fault in ("planned stop", "power loss"):
-                        self._repeat(f"{count} tables, {fault}", context, fault.replace(" ", "-"))
-                    if count == TABLES[0] and solution.has_address:
-                        # Once: each takes minutes, and ends as it must or does not.
-                        self._measure("partition", context, "partition")
-                        self._measure("one table refused", context, "one-route-denied")
-                        self._measure("all tables refused", context, "all-routes-denied")
-                        self._measure("drift", context, "drift")
-                    solution.remove(environment)
-
-    def _repeat(self, name: str, context: SolutionContext, scenario: str) -> None:
-        for _ in range(self._arguments.rounds):
-            self._measure(name, context, scenario)
-
-    def _join(self, environment: Environment, solution: Solution) -> SolutionContext:
-        self._say(f"{solution.name} joins a cluster")
-        solution.install(environment)
-        context = SolutionContext(environment, solution)
-        context.prepare()
-        return context
-
-    def _say(self, text: str) -> None:
-        print(f"  {time.monotonic() - self._began:7.0f} s  {text}", flush=True)
-
-    def _measure(self, name: str, context: SolutionContext, scenario: str) -> None:
-        result = SUITE.run_scenario(context, scenario)
-        if result.failures:
-            raise ClusterError("; ".join(result.failures))
+    def add(self, context: SolutionContext, name: str, values: dict[str, Any]) -> None:
+        """Record and print one sample."""
         solution = context.solution.name
-        self.samples.setdefault(name, {}).setdefault(solution, []).append(result.values)
-        self._say(f"{name:24}{solution:12} {result.values}")
+        self.samples.setdefault(name, {}).setdefault(solution, []).append(values)
+        print(f"{name:24}{solution:16}{values}", flush=True)
 
 
-PARTS = ("takeovers", "slow_token", "partitions", "outages", "calm", "overlay")
+@contextmanager
+def _install(environment: Environment, solution: Solution) -> Iterator[SolutionContext]:
+    """Install a solution for the duration of the block."""
+    solution.install(environment)
+    context = SolutionContext(environment, solution)
+    context.prepare()
+    yield context
+    solution.remove(environment)
 
 
-def main() -> int:
-    """Runs one part of the contest and writes the samples."""
+def _measure_elastic_ip(recorder: Recorder) -> None:
+    with real_cluster(token_ms=1000) as environment:
+        for solution in (Dummy(), Awseip(), EipArbiter()):
+            with _install(environment, solution) as context:
+                recorder.measure(context, "monitor", runs=1)
+                recorder.measure(context, "planned-stop")
+                recorder.measure(context, "power-loss")
+                if solution.has_address:
+                    recorder.measure(context, "partition")
+                    outage_runs = min(recorder.runs, _MAX_OUTAGE_RUNS)
+                    recorder.measure(context, "aws-outage", runs=outage_runs)
+                    recorder.measure(context, "offline-power-loss", runs=outage_runs)
+    with real_cluster(token_ms=3000) as environment:
+        for solution in (Dummy(), Awseip(), EipArbiter()):
+            with _install(environment, solution) as context:
+                recorder.measure(context, "power-loss", "token-3000")
+
+
+def _measure_overlay_ip(recorder: Recorder) -> None:
+    overlays = {RESOURCE: OVERLAY_IP}
+    slow_scenarios = ("partition", "one-route-denied", "all-routes-denied", "drift")
+    for tables in (_FEW_ROUTE_TABLES, _MANY_ROUTE_TABLES):
+        with real_cluster(resources=(), overlays=overlays, tables=tables) as environment:
+            for solution in (Dummy(), AwsVpcMoveIp(), EipArbiter()):
+                with _install(environment, solution) as context:
+                    recorder.measure(context, "planned-stop", f"{tables}-tables")
+                    recorder.measure(context, "power-loss", f"{tables}-tables")
+                    if tables == _FEW_ROUTE_TABLES and solution.has_address:
+                        # Each takes minutes, and one run shows whether the solution recovers.
+                        for scenario in slow_scenarios:
+                            recorder.measure(context, scenario, runs=1)
+
+
+def _measure_agent(recorder: Recorder) -> None:
+    with real_cluster(token_ms=1000) as environment, _install(environment, EipArbiter()) as context:
+        footprints = measure_footprint(environment, recorder.runs * _IDLE_SECONDS_PER_RUN)
+        for footprint in footprints.values():
+            recorder.add(context, "idle", asdict(footprint))
+        for delay in measure_report_delays(context, recorder.runs * _LINK_FAILURES_PER_RUN):
+            recorder.add(context, "link-failure", {"report_seconds": delay})
+
+
+BENCHMARKS = {
+    "elastic-ip": _measure_elastic_ip,
+    "overlay-ip": _measure_overlay_ip,
+    "agent": _measure_agent,
+}
+
+
+def main() -> None:
+    """Enter the lab's sandbox and run the selected benchmark."""
     parser = argparse.ArgumentParser(prog="python -m tools.bench.cluster", description=__doc__)
-    parser.add_argument("part", choices=PARTS)
-    parser.add_argument("--rounds", type=int, default=5, help="runs of each trial")
-    parser.add_argument("--calm", type=float, default=600.0, help="seconds of calm to watch")
-    parser.add_argument("--flaps", type=int, default=50, help="flaps of the link")
-    parser.add_argument("--json", type=Path, required=True)
-    arguments = parser.parse_args()
-    if missing := sandbox.find_missing_requirements():
-        print(*(f"missing: {what}" for what in missing), sep="\n", file=sys.stderr)
-        return 2
+    parser.add_argument("benchmark", choices=BENCHMARKS)
+    parser.add_argument("--runs", type=int, required=True, help="repetitions")
+    parser.add_argument("--json", type=Path, required=True, help="the output file")
+    args = parser.parse_args()
     sandbox.ensure_inside()
-    contest = Contest(arguments)
-    getattr(contest, arguments.part)()
-    arguments.json.write_text(json.dumps(contest.samples, indent=1) + "\n", encoding="utf-8")
-    return 0
+    recorder = Recorder(args.runs)
+    BENCHMARKS[args.benchmark](recorder)
+    args.json.write_text(json.dumps(recorder.samples))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

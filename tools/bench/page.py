@@ -1,174 +1,102 @@
-"""`python -m tools.bench.page`: docs/internals/benchmarks.md, written from tools/bench/results.json and nothing else."""
+"""The generator of docs/internals/benchmarks.md."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping, Sequence
-from pathlib import Path
+from collections.abc import Mapping
 from typing import Any
 
-from tools.bench.rows import CONTENDERS, OVERLAY_CONTENDERS, Row, overlay_rows, rows
+from tests import ROOT
+from tools.bench.tables import TABLES, render_comparison, render_table
 
-ROOT = Path(__file__).parents[2]
-RESULTS, PAGE = ROOT / "tools" / "bench" / "results.json", ROOT / "docs" / "measured.md"
+PAGE_FILE = ROOT / "docs/internals/benchmarks.md"
 
-_HEAD = """# Measurements
+_TEMPLATE = """\
+# Benchmarks
 
-*For people who compare. `make bench` writes this page from `tools/bench/results.json`.*
+`make bench` generates this page from `tools/bench/results.json`.
 
-All figures come from one run on one machine (Debian 12, two cores, {machine}, Python {python}).
-Compare the columns of one line with each other, not with another machine. AWS is
-[emulated](timing.md#how-long-aws-takes), so the times are **control plane only**.
+The benchmarks use real two-node Pacemaker clusters without fencing, and
+[emulated AWS](aws-assumptions.md). **They do not include the time that AWS takes to redirect
+traffic.** Use them to compare solutions, and see [Recovery time](../how-it-works.md#recovery-time)
+for the limits to plan with.
 
-## On real clusters
+Values are in seconds unless stated otherwise. Cells show the median and, if the samples differ, the
+range. `Dummy` is a resource agent that does nothing, so it shows the time that Pacemaker and
+Corosync need by themselves. The goals apply to EIP Arbiter.
 
-Two nodes with Debian's Pacemaker and Corosync and the usual two-node properties.
-`ocf:heartbeat:awseip` uses Debian's AWS CLI and Pacemaker's default `migration-threshold`. Dummy
-is the cluster's own time. If another column is faster, Corosync's elections took longer for
-Dummy by chance. The cells show the median (lowest to highest) of {runs} runs. Between the runs,
-Dummy and `awseip` are cleaned up by hand. EIP Arbiter is not.
+## Elastic IP
 
-"""
-_CONTEST = """
-![Seconds after the fault until the other node serves](../images/failover-times.svg)
+{elastic-ip}
 
-- **Planned stop:** SIGTERM to Pacemaker, then to Corosync.
-- **Power loss:** all links and processes end at once. The links were 15 s old.
-- **Partition:** the nodes do not see each other, and both reach AWS. 15 s after it heals, the
-  node that serves loses its power.
-- **AWS refused:** each packet to AWS gets a reset. **AWS silent:** no answer comes back.
-- We read *Started* from `crm_mon` in a loop, which adds up to 0.2 s to each column. Starts and
-  stops are from Pacemaker's log.
-"""
-_OVERLAY = """
-## Overlay addresses
+![Failover times of Dummy, awseip and EIP Arbiter](../images/failover-times.svg)
 
-The same with an overlay address: a route in each of three or ten route tables leads to the active
-node. `ocf:heartbeat:aws-vpc-move-ip` changes one table after the other. EIP Arbiter changes all at
-once. *Started* includes the local address on the node. The cells show the median (lowest to
-highest) of up to {runs} runs. After a power loss, the arbiter waits until the active node has been
-silent for 3 s. In some runs of Dummy, Pacemaker needed less than that.
+- **IP moved** and **started** count from the fault. The start is detected by polling `crm_mon`,
+  which adds up to 0.2 s.
+- A **planned stop** shuts down Pacemaker and then Corosync on the active node.
+- A **power loss** ends all of the active node's processes and links. Corosync's token timeout is
+  1000 ms unless stated otherwise.
+- A **partition** separates the nodes for 40 s, while both can reach AWS.
+- In an **AWS outage**, connections to AWS are refused for 60 s.
 
-"""
-_ALONE = """
-## Without AWS and without a cluster
+`awseip` uses Debian's AWS CLI and Pacemaker's default `migration-threshold`. The benchmark clears
+the failures of the other resource agents between runs. EIP Arbiter clears its own.
 
-| | median | p90 | compared with | ratio | goal |
-|---|---|---|---|---|---|
-"""
+## Overlay IP
 
+`aws-vpc-move-ip` changes route tables one at a time, and EIP Arbiter changes them in parallel. The
+IP counts as moved when the last route has changed. After a power loss, the arbiter waits 3 s for
+the active node, even if Pacemaker is ready sooner.
 
-_WAYS = """
-## From a claim to its answer
+{overlay-ip}
 
-If Pacemaker restarts a service on its node, the start waits for a grant from a state that has
-recorded its own claim. The claim goes by the function's URL and by EventBridge at once, or by
-one of them while the other is down. This runs on a simulated cluster without root. The last
-column is the resource agent's monitor, which asks only the agent. {starts} starts by each path.
+## Agent
 
-| | p50 | p99 | monitor, p50 |
-|---|---|---|---|
-"""
+{agent}
 
+## Cold start
 
-_MANY = """
+This benchmark loads the arbitration function in a new Python process. The baseline only imports
+boto3 and creates clients for DynamoDB and EC2. The goal is a ratio of at most 1.25.
+
+{cold-start}
+
 ## Many clusters
 
-The per-minute check with a store that answers at once: its own time for each cluster, and the
-calls of one check. To read what EC2 says about each instance takes {reading} ms more.
+The reconciler checks all clusters once a minute. The table shows the CPU time and the DynamoDB and
+dry-run calls of one check. For prices, see [Alternatives and cost](../alternatives-and-cost.md).
 
-| clusters | ms for each | BatchGetItem | PutItem | dry runs |
-|---|---|---|---|---|
+{scale}
 """
 
 
-_COUNTS = """
-These are counted, and a test compares them:
-
-| | |
-|---|---|
-"""
-
-_OVERLOAD = """
-The nodes of other clusters send {rate:.0f} reports a second for {seconds:.0f} s. That is ten
-times more than the functions can process, because DynamoDB is slow and only two of them run at
-once. Meanwhile the service of one cluster restarts again and again.
-
-| | starts | median, s | longest, s |
-|---|---|---|---|
-"""
-
-NEEDED = frozenset({"contest", "figures", "ways", "counts", "scale", "overload"})
-"""The parts of the results without which there is no page."""
+def render_page(results: Mapping[str, Any]) -> str:
+    """Return the page for the contents of the results file."""
+    sections = {name: render_result(name, result) for name, result in results.items()}
+    return _TEMPLATE.format_map(sections)
 
 
-def page(results: Mapping[str, Any]) -> str:
-    """The page as Markdown."""
-    samples = results["contest"]
-    runs = max(len(found) for trial in samples.values() for found in trial.values())
-    if "planned stop" in samples:
-        runs = len(samples["planned stop"]["EIP Arbiter"])
-    text = _HEAD.format(runs=runs, machine=results["machine"], python=results["python"])
-    text += _table(rows(samples), CONTENDERS) + _CONTEST
-    if samples := results.get("overlay"):
-        runs = max(len(found) for trial in samples.values() for found in trial.values())
-        text += _OVERLAY.format(runs=runs) + _table(overlay_rows(samples), OVERLAY_CONTENDERS)
-    text += _ALONE
-    for one in results["figures"]:
-        text += _line(
-            (
-                one["name"],
-                f"{one['median_ms']:.3g} ms",
-                f"{one['p90_ms']:.3g} ms",
-                f"{one['peer']}: {one['peer_median_ms']:.3g} ms",
-                f"{one['ratio']:.3g}",
-                one["goal"],
-            )
-        )
-    text += _WAYS.format(starts=results["ways"][0]["starts"])
-    for way in results["ways"]:
-        text += _line(
-            (way["way"], *(f"{way[what]:.3g} ms" for what in ("p50_ms", "p99_ms", "bare_ms")))
-        )
-    return text + _many(results)
+def render_result(name: str, result: Mapping[str, Any]) -> str:
+    """Return one benchmark's table, preceded by the conditions of the measurement."""
+    if name == "cold-start":
+        table = _render_cold_start(**result["data"])
+    elif name == "scale":
+        table = _render_scale(**result["data"])
+    else:
+        table = render_comparison(TABLES[name], result["data"])
+    conditions = f"Measured on {result['date']} ({result['machine']}). {result.get('note', '')}"
+    return f"{conditions.strip()}\n\n{table}"
 
 
-def _many(results: Mapping[str, Any]) -> str:
-    text = _MANY.format(reading=results["reading_ms"])
-    for look in results["scale"]:
-        calls = (look["calls"].get(name, 0) for name in ("BatchGetItem", "PutItem"))
-        dry_runs = look["calls"].get("AssociateAddress", 0)
-        text += _line((f"{look['clusters']:,}", str(look["ms"]), *map(str, calls), str(dry_runs)))
-    text += _COUNTS
-    for name, count in results["counts"].items():
-        text += _line((name, f"{count:,}"))
-    flood = results["overload"]
-    text += _OVERLOAD.format(rate=flood["reports_a_second"], seconds=flood["seconds"])
-    for when in ("before", "during", "after"):
-        part = flood[when]
-        text += _line((when, *(str(part[what]) for what in ("starts", "median_s", "longest_s"))))
-    return text
+def _render_cold_start(function_ms: float, baseline_ms: float) -> str:
+    row = [f"{function_ms:.0f} ms", f"{baseline_ms:.0f} ms", f"{function_ms / baseline_ms:.2f}"]
+    return render_table(["Function", "Baseline", "Ratio"], [row])
 
 
-def write() -> Path:
-    """Writes the page; returns where."""
-    results = json.loads(RESULTS.read_text(encoding="utf-8"))
-    PAGE.write_text(page(results), encoding="utf-8")
-    return PAGE
-
-
-def _table(lines: Sequence[Row], contenders: Sequence[str]) -> str:
-    text = _line(("", *contenders, "goal", "")) + _line(("---",) * (len(contenders) + 3))
-    for row in lines:
-        verdict = {True: "met", False: "**missed**", None: ""}[row.met]
-        cells = (row.cell(name) for name in contenders)
-        text += _line((row.name, *cells, row.goal, verdict))
-    return text
-
-
-def _line(cells: tuple[str, ...]) -> str:
-    return "| " + " | ".join(cells) + " |\n"
-
-
-if __name__ == "__main__":
-    write()
+def _render_scale(checks: list[dict[str, Any]], instance_parsing_ms: float) -> str:
+    operations = ("BatchGetItem", "GetItem", "PutItem", "AssociateAddress")
+    rows = []
+    for check in checks:
+        calls = [str(check["calls"].get(operation, 0)) for operation in operations]
+        rows.append([f"{check['clusters']:,}", f"{check['cpu_per_cluster_ms']} ms", *calls])
+    table = render_table(["Clusters", "CPU per cluster", *operations], rows)
+    return f"{table}\n\nParsing EC2's response adds {instance_parsing_ms} ms for each instance."

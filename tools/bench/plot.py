@@ -1,54 +1,50 @@
-"""A picture of the failover timelines: from the fault to the address to "Started", run by run."""
+"""The chart of failover times in docs/internals/benchmarks.md."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from pathlib import Path
+import statistics
+from collections.abc import Mapping
 from typing import Any
 
-from tools.bench.rows import CONTENDERS
+import matplotlib as mpl
+from matplotlib.figure import Figure
 
-TRIALS = ("planned stop", "power loss, token 1000", "power loss, token 3000")
-COLOURS = {"Dummy": "#8a8f98", "awseip": "#c8553d", "EIP Arbiter": "#2a6f97"}
+from tests import ROOT
+
+_CHART_FILE = ROOT / "docs/images/failover-times.svg"
+_TITLES = {
+    "planned-stop": "Planned stop",
+    "power-loss": "Power loss, Corosync token of 1000 ms",
+    "power-loss/token-3000": "Power loss, Corosync token of 3000 ms",
+}
+_BARS = (
+    ("address_seconds", "IP moved", "#2a6f97", -0.2),
+    ("started_seconds", "Resource started", "#e0a458", 0.2),
+)
+"""The measurement, label, color and vertical offset of the two bars for each solution."""
 
 
-def draw(samples: Mapping[str, Mapping[str, Sequence[Any]]], path: Path) -> bool:
-    """Writes the picture as SVG; False where no takeover was measured, or nothing draws here."""
-    trials = [trial for trial in TRIALS if trial in samples]
-    try:
-        from matplotlib.figure import Figure  # noqa: PLC0415 - `make bench` alone installs it
-    except ImportError:
-        return False
-    if not trials:
-        return False
-    figure = Figure(figsize=(9, 1.2 + 1.9 * len(trials)), layout="constrained")
-    figure.suptitle("Seconds after the fault until the other node serves (embedded AWS)")
-    for axes, trial in zip(figure.subplots(len(trials), squeeze=False)[:, 0], trials, strict=True):
-        row, labels = 0.0, []
-        for name in CONTENDERS:
-            runs = samples[trial].get(name, [])
-            first = row
-            for run in runs:
-                address, started = run["address_seconds"], run["started_seconds"]
-                # A planned stop hands over: until then the old node serves.
-                nobody = run["unassigned_seconds"]
-                colour = COLOURS[name]
-                axes.plot([address - nobody, address], [row, row], color="#d9b44a", lw=5, zorder=1)
-                axes.plot([0, max(address, started)], [row, row], color=colour, lw=1, zorder=2)
-                axes.plot(address, row, "o", color=colour, ms=6, zorder=3)
-                axes.plot(started, row, "|", color=colour, ms=12, mew=2, zorder=3)
-                row += 1.0
-            if runs:
-                labels.append(((first + row - 1) / 2, name))
-            row += 1.0
-        axes.set_yticks([at for at, _ in labels], [name for _, name in labels])
-        axes.invert_yaxis()
-        axes.set_xlim(left=0)
-        axes.set_title(trial, loc="left", fontsize=10)
-        axes.spines[["top", "right", "left"]].set_visible(False)
-        axes.tick_params(left=False)
-    axes.set_xlabel(
-        "dot: the address is there   bar: Pacemaker says Started   yellow: the address with nobody"
-    )
-    figure.savefig(path, metadata={"Date": None})
-    return True
+def draw_failover_times(result: Mapping[str, Any]) -> None:
+    """Write an SVG bar chart of the `elastic-ip` benchmark's result."""
+    figure = Figure(figsize=(8, 6), layout="constrained")
+    panels = figure.subplots(len(_TITLES), sharex=True)
+    for panel, (scenario, title) in zip(panels, _TITLES.items(), strict=True):
+        runs_by_solution = result["data"][scenario]
+        positions = range(len(runs_by_solution))
+        for measurement, label, color, offset in _BARS:
+            medians = [
+                statistics.median(run[measurement] for run in runs)
+                for runs in runs_by_solution.values()
+            ]
+            centers = [position + offset for position in positions]
+            bars = panel.barh(centers, medians, height=0.4, color=color, label=label)
+            panel.bar_label(bars, fmt="%.1f", padding=3)
+        panel.set_yticks(positions, list(runs_by_solution))
+        panel.invert_yaxis()
+        panel.set_title(title, loc="left")
+        panel.spines[["top", "right"]].set_visible(False)
+    panels[1].legend(loc="center right", frameon=False)
+    panels[-1].set_xlabel(f"Median seconds after the fault (emulated AWS, {result['date']})")
+    # With a fixed salt and no timestamp, the same results always produce the same file.
+    with mpl.rc_context({"svg.hashsalt": "bench", "svg.fonttype": "none"}):
+        figure.savefig(_CHART_FILE, metadata={"Date": None})

@@ -1,4 +1,4 @@
-"""How long one look of the reconciler takes at many clusters, without AWS's time."""
+"""The reconciler's CPU time and AWS calls for large numbers of clusters."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any
 import boto3
 from botocore.parsers import create_parser
 from eip_arbiter.arbitration.arbiter import Arbiter
-from eip_arbiter.aws import codec as shape
+from eip_arbiter.aws import codec
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.decision.models import ELASTIC_IP, Node
@@ -23,87 +23,90 @@ from moto import mock_aws
 
 from tests.support import builders
 from tests.support.fake_notifier import Silent
-from tools.bench.decision import _Silent
+from tests.support.fake_telemetry import FakeTelemetry
 
-TABLE, INSTANCES = "state", 500
+TABLE = "state"
+CLUSTER_COUNTS = (100, 1_000, 10_000)
+PARSED_INSTANCES = 500
 
 
-class Aws:
-    """A DynamoDB and an EC2 that answer at once: so many calm clusters of two nodes.
+class FakeAws:
+    """A fake DynamoDB and EC2 that contain healthy two-node clusters and respond immediately.
 
-    They differ by the ids alone, so one item stands for all.
+    The clusters differ only in their IDs, so all state items are built from one template.
     """
 
     def __init__(self, clusters: int) -> None:
-        self.names, self.made = [f"c{number}" for number in range(clusters)], Counter[str]()
+        self.cluster_ids = [f"c{number}" for number in range(clusters)]
+        self.calls = Counter[str]()
         holder = builders.holding(public_ips=(builders.PUBLIC_IP,))
         snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))
         (self._address,) = snapshot.addresses.values()
         self._nodes = tuple(snapshot.nodes.values())
-        plain = {
-            **shape.encode_state_for_nodes(snapshot),
-            shape.CHALLENGES: {},
-            shape.INSTANCE_EVENTS: {},
+        item = {
+            **codec.encode_state_for_nodes(snapshot),
+            codec.CHALLENGES: {},
+            codec.INSTANCE_EVENTS: {},
         }
-        self._state = json.dumps({name: to_attribute(value) for name, value in plain.items()})
+        self._state = json.dumps({name: to_attribute(value) for name, value in item.items()})
 
-    def _own(self, text: str, cluster: str) -> str:
-        """A text about the model's ids, about the cluster's."""
-        for each in (self._address.allocation_id, *(node.instance_id for node in self._nodes)):
-            text = text.replace(each, f"{each}-{cluster}")
+    def _make_ids_unique(self, text: str, cluster: str) -> str:
+        """Append the cluster's ID to the template's allocation and instance IDs in the text."""
+        for aws_id in (self._address.allocation_id, *(node.instance_id for node in self._nodes)):
+            text = text.replace(aws_id, f"{aws_id}-{cluster}")
         return text
 
     def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's name
-        """The clusters' states; the reconciler remembers nothing of them."""
-        self.made["BatchGetItem"] += 1
-        found = []
+        """Return the requested state items. No results of earlier checks exist."""
+        self.calls["BatchGetItem"] += 1
+        items = []
         for key in RequestItems[TABLE]["Keys"]:
             if key["sk"]["S"] == "state":
                 cluster = key["pk"]["S"].removeprefix("cluster#")
-                found.append({**key, **json.loads(self._own(self._state, cluster))})
-        return {"Responses": {TABLE: found}}
+                items.append({**key, **json.loads(self._make_ids_unique(self._state, cluster))})
+        return {"Responses": {TABLE: items}}
 
     def get_item(self, **_request: Any) -> Any:
-        """Nothing is there."""
-        self.made["GetItem"] += 1
+        """Count the call and return no item."""
+        self.calls["GetItem"] += 1
         return {}
 
     def put_item(self, **_request: Any) -> Any:
-        """The list of clusters, and the time of this look."""
-        self.made["PutItem"] += 1
+        """Count the call and discard the item."""
+        self.calls["PutItem"] += 1
         return {}
 
     def scan_tags(self) -> TagScan:
-        """As `looks.Preflight` says."""
-        found = {}
-        for cluster in self.names:
-            allocation_id = self._own(self._address.allocation_id, cluster)
-            interface_id = self._own(str(self._address.interface_id), cluster)
+        """Return each cluster's Elastic IP, associated with its active node."""
+        addresses = {}
+        for cluster in self.cluster_ids:
+            allocation_id = self._make_ids_unique(self._address.allocation_id, cluster)
+            interface_id = self._make_ids_unique(str(self._address.interface_id), cluster)
             address = replace(self._address, allocation_id=allocation_id, interface_id=interface_id)
-            place = Association(str(address.association_id), interface_id, "10.0.0.10")
-            found[cluster] = TaggedAddresses((address,), {allocation_id: place})
-        return TagScan(found)
+            association = Association(str(address.association_id), interface_id, "10.0.0.10")
+            addresses[cluster] = TaggedAddresses((address,), {allocation_id: association})
+        return TagScan(addresses)
 
     def describe_tagged_nodes(self) -> Mapping[str, tuple[str, Node]]:
-        """As `looks.Preflight` says."""
+        """Return the cluster ID and the node for each instance ID."""
         return {
-            self._own(node.instance_id, cluster): (
+            self._make_ids_unique(node.instance_id, cluster): (
                 cluster,
                 replace(
                     node,
-                    instance_id=self._own(node.instance_id, cluster),
-                    interface_id=self._own(node.interface_id, cluster),
+                    instance_id=self._make_ids_unique(node.instance_id, cluster),
+                    interface_id=self._make_ids_unique(node.interface_id, cluster),
                     report=None,
                     challenge_since_ms=None,
                     ec2_event=None,
                 ),
             )
-            for cluster in self.names
+            for cluster in self.cluster_ids
             for node in self._nodes
         }
 
     def check_reachability(self, _cluster_id: str) -> list[tuple[str, bool]]:
-        """There are no routes."""
+        """Return no findings, because the clusters have no overlay IPs."""
         return []
 
     @property
@@ -111,52 +114,65 @@ class Aws:
         """This fake is also the provider of Elastic IPs."""
         return {ELASTIC_IP: self}
 
-    def dry_run(self, *_where: str) -> str | None:
-        """No objection."""
-        self.made["AssociateAddress"] += 1
+    def dry_run(self, *_target: str) -> str | None:
+        """Count the dry run and report success."""
+        self.calls["AssociateAddress"] += 1
         return None
 
 
-def reading() -> float:
-    """Milliseconds of a core in which botocore reads what EC2 says of one instance."""
-    answers = list[bytes]()
-    keys = {"aws_access_key_id": "x", "aws_secret_access_key": "x"}
+def measure_instance_parsing_ms() -> float:
+    """Return the CPU time that botocore needs to parse one instance in `DescribeInstances`."""
+    bodies = list[bytes]()
+    credentials = {"aws_access_key_id": "x", "aws_secret_access_key": "x"}
     with mock_aws():
-        client = boto3.client("ec2", region_name="eu-central-1", **keys)  # type: ignore[call-overload]
+        client = boto3.client("ec2", region_name="eu-central-1", **credentials)  # type: ignore[call-overload]
         client.meta.events.register(
             "after-call.ec2.DescribeInstances",
-            lambda http_response, **_: answers.append(http_response.content),
+            lambda http_response, **_: bodies.append(http_response.content),
         )
         tags = [{"Key": "Name", "Value": "web-n1"}, {"Key": "eip-arbiter:cluster", "Value": "web"}]
         client.run_instances(
             ImageId="ami-12c6146b",
-            MinCount=INSTANCES,
-            MaxCount=INSTANCES,
+            MinCount=PARSED_INSTANCES,
+            MaxCount=PARSED_INSTANCES,
             TagSpecifications=[{"ResourceType": "instance", "Tags": tags}],
         )
         client.describe_instances()
     shape = client.meta.service_model.operation_model("DescribeInstances").output_shape
-    answer = {"status_code": 200, "headers": {}, "body": answers[-1]}
-    began = time.process_time()
-    create_parser("ec2").parse(answer, shape)
-    return round((time.process_time() - began) * 1000 / INSTANCES, 3)
+    response = {"status_code": 200, "headers": {}, "body": bodies[-1]}
+    started_at = time.process_time()
+    create_parser("ec2").parse(response, shape)
+    return round((time.process_time() - started_at) * 1000 / PARSED_INSTANCES, 3)
 
 
-def watch(clusters: int) -> dict[str, Any]:
-    """One look at so many clusters: milliseconds for each, and the calls of all."""
-    aws: Any = Aws(clusters)
+def measure_reconciler(clusters: int) -> dict[str, Any]:
+    """Run the reconciler once, and return its CPU time per cluster and its AWS calls."""
+    aws: Any = FakeAws(clusters)
     arbiter = Arbiter(
         store=DynamoDbStore(aws, TABLE),
-        providers={},  # nothing moves
-        inventory=None,  # type: ignore[arg-type] # nobody joins
-        telemetry=_Silent(),
+        providers={},  # No IP moves.
+        inventory=None,  # type: ignore[arg-type] # No node registers.
+        telemetry=FakeTelemetry(),
         policy=builders.POLICY,
         clock=lambda: builders.NOW,
         notifier=Silent(),
     )
-    look = Reconciler(arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _levels: None)
-    began = time.process_time()
-    told = look.run()
-    took_ms = (time.process_time() - began) * 1000
-    assert told == {"clusters": clusters, "not_ready": 0}, told  # noqa: S101 - else it measures else
-    return {"clusters": clusters, "ms": round(took_ms / clusters, 3), "calls": dict(aws.made)}
+    reconciler = Reconciler(arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _levels: None)
+    started_at = time.process_time()
+    summary = reconciler.run()
+    cpu_ms = (time.process_time() - started_at) * 1000
+    if summary != {"clusters": clusters, "not_ready": 0}:
+        raise RuntimeError(f"Expected {clusters} healthy clusters, but got {summary}")
+    return {
+        "clusters": clusters,
+        "cpu_per_cluster_ms": round(cpu_ms / clusters, 3),
+        "calls": dict(aws.calls),
+    }
+
+
+def measure_scale() -> dict[str, Any]:
+    """Return the data of the `scale` benchmark."""
+    return {
+        "checks": [measure_reconciler(count) for count in CLUSTER_COUNTS],
+        "instance_parsing_ms": measure_instance_parsing_ms(),
+    }
