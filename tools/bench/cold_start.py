@@ -46,6 +46,7 @@ def _build_environment() -> dict[str, str]:
         **os.environ,
         **variables,
         "PYTHONPATH": os.pathsep.join(str(ROOT / folder) for folder in _SOURCE_FOLDERS),
+        "TOPIC_ARN": f"arn:aws:sns:{_REGION}:123456789012:alerts",
         "AWS_DEFAULT_REGION": _REGION,
         "AWS_ACCESS_KEY_ID": "unused",
         "AWS_SECRET_ACCESS_KEY": "unused",

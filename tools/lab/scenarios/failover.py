@@ -190,7 +190,7 @@ def _count_heartbeat_calls(ctx: FailoverContext) -> None:
     ctx.measure()
     ctx.log(f"The arbiter made {calls.total()} AWS calls for {reports} heartbeats")
     ctx.expect(reports >= len(ctx.cluster.nodes), "every node sends a heartbeat")
-    # `make bench` checks for exactly one write per heartbeat. On a busy machine, an agent resends
+    # test_cost.py checks for exactly one write per heartbeat. On a busy machine, an agent resends
     # a slow report via the other transport, and a new Lambda environment reads the state first.
     ctx.expect(
         set(calls) <= {"UpdateItem", "GetItem"} and calls.total() <= 2 * reports,
