@@ -1,1 +1,1 @@
-"""The specification of the protocol, in Promela, and the commands that check it with Spin."""
+"""The Promela specification of the protocol, and the tools that check it with Spin."""

@@ -1,58 +1,56 @@
-"""`python -m tools.spec`: checks the model; `--history FILE`: whether a history is a run of it.
+"""Check the model of the protocol, or check that the model allows a cluster's history.
 
-FILE has what the verb `history` answered, or a query of the table, which has the evidence too.
-
-Exits with 0 if all is as the specification allows, with 1 if not, with 2 for a file that is no
-history, with 3 where Spin came to no verdict within its bounds, and with 69 where Spin or a C
-compiler is missing.
+Exit codes: 0 if the check passes, 1 if it fails, 2 if the file is not a history, 3 if Spin produces
+no result, and 69 if Spin or gcc is missing.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from pathlib import Path
 
-from tools.spec.checking import LONG, SHORT, Run, check
-from tools.spec.histories import NoHistoryError, read
-from tools.spec.spinning import MissingToolError, ModelError, need_tools
-from tools.spec.validate import validate
-
-UNAVAILABLE = 69
-"""`EX_UNAVAILABLE` of sysexits.h."""
+from tools.spec.history import HistoryFormatError, parse_history
+from tools.spec.model import LONG_CHECKS, SHORT_CHECKS, ModelCheck
+from tools.spec.spin import MissingToolError, ModelError, require_tools
+from tools.spec.validation import validate
 
 
 def main() -> int:
-    """The command line."""
+    """Run the command and return its exit code."""
     parser = argparse.ArgumentParser(prog="python -m tools.spec", description=__doc__)
-    parser.add_argument("--history", metavar="FILE", help="JSON of a history, `-` for the input")
-    parser.add_argument("--long", action="store_true", help="larger bounds: some minutes")
-    given = parser.parse_args()
+    parser.add_argument("--history", metavar="FILE", help="check this JSON export (- for stdin)")
+    parser.add_argument("--long", action="store_true", help="use larger bounds; takes minutes")
+    args = parser.parse_args()
     try:
-        need_tools()
-        if not given.history:
-            return _checked(LONG if given.long else SHORT)
-        whole = sys.stdin.read() if given.history == "-" else Path(given.history).read_text()
-        answer = validate(read(whole))
-    except MissingToolError as missing:
-        print(missing, file=sys.stderr)
-        return UNAVAILABLE
+        require_tools()
+        if not args.history:
+            return _run_checks(LONG_CHECKS if args.long else SHORT_CHECKS)
+        text = sys.stdin.read() if args.history == "-" else Path(args.history).read_text()
+        result = validate(parse_history(text))
+    except MissingToolError as error:
+        print(error, file=sys.stderr)
+        return os.EX_UNAVAILABLE
     except ModelError as error:
         print(error, file=sys.stderr)
         return 3
-    except (NoHistoryError, OSError, UnicodeError) as error:
+    except (HistoryFormatError, OSError, UnicodeError) as error:
         print(error, file=sys.stderr)
         return 2
-    print(answer.sentence)
-    return int(not answer.allowed)
+    print(result.message)
+    return int(not result.allowed)
 
 
-def _checked(runs: tuple[Run, ...]) -> int:
-    failed = False
-    for line, holds in check(runs):
-        print(line, flush=True)
-        failed |= not holds
-    return int(failed)
+def _run_checks(checks: tuple[ModelCheck, ...]) -> int:
+    exit_code = 0
+    for check in checks:
+        result = check.run()
+        effort = f"{result.states:,} states, {result.seconds:.1f} s"
+        print(f"{check.name}: {result.violation or 'passed'} ({effort})", flush=True)
+        if result.violation:
+            exit_code = 1
+    return exit_code
 
 
 if __name__ == "__main__":

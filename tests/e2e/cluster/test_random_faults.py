@@ -12,7 +12,7 @@ import pytest
 
 from tests import ROOT
 from tests.support.prerequisites import require
-from tools.spec.spinning import TOOLS
+from tools.spec.spin import TOOLS
 
 
 @pytest.mark.real_cluster(outside=True)

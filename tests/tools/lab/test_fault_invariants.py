@@ -32,7 +32,7 @@ from tools.lab.random_faults.record import (
     Span,
 )
 from tools.lab.random_faults.report import build_json_report, format_summary
-from tools.spec.spinning import TOOLS
+from tools.spec.spin import TOOLS
 
 
 def fault(name: str, node: str = "", seconds: float = 8, at: float = 0) -> InjectedFault:
@@ -57,9 +57,8 @@ def grant(at: float, term: int, node: str) -> HistoryEntry:
 
 
 def export_grant(version: int, term: int, node: str, rule: str) -> dict[str, Any]:
-    message = f"{rule}: {node} gets 203.0.113.1 (eip) under term {term}: n1 stopped reporting (3 s)"
-    entry = {"kind": "grant", "resource": "eip", "term": term, "message": message}
-    return {**entry, "version": version, "at_ms": 1000 * version, "cluster": "lab"}
+    entry = {"kind": "grant", "resource": "eip", "term": term, "rule": rule, "message": "example"}
+    return {**entry, "version": version, "at_ms": 1000 * version, "facts": {"node": node}}
 
 
 def end_on(node: str = "n1", term: int = 4, **changes: Any) -> FinalState:

@@ -1,53 +1,48 @@
-"""The model of the protocol holds within its bounds, and bugs planted in it are found."""
+"""Tests that the model of the protocol passes its checks, and that Spin finds its planted bugs."""
 
 from __future__ import annotations
 
 import re
-import shutil
 
 import pytest
 
 from tests.support.prerequisites import require
-from tools.spec.checking import SHORT, Run
-from tools.spec.spinning import MODEL, TOOLS
+from tools.spec.model import SHORT_CHECKS, ModelCheck
+from tools.spec.spin import MODEL, find_missing_tools
 
-TWO = Run("two invocations", invocations=2, terms=3)
-ONE = Run("one invocation")
-ORDER = Run("an order", orders=1)
-LATE = Run("late reports", late=1)
-LIVE = Run("it ends well", terms=1, live=True)
-BUGS = {
-    "VERSION": TWO,
-    "REPORTS": ONE,
-    "CLAIM": ONE,
-    "SETTLE": TWO,
-    "UNKNOWN": ONE,
-    "AHEAD": ORDER,
-    "RETRY": ONE,
-    "STALE": LATE,
-    "ANSWER": LIVE,
+BASIC = ModelCheck("one invocation")
+CONCURRENT = ModelCheck("concurrent invocations", invocations=2, terms=3)
+LIVENESS = ModelCheck("liveness", terms=1, live=True)
+CHECKS_BY_BUG = {
+    "BUG_VERSION": CONCURRENT,
+    "BUG_REPORTS": BASIC,
+    "BUG_CLAIM": BASIC,
+    "BUG_SETTLE": CONCURRENT,
+    "BUG_UNKNOWN": BASIC,
+    "BUG_AHEAD": ModelCheck("failover request", requests=1),
+    "BUG_RETRY": BASIC,
+    "BUG_STALE": ModelCheck("delays", late=True),
+    "BUG_CHALLENGE": LIVENESS,
 }
-"""Each planted bug, and the run that finds it."""
 
 
 @pytest.fixture(autouse=True)
-def _tools() -> None:
-    for tool in TOOLS:
-        require(tool, available=shutil.which(tool) is not None)
+def _require_spin() -> None:
+    require("spin and gcc", available=not find_missing_tools())
 
 
-@pytest.mark.parametrize("run", [*SHORT[:4], LIVE], ids=lambda run: run.name)
-def test_every_state_that_the_protocol_can_reach_is_safe_and_ends_well(run: Run) -> None:
-    """`make spec` has all runs, and `make soak` calls it."""
-    verdict = run.verdict()
-    assert not verdict.violated
-    assert verdict.states > 5_000, "the model has become smaller than it was"
+@pytest.mark.parametrize("check", [*SHORT_CHECKS[:4], LIVENESS], ids=lambda check: check.name)
+def test_model_has_no_violation(check: ModelCheck) -> None:
+    """Run the most important checks. `make soak` runs the other short checks."""
+    result = check.run()
+    assert not result.violation
+    assert result.states > 5_000, "Too few states are reachable for the check to be meaningful"
 
 
-@pytest.mark.parametrize("bug", BUGS)
-def test_a_planted_bug_is_found(bug: str) -> None:
-    assert BUGS[bug].verdict(f"BUG_{bug}").violated
+@pytest.mark.parametrize("bug", CHECKS_BY_BUG)
+def test_planted_bug_causes_a_violation(bug: str) -> None:
+    assert CHECKS_BY_BUG[bug].run(bug).violation
 
 
-def test_every_bug_of_the_model_is_planted_here() -> None:
-    assert set(re.findall(r"BUG_(\w+)", MODEL.read_text())) == set(BUGS)
+def test_every_planted_bug_has_a_check() -> None:
+    assert set(re.findall(r"BUG_\w+", MODEL.read_text())) == set(CHECKS_BY_BUG)

@@ -27,7 +27,7 @@ from tools.lab.random_faults.outcome import Outcome
 from tools.lab.random_faults.plan import KINDS, draw_plan, get_cluster_size
 from tools.lab.random_faults.predictions.plan import get_cluster_index
 from tools.lab.random_faults.worker import Options
-from tools.spec.spinning import missing_tools
+from tools.spec.spin import find_missing_tools
 
 _COMMAND = "python -m tools.lab.random_faults"
 
@@ -130,7 +130,7 @@ def main() -> int:
     if missing := sandbox.find_missing_requirements():
         print(*(f"Missing requirement: {name}" for name in missing), sep="\n", file=sys.stderr)
         return 2
-    for tool in () if args.predictions else missing_tools():
+    for tool in () if args.predictions else find_missing_tools():
         print(f"{tool} is not installed, so histories are not checked against the specification")
     # Clean up on SIGTERM, and also on SIGINT in a background job, where the shell disables it.
     for signal_number in (signal.SIGINT, signal.SIGTERM):

@@ -15,9 +15,9 @@ from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from tools.lab.random_faults import quorum_invariants
 from tools.lab.random_faults.analysis import API_FAULTS, RunAnalysis
 from tools.lab.random_faults.record import OCF_SUCCESS, Move, Operation, RunRecord
-from tools.spec.histories import NoHistoryError, read
-from tools.spec.spinning import ModelError, missing_tools
-from tools.spec.validate import validate
+from tools.spec.history import HistoryFormatError, parse_history
+from tools.spec.spin import ModelError, find_missing_tools
+from tools.spec.validation import validate
 
 _FUNCTIONS_THAT_MOVE_IPS = ("Arbitration", "ArbitrationUrgent", "Reconciler")
 _ALLOWED_NODE_CALLS = ("events:PutEvents", "dynamodb:GetItem", "lambda:InvokeFunctionUrl")
@@ -221,15 +221,15 @@ def check_agents_keep_running(run: RunAnalysis) -> Iterator[str]:
 
 def check_history_matches_spec(run: RunAnalysis) -> Iterator[str]:
     """Check that the formal specification allows the arbiter's history, if Spin is installed."""
-    if not run.record.history_export or missing_tools():
+    if not run.record.history_export or find_missing_tools():
         return
     try:
-        result = validate(read(run.record.history_export))
-    except (ModelError, NoHistoryError) as error:
+        result = validate(parse_history(run.record.history_export))
+    except (ModelError, HistoryFormatError) as error:
         yield f"cannot validate the history: {error}"
         return
     if not result.allowed:
-        yield result.sentence
+        yield result.message
 
 
 INVARIANTS: Mapping[str, Check] = {
