@@ -12,7 +12,7 @@ import pytest
 from tools.lab.cluster.sandbox import set_session_priority
 
 TESTS = Path(__file__).parent
-CPU_BOUND_FOLDERS = ("e2e/packages", "simulation", "tools/spec", "unit")
+CPU_BOUND_FOLDERS = ("e2e/exhaustive", "e2e/packages", "simulation", "tools/spec", "unit")
 """Folders whose tests may run at a lower priority, because no real timeout depends on them."""
 
 

@@ -12,7 +12,7 @@ from tests.simulation.invariants import queries
 from tests.simulation.invariants.availability import is_serving
 from tests.simulation.model.node import Node
 from tests.simulation.setups import Overlay, Setup, make_persistent_setup
-from tests.simulation.world import SimulatedCluster, World, run
+from tests.simulation.world import SimulatedCluster, World
 
 
 class ScriptedRun:
@@ -95,10 +95,3 @@ def make_scripted_setup(
         uses_public_ips=uses_public_ips,
         overlay=overlay,
     )
-
-
-def has_timeline_line(setup: Setup, line: str) -> bool:
-    """Run a setup, which must pass, and return True if a timeline entry ends with `line`."""
-    result = run(setup, keep_timeline=True)
-    assert not result.violations, result.violations[0]
-    return any(entry.endswith(line) for entry in result.timeline)

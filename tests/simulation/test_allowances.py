@@ -147,13 +147,13 @@ def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> 
         summary.add(result)
     document, lines = summary.as_json(), [" ".join(line.split()) for line in summary.lines()]
     assert document["runs_by_conditional_check"] == {
-        "one move for a fault": 2,
+        "one move per fault": 2,
         "a node serves within 30 s": 1,
         "the final failover works": 3,
     }
     assert document["allowances"]["frozen_start"]["used"] == 3
     assert any(line.startswith("frozen_start 3 5 s docs/how-it-works.md") for line in lines)
-    assert any('"one move for a fault" applied in 2 of 3 runs' in line for line in lines)
+    assert any('"one move per fault" applied in 2 of 3 runs' in line for line in lines)
 
 
 # A start that succeeds on a node without the IP. These histories are written by hand, because the

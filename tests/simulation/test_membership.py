@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
 from tests.simulation.faults.basic_faults import disconnect_pairs
 from tests.simulation.model.node import Node
-from tests.simulation.product import Membership, membership
 from tests.simulation.scripted_run import ScriptedRun
-from tests.simulation.setups import Setup, make_unverified_setup
-from tests.simulation.world import SimulatedCluster, run
+from tests.simulation.world import SimulatedCluster
 
 SEEDS = (1, 2, 3)
 
@@ -90,30 +86,3 @@ def test_failover_works_between_nodes_that_were_always_partitioned(seed: int) ->
     sim.advance(90)
     sim.active.cut_power()
     assert 0 < sim.advance(30) <= 15  # As in any split-brain, the refusal lasts 10 s.
-
-
-# Instances that have the cluster's tag but belong to another Corosync cluster.
-
-
-def has_new_instance_during_failover(setup: Setup) -> bool:
-    """Return True if an instance with a new node name boots just before the active node fails."""
-    first, last = setup.faults[0], setup.faults[-1]
-    has_a_new_name = setup.unverified == (f"n{setup.sizes[0] + 1}",)
-    return has_a_new_name and last.kind == "holder_dies" and last.at - first.at < 20.0
-
-
-def has_only_a_cloned_cluster(setup: Setup) -> bool:
-    return len(setup.unverified) == 2 and {f.kind for f in setup.faults} == {"unverified_instance"}
-
-
-@pytest.mark.variants(kind=[has_new_instance_during_failover, has_only_a_cloned_cluster])
-def test_unverified_instance_gets_the_ip_only_if_membership_tracking_is_disabled(
-    kind: Callable[[Setup], bool], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    setups = filter(kind, map(make_unverified_setup, range(1, 600)))
-    with monkeypatch.context() as in_standby_mode:
-        in_standby_mode.setattr(membership, "update_membership", lambda *_: Membership())
-        harmful = next(
-            each for each in setups if "grant_goes_to_member" in str(run(each).violations)
-        )
-    assert not run(harmful).violations

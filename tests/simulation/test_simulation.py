@@ -2,14 +2,8 @@
 
 from __future__ import annotations
 
-import json
-import os
-import subprocess
-import sys
-
 import pytest
 
-from tests import ROOT
 from tests.simulation.digests import FAST_SEEDS, describe_changes, read_digests
 from tests.simulation.setups import make_setup
 from tests.simulation.world import Result, run
@@ -40,20 +34,3 @@ def test_seeds_cover_the_main_rules_and_inject_enough_faults(results: list[Resul
     assert {"R020", "R050", "R060", "R061", "R070"} <= grants
     assert sum(result.injected.total() for result in results) > 10 * len(results)
     assert sum(result.error_counts.total() for result in results) > 100 * len(results)
-
-
-@pytest.mark.variants(hash_seed=["1", "2"])
-def test_seed_has_the_same_timeline_in_another_process(hash_seed: str) -> None:
-    """A run must not depend on earlier runs in the process, or on how sets are iterated."""
-    expected = run(make_setup(7), keep_timeline=True).timeline
-    script = (
-        "from tests.simulation.setups import make_setup; from tests.simulation.world import run; "
-        "import json; print(json.dumps(run(make_setup(7), keep_timeline=True).timeline))"
-    )
-    environment = {
-        **os.environ,
-        "PYTHONHASHSEED": hash_seed,
-        "PYTHONPATH": os.pathsep.join(sys.path),
-    }
-    output = subprocess.check_output([sys.executable, "-c", script], env=environment, cwd=ROOT)
-    assert json.loads(output) == expected

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tests.simulation.invariants.observer import Observer
     from tests.simulation.model.node import Node
 
-ONE_MOVE_PER_FAULT = "one move for a fault"
+ONE_MOVE_PER_FAULT = "one move per fault"
 """The name under which the summary counts the runs in which `check_one_move_per_fault` applied."""
 STABLE_SECONDS = 20.0
 """A run ends once everything has been healthy for this long."""
