@@ -37,7 +37,7 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
         node.write_cluster(resource_state="Started")
         assert node.run_action("monitor").returncode == 0
         wait_until(lambda: not node.region.reports[-1].awaiting, "the claim has completed")
-        assert node.status()["publishing"] == "ok"
+        assert node.run_status_command()["publishing"] == "ok"
         command = [python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
         result = subprocess.run(
             command,
@@ -57,7 +57,7 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
 
 def test_all_modules_compile_without_warnings(tmp_path: Path, python: str) -> None:
     for part in SOURCE_DIRS:
-        shutil.copytree(ROOT / part, tmp_path / part)
+        shutil.copytree(ROOT / part, tmp_path / part, ignore=shutil.ignore_patterns("__pycache__"))
     command = [python, "-W", "error", "-m", "compileall", "-q", str(tmp_path)]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert (result.returncode, result.stdout, result.stderr) == (0, "", "")

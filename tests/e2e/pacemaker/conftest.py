@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.agent.doctor_runner import DoctorRunner
+from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.fixtures import commands, node
 from tests.support.agent.offline_cluster import OfflineCluster
 from tests.support.prerequisites import require
@@ -15,6 +16,18 @@ from tests.support.prerequisites import require
 __all__ = ["commands", "node"]
 
 TOOLS = ("cibadmin", "crm_attribute", "crm_mon", "crm_resource", "crm_simulate", "crm_verify")
+SCHEMA_DIRECTORY = Path("/usr/share/pacemaker")
+PERMISSIVE_SCHEMA = """<grammar xmlns="http://relaxng.org/ns/structure/1.0">
+  <start><ref name="any"/></start>
+  <define name="any">
+    <element>
+      <anyName/>
+      <zeroOrMore><attribute><anyName/></attribute></zeroOrMore>
+      <zeroOrMore><choice><text/><ref name="any"/></choice></zeroOrMore>
+    </element>
+  </define>
+</grammar>
+"""
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -31,3 +44,35 @@ def doctor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DoctorRunner:
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> OfflineCluster:
     return OfflineCluster(tmp_path, monkeypatch)
+
+
+@pytest.fixture(scope="session")
+def permissive_schemas(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a schema directory in which each version of the CIB schema accepts any document."""
+    directory = tmp_path_factory.mktemp("schemas")
+    for path in SCHEMA_DIRECTORY.iterdir():
+        if path.match("pacemaker-*.rng"):
+            (directory / path.name).write_text(PERMISSIVE_SCHEMA)
+        else:
+            (directory / path.name).symlink_to(path)
+    return directory
+
+
+@pytest.fixture(autouse=True)
+def _skip_repeated_validation(
+    permissive_schemas: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Keep the tools from validating the same CIB again, which takes two thirds of their time.
+
+    `cibadmin` and `crm_verify` always use the real schema. So does `crm_simulate`, unless it reads
+    its own output. An invalid CIB from a test or from the agent is therefore still rejected.
+    """
+    wrappers = FakeCommands(tmp_path, monkeypatch)
+    skip = f"export PCMK_schema_directory={permissive_schemas}"
+    for tool, preamble in {
+        "crm_attribute": f'case "$*" in *--query*) {skip} ;; esac',
+        "crm_mon": skip,
+        "crm_resource": skip,
+        "crm_simulate": f'case "$CIB_file" in */after-?.xml) {skip} ;; esac',
+    }.items():
+        wrappers.install(tool, f'{preamble}\nexec {shutil.which(tool)} "$@"')

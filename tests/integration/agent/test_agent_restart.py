@@ -75,7 +75,7 @@ def test_a_start_survives_a_restart_of_the_agent(node: FakeNode) -> None:
     node.region.grant(PEER)
     node.start()
     start = start_in_background(node)
-    time.sleep(0.5)
+    wait_until(lambda: node.region.reports[-1].awaiting, "the node claims the IP")
     node.stop(signal.SIGKILL)
     time.sleep(0.5)
     node.start()

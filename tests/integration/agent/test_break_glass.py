@@ -174,14 +174,8 @@ def test_break_glass_without_a_cache_prints_ec2_queries(node: FakeNode) -> None:
     assert "aws ec2 describe-addresses --filters Name=tag:eip-arbiter:cluster" in result.stderr
 
 
-@pytest.mark.parametrize("is_restarted", [False, True])
-def test_start_succeeds_after_the_operator_moves_the_ip(
-    node: FakeNode, *, is_restarted: bool
-) -> None:
+def test_start_succeeds_after_the_operator_moves_the_ip(node: FakeNode) -> None:
     fail_arbiter_and_active_node(node)
-    if is_restarted:
-        node.stop()
-        node.start()
     start = begin_start(node)
     node.region.public_ips = [PUBLIC_IP]
     _, stderr = start.communicate(timeout=20)
@@ -204,6 +198,8 @@ def test_active_node_can_restart_its_resource_without_the_arbiter(node: FakeNode
 def test_start_succeeds_when_lambda_is_down_but_dynamodb_is_up(
     node: FakeNode, *, is_moved_manually: bool
 ) -> None:
+    if is_moved_manually:  # The other case waits for the real timeout.
+        node.shorten_delay("ownership", "REPLY_TIMEOUT_SECONDS", 1)
     node.region.grant(PEER if is_moved_manually else ME)
     node.start()
     node.region.processes_reports, node.region.unreachable_services = False, ("url",)

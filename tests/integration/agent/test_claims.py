@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 import time
@@ -279,8 +278,9 @@ def test_a_link_that_goes_down_is_reported_before_pacemaker_notices(node: FakeNo
 
 
 def test_loss_is_reported_even_if_the_state_directory_is_unwritable(node: FakeNode) -> None:
+    node.shorten_delay("arbiter", "_CACHE_POLL_SECONDS", 0.2)
     start_agent_and_resource(node)
-    shutil.rmtree(node.folder / "state")
+    (node.folder / "state").rename(node.folder / "old-state")
     (node.folder / "state").touch()
     node.region.grants_claims = False
     node.region.grant(PEER)

@@ -36,11 +36,11 @@ def test_action_returns_ocf_exit_code_without_the_daemon(
     assert result.returncode == status
 
 
-def test_agent_imports_no_third_party_or_large_modules() -> None:
+def test_agent_imports_no_third_party_modules_large_modules_or_tools() -> None:
     code = (
         "import sys, eip_agent.__main__\n"
-        "print([m for m in ('botocore', 'boto3', 'urllib3', 'asyncio', 'pathlib')"
-        " if m in sys.modules])"
+        "unwanted = 'botocore', 'boto3', 'urllib3', 'asyncio', 'pathlib', 'eip_agent.tools'\n"
+        "print([name for name in unwanted if name in sys.modules])"
     )
     environment = {"PYTHONPATH": ":".join(str(ROOT / part) for part in SOURCE_DIRS)}
     result = subprocess.run(

@@ -101,7 +101,7 @@ def test_slow_clients_do_not_block_other_clients(node: FakeNode) -> None:
         for connection in slow:
             connection.connect(str(node.socket))
             connection.send(b"{")
-        assert node.status()["outcome"] == "ok"
+        assert node.run_status_command()["outcome"] == "ok"
         assert node.run_action("monitor").returncode == 7
     finally:
         for connection in slow:

@@ -45,9 +45,8 @@ CALL_CHECKS = ("Publishing", "State reads", "Credentials", "Table", "Function UR
 
 def replace_text(node: FakeNode, text: str) -> None:
     """Make each Python program that the node starts from now on use `text` for all messages."""
-    (node.folder / "sitecustomize.py").write_text(REPLACE_TEXT)
-    path = f"{node.folder}:{node.environment()['PYTHONPATH']}"
-    node.extra_environment |= {"PYTHONPATH": path, "REPLACEMENT_TEXT": text}
+    node.patch_agent(REPLACE_TEXT)
+    node.extra_environment["REPLACEMENT_TEXT"] = text
 
 
 def run_doctor(node: FakeNode) -> tuple[int, dict[str, tuple[str, str]]]:

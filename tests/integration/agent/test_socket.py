@@ -4,30 +4,25 @@ from __future__ import annotations
 
 import threading
 
-import pytest
-
 from tests.support.agent.fake_node import FakeNode, send_request
 
+INVALID_REQUESTS = {
+    "empty": b"",
+    "not an object": b"[]",
+    "unknown operation": b'{"op":"x"}',
+    "no resource": b'{"op":"stop"}',
+    "unknown resource": b'{"op":"stop","resource":"y"}',
+    "deep nesting": b"[" * 4000,
+    "huge number": b'{"op":"start","resource":"eip","timeout_ms":' + b"9" * 400 + b"}",
+}
 
-@pytest.mark.parametrize(
-    "text", [b"\n", b"[]\n", b'{"op":"x"}\n', b'{"op":"stop"}\n', b'{"op":"stop","resource":"y"}\n']
-)
-def test_invalid_request_returns_an_error_and_changes_nothing(node: FakeNode, text: bytes) -> None:
+
+def test_invalid_requests_return_an_error_and_change_nothing(node: FakeNode) -> None:
     node.start()
-    assert send_request(node, text)["outcome"] == "error"
-    assert node.status()["last_actions"] == {}
-
-
-@pytest.mark.parametrize(
-    "text",
-    [b"[" * 4000 + b"\n", b'{"op":"start","resource":"eip","timeout_ms":' + b"9" * 400 + b"}\n"],
-)
-def test_request_that_overflows_returns_an_error_and_the_agent_survives(
-    node: FakeNode, text: bytes
-) -> None:
-    node.start()
-    assert send_request(node, text)["outcome"] == "error"
-    assert node.status()["outcome"] == "ok"
+    for name, text in INVALID_REQUESTS.items():
+        assert send_request(node, text + b"\n")["outcome"] == "error", name
+        status = node.status()
+        assert (status["outcome"], status["last_actions"]) == ("ok", {}), name
 
 
 def test_concurrent_clients_all_get_a_response(node: FakeNode) -> None:

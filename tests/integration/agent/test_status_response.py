@@ -10,7 +10,7 @@ from tests.support.agent.fake_node import FakeNode, wait_until
 def test_status_has_the_last_accepted_report_and_the_failure_duration(node: FakeNode) -> None:
     node.start()
     wait_until(lambda: node.status()["last_sent"], "a report is accepted")
-    before = node.status()
+    before = node.run_status_command()
     assert before["last_sent"]["seq"] <= before["report"]["seq"]
     assert before["duration_seconds"]["publishing"] is None
     node.region.behavior = "reject"
@@ -48,6 +48,7 @@ def test_status_shows_an_untagged_instance_as_unregistered(node: FakeNode) -> No
 def test_status_shows_an_unwritable_state_directory_until_it_is_fixed(node: FakeNode) -> None:
     state_path = node.folder / "state"
     state_path.touch()
+    node.shorten_delay("arbiter", "_CACHE_POLL_SECONDS", 0.2)
     node.start()
     wait_until(lambda: node.status()["cache_writes"] != "ok", "a cache write fails")
     assert "cannot write to the state directory: " in format_status(node.status(), 0)

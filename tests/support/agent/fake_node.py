@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 from eip_agent.aws.client import Credentials
 from eip_agent.config import Settings
+from eip_agent.tools.status import query_agent
 from eip_contract.envelope import parse_envelope
 from eip_contract.report import parse_report
 from eip_contract.state import CHECK_SORT_KEY, FINDINGS, to_attribute
@@ -304,7 +305,6 @@ class FakeNode:
             "fast_report_seconds": 0.5,
             "claim_seconds": 0.2,
             "status_seconds": 0.5,
-            "link_seconds": 0.1,
             "corosync_cfgtool": self.folder / "cfgtool",
             **overrides,
         }
@@ -316,12 +316,24 @@ class FakeNode:
         (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (self.folder / name).chmod(0o755)
 
+    def patch_agent(self, code: str) -> None:
+        """Run Python code at the start of each `eip-agent` process that this node starts."""
+        (self.folder / "sitecustomize.py").write_text(code)
+        self.extra_environment["PYTHONPATH"] = f"{self.folder}:{self.environment()['PYTHONPATH']}"
+
+    def shorten_delay(self, module: str, constant: str, seconds: float) -> None:
+        """Override one of the agent's delays that has no setting. Call this before `start`."""
+        name = f"eip_agent.{module}.{constant}"
+        self.patch_agent(f"import eip_agent.{module}\n{name} = min({name}, {seconds})\n")
+
     def _install_command(self, name: str) -> None:
         path = self.folder / name
         records_calls = name in ("crm_resource", "attrd_updater")
         log = f'echo "$@" >> {self.folder}/{name}.calls' if records_calls else ":"
         stack_query = 'case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac'
-        path.write_text(f"#!/bin/sh\n{stack_query}\n{log}\n[ ! -e {path}.out ] || cat {path}.out\n")
+        path.write_text(
+            f"#!/bin/sh\n{stack_query}\n{log}\n[ ! -e {path}.out ] || exec cat {path}.out\n"
+        )
         path.chmod(0o755)
 
     def write_cluster(self, **changes: Any) -> None:
@@ -413,16 +425,16 @@ class FakeNode:
         }
 
     def status(self) -> dict[str, Any]:
-        command = [self.python, "-m", "eip_agent", "status", "--json"]
-        result = subprocess.run(
-            [*command, "--config", str(self.config)],
-            env=self.environment(),
-            capture_output=True,
-            check=True,
-            timeout=20,
+        """Return what `eip-agent status --json` prints, without the cost of a new process."""
+        with query_agent("status", str(self.socket)) as response:
+            return response
+
+    def run_status_command(self) -> dict[str, Any]:
+        """Run `eip-agent status --json`, and return its parsed output."""
+        command = [self.python, "-m", "eip_agent", "status", "--json", "--config", str(self.config)]
+        return dict(
+            json.loads(subprocess.check_output(command, env=self.environment(), timeout=60))
         )
-        response: dict[str, Any] = json.loads(result.stdout)
-        return response
 
     def calls(self, program: str = "crm_resource") -> list[str]:
         """Return the arguments of each recorded call of a fake command."""

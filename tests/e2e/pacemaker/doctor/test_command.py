@@ -65,8 +65,7 @@ def parse_levels(result: subprocess.CompletedProcess[str]) -> dict[str, str]:
     return levels
 
 
-def test_passed_checks_are_printed_only_with_verbose(node: FakeNode) -> None:
-    assert "\nok  " not in run_doctor(node).stdout
+def test_passed_checks_are_printed_with_verbose(node: FakeNode) -> None:
     assert "\nok  " in run_doctor(node, "--verbose").stdout
 
 
@@ -118,6 +117,7 @@ def test_doctor_fails_when_the_agent_is_not_running(node: FakeNode) -> None:
     assert "failure  Agent" in result.stdout
     assert "Run: systemctl enable --now eip-agent" in result.stdout
     assert "\x1b" not in result.stdout, "colors are used only on a terminal"
+    assert "\nok  " not in result.stdout, "passed checks are printed only with --verbose"
 
 
 def test_doctor_names_each_unreachable_endpoint(node: FakeNode) -> None:

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-
 from eip_agent.tools.doctor.findings import failure, get_exit_status, note, ok, warning
 from eip_agent.tools.doctor.main import format_report
 
@@ -51,12 +47,3 @@ def test_verbose_report_lists_passed_checks_last() -> None:
 def test_report_colors_the_level_and_replaces_other_control_characters() -> None:
     report = format_report([failure("A", "x\x1b[2J", "y\x1b[2J")], verbose=False, use_color=True)
     assert report.startswith("\x1b[31mfailure\x1b[0m  A  x?[2J\n            y?[2J\n")
-
-
-def test_entry_point_does_not_import_the_tools() -> None:
-    code = "import sys, eip_agent.__main__; print('eip_agent.tools' in sys.modules)"
-    environment = {"PYTHONPATH": os.pathsep.join(sys.path)}
-    result = subprocess.run(
-        [sys.executable, "-c", code], env=environment, capture_output=True, check=True, text=True
-    )
-    assert result.stdout == "False\n"

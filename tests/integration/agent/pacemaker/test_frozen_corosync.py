@@ -89,8 +89,7 @@ corosync.is_corosync_stopped = lambda: False
 
 
 def test_agent_starts_reports_and_stops_while_corosync_is_frozen(node: FakeNode) -> None:
-    (node.folder / "sitecustomize.py").write_text(FROZEN_LIBCFG)
-    node.extra_environment["PYTHONPATH"] = f"{node.folder}:{node.environment()['PYTHONPATH']}"
+    node.patch_agent(FROZEN_LIBCFG)
     node.write_config(corosync_cfgtool="")
     node.start()
     assert "Corosync did not respond" in node.log()
