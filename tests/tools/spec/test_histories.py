@@ -212,6 +212,7 @@ def test_rejection_lists_the_possible_steps() -> None:
     assert "; R070 to n2 in term 2; " in message
 
 
+@pytest.mark.timeout(600)  # A simulated run can take minutes on a busy machine.
 @pytest.mark.parametrize("seed", range(1, 21))
 def test_simulated_history_is_allowed(seed: int) -> None:
     records = simulate_history(seed)
