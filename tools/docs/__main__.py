@@ -2,14 +2,13 @@
 
 from tools.docs import api, cli, configuration, rules
 
-REFERENCES = (cli, configuration, api)
+REFERENCES = (cli, configuration, api, rules)
 
 
 def main() -> None:
     """Write all generated pages."""
     for reference in REFERENCES:
         reference.PAGE.write_text(reference.render_page(), encoding="utf-8")
-    rules.main()
 
 
 if __name__ == "__main__":

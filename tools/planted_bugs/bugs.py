@@ -48,7 +48,7 @@ class Bug:
 
 _ARBITER = "layers/core/src/eip_arbiter"
 _AGENT = "node_agent/src/eip_agent"
-_RULE_EXAMPLE = "tests/unit/rules/test_corpus.py::test_rules_make_the_expected_decision"
+_RULE_EXAMPLE = "tests/unit/rules/test_scenarios.py::test_rules_make_the_expected_decision"
 _SAFETY = "tests/integration/arbitration/test_failover_safety.py"
 _LOST_ADDRESS = "tests/integration/agent/test_lost_address.py"
 

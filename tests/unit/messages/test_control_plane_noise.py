@@ -32,7 +32,7 @@ from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
 from tests.unit.decision import test_quorum_device as votes_examples
 from tests.unit.health import test_problems as problem_examples
 from tests.unit.health.test_problems import CHECKER, LOST_N1, n1, n2
-from tests.unit.rules.reading import corpus
+from tests.unit.rules.scenarios import load_scenarios
 
 CODES = (None, *ReasonCode)
 WORDINGS = {**VARIANTS, "empty": ""}
@@ -76,16 +76,14 @@ def compute_decisions() -> dict[str, Any]:
         f"{name}, paused {is_paused}": strip_text(
             decide(
                 rebuild(
-                    replace(each.snapshot, paused_until_ms=NOW + 60_000)
-                    if is_paused
-                    else each.snapshot
+                    replace(each.state, paused_until_ms=NOW + 60_000) if is_paused else each.state
                 ),
                 each.resource,
-                each.policy,
+                POLICY,
                 NOW,
             )
         )
-        for name, each in corpus().items()
+        for name, each in load_scenarios().items()
         for is_paused in (False, True)
     }
 

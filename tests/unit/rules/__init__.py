@@ -1,5 +1,5 @@
-"""The scenario corpus, which specifies what the arbiter decides in well-known situations.
+"""Examples that specify what the arbiter decides in each situation.
 
-`corpus/` holds the scenarios as data, `reading` builds cluster states from them, and `page` writes
-`docs/internals/rules.md`.
+Each YAML file holds the scenarios for one rule, and `scenarios.py` describes their format. To test
+a change to a rule, add a scenario. docs/internals/rules.md shows one scenario per rule.
 """

@@ -4,43 +4,32 @@
     n1: {resources: {eip: started for 60 s}, public_ips: [203.0.113.10]}
     n2: {}
   addresses: {eip: {holder: n1, granted: 90 s ago}}
-  expect:
-    rule: R999
-    kind: keep
-    routine: true
-    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: steady-state-with-a-missing-address
-  description: The same, but the address is not there.
-  like: steady-state
-  but: {nodes.n1.public_ips: []}
-  narrowly_not: R999
-  expect:
-    rule: R080
-    kind: grant
-    to: n1
-    message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  description: The holder's instance metadata lists no public IP.
+  extends: steady-state
+  changes: {nodes.n1.public_ips: []}
+  near_miss_of: R999
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
 
 - name: all-nodes-are-silent
-  description: No report arrives from anyone, as when EventBridge is down; the address stays.
+  description: No reports arrive, for example because EventBridge is down. The address stays.
   nodes:
     n1: {received: 10 min ago, resources: {eip: started for 60 s}}
     n2: {received: 10 min ago}
   addresses: {eip: {holder: n1}}
-  expect:
-    rule: R999
-    kind: keep
-    routine: true
-    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: the-split-brain-is-over
   description: The refused node stopped. The refusal is removed from the state.
-  like: steady-state
-  but: {addresses.eip.refused: {claimant: n2}}
-  expect:
-    rule: R999
-    kind: update
-    message: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
+  extends: steady-state
+  changes: {addresses.eip.refused: {claimant: n2}}
+  expect: {rule: R999, kind: update}
+  message: "the split-brain is over; n1 keeps 203.0.113.10 (eip)"
 
 - name: third-node-is-suspected
   description: n3 is dead. n1 and n2 suspect n3, but no node challenges the holder.
@@ -50,11 +39,8 @@
     n2: {members: [n1, n2], next_within: 1 s, lost: {n3: 9 s}, challenging_for: 9 s}
     n3: {received: 10 s ago}
   addresses: {eip: {holder: n1}}
-  expect:
-    rule: R999
-    kind: keep
-    routine: true
-    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: old-report-of-a-dead-holder-is-not-a-claim
   description: >-
@@ -64,32 +50,23 @@
     n1: {received: 60 s ago, resources: {eip: started for 60 s}}
     n2: {members: [n2], resources: {eip: stopped for 1 s}, lost: {n1: 50 s}, challenging_for: 50 s}
   addresses: {eip: {holder: n2, term: 8, granted: 40 s ago}}
-  expect:
-    rule: R999
-    kind: keep
-    routine: true
-    message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
 
-- name: service-stopped-for-good
+- name: service-is-permanently-stopped
   description: >-
     The service was stopped or deleted a day ago, and no other node runs it. The address stays.
   nodes:
     n1: {resources: {eip: stopped for 86400 s}}
     n2: {}
   addresses: {eip: {holder: n1, granted: 90000 s ago}}
-  expect:
-    rule: R999
-    kind: keep
-    routine: true
-    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: holder-status-has-long-been-unknown
   description: >-
     The holder cannot query Pacemaker, so the status of the service is unknown. The address stays.
-  like: service-stopped-for-good
-  but: {nodes.n1.resources.eip: unknown for 300 s}
-  expect:
-    rule: R999
-    kind: keep
-    routine: true
-    message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+  extends: service-is-permanently-stopped
+  changes: {nodes.n1.resources.eip: unknown for 300 s}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"

@@ -1,0 +1,84 @@
+- name: move-is-in-progress
+  description: The arbiter is calling EC2 to move the address to n2, and the deadline is in 1 ms.
+  nodes:
+    n1: {received: 9 s ago, resources: {eip: started for 60 s}}
+    n2: {next_within: 500 ms, resources: {eip: starting for 4 s}, awaiting: [eip], lost: {n1: 8 s},
+         challenging_for: 8 s}
+  addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 9 s ago, deadline: in 1 ms}}
+  expect: {rule: R030, kind: keep}
+  message: "203.0.113.10 (eip) is being moved; this attempt has 0.0 s left"
+
+- name: move-is-overdue
+  description: >-
+    The move to n2 was not confirmed by its deadline, because the function crashed or EC2 refused
+    the call.
+  extends: move-is-in-progress
+  changes: {addresses.eip.deadline: 0 ms ago}
+  near_miss_of: R030
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+
+- name: the-move-is-confirmed
+  description: The move was confirmed in time, so there is nothing to resume.
+  extends: move-is-overdue
+  changes: {addresses.eip.phase: settled}
+  near_miss_of: R031
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: the-new-holder-died-during-its-move
+  description: >-
+    n2 received the grant and died before the move finished. An unfinished move must not tie the
+    address to a dead node, so the claim of n1 wins.
+  nodes:
+    n1: {next_within: 500 ms, resources: {eip: starting for 4 s}, awaiting: [eip], lost: {n2: 9 s},
+         challenging_for: 9 s}
+    n2: {received: 12 s ago, resources: {eip: starting for 1 s}, awaiting: [eip]}
+  addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 12 s ago, deadline: 2 s ago}}
+  expect: {rule: R070, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+
+- name: the-new-holder-reports-during-its-move
+  description: n2 has just reported, so its move continues.
+  extends: the-new-holder-died-during-its-move
+  changes: {nodes.n2.received: 1 s ago}
+  near_miss_of: R070
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+
+- name: the-new-holder-died-while-paused
+  description: >-
+    n2 died in a paused cluster. Moving the address to another node requires a new grant, which the
+    pause blocks.
+  extends: the-new-holder-died-during-its-move
+  changes: {paused_for: 5 min}
+  near_miss_of: R070
+  expect: {rule: R010, kind: keep}
+  message: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+
+- name: the-target-stopped-before-the-move-finished
+  description: >-
+    EC2 failed to move the IP from n1 to n2, and n2 has stopped the service since. n1 does not
+    report and may be serving again, so the move waits.
+  nodes:
+    n1: {received: 40 s ago}
+    n2: {received: 1 s ago, resources: {eip: stopped for 5 s}}
+  addresses:
+    eip: {holder: n2, found_on: n1, term: 8, phase: moving, granted: 30 s ago, deadline: 1 s ago}
+  expect: {rule: R031, kind: update}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+
+- name: both-nodes-stopped-before-the-move-finished
+  description: >-
+    n1 has just reported that it does not run the service either, so the move does no harm.
+  extends: the-target-stopped-before-the-move-finished
+  changes: {nodes.n1.received: 0 s ago}
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+
+- name: new-holder-died-before-the-move-deadline
+  description: Even a failover does not interrupt a move before its deadline.
+  extends: the-new-holder-died-during-its-move
+  changes: {addresses.eip.deadline: in 1 ms}
+  expect: {rule: R030, kind: keep}
+  message: "203.0.113.10 (eip) is being moved; this attempt has 0.0 s left"

@@ -1,0 +1,374 @@
+- name: power-loss-of-the-holder
+  description: >-
+    n1 lost power. n2 lost contact with n1 3 s ago, and Pacemaker starts the service on n2.
+  nodes:
+    n1: {received: 4 s ago, resources: {eip: started for 60 s}}
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+         lost: {n1: 3.5 s}, challenging_for: 3 s}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: one-millisecond-left-to-respond
+  description: The challenge times out in one millisecond.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n2.challenging_for: 2.999 s}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
+
+- name: two-of-three-nodes-lost
+  description: >-
+    n2 lost contact with n3 and the holder 20 s ago, and starts the service without quorum.
+  nodes:
+    n1: {received: 9 s ago, members: [n1, n2], resources: {eip: started for 60 s}, lost: {n3: 20 s},
+         challenging_for: 20 s}
+    n2: {members: [n2], quorate: false, next_within: 500 ms, resources: {eip: starting for 10 ms},
+         awaiting: [eip], lost: {n1: 20 s, n3: 20 s}, challenging_for: 20 s}
+    n3: {received: 25 s ago}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (9.0 s)"
+
+- name: holder-is-suspected-after-another-node
+  description: >-
+    n2 has suspected n3 for 20 s, but has only just lost contact with the holder. Suspecting another
+    node does not shorten the holder's time to respond.
+  extends: two-of-three-nodes-lost
+  changes: {nodes.n2.lost.n1: 1 s}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 5.0 s left to report"
+
+- name: member-holder-missed-its-report-deadline
+  description: >-
+    n2 claims but still lists n1 as a member, so n1 may be reporting at the steady-state interval.
+    Its report deadline of 10 s passed one second ago.
+  nodes:
+    n1: {received: 11 s ago, resources: {eip: started for 60 s}}
+    n2: {next_within: 500 ms, resources: {eip: starting for 12 s}, awaiting: [eip],
+         challenging_for: 12 s}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (11.0 s)"
+
+- name: member-holder-is-not-yet-overdue
+  description: One millisecond earlier, the holder's response to this challenge is still valid.
+  extends: member-holder-missed-its-report-deadline
+  changes: {nodes.n1.received: 10.999 s ago}
+  near_miss_of: R070
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: holder-responded-and-then-fell-silent
+  description: n1 responded to the challenge 4 s ago, and its next report is overdue.
+  nodes:
+    n1: {received: 4 s ago, resources: {eip: started for 60 s}}
+    n2: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip],
+         lost: {n1: 25 s}, challenging_for: 25 s}
+  addresses: {eip: {holder: n1}}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (4.0 s)"
+
+- name: claim-delayed-by-eventbridge
+  description: >-
+    EventBridge delayed the claim of n2. When the claim was sent, n1 still had time to respond, and
+    no later report from n2 has arrived.
+  extends: holder-responded-and-then-fell-silent
+  changes: {nodes.n2.late: 1.001 s}
+  near_miss_of: R070
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: holder-is-dead-and-no-node-claims
+  description: >-
+    The holder is dead, but no node claims the address. Silence alone never moves an address.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n2.resources: {eip: stopped for 60 s}}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: survivor-is-nofailover
+  description: The only survivor is tagged nofailover.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n2.nofailover: true}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip): the node that claims it is tagged nofailover"
+
+- name: grant-is-newer-than-the-challenge
+  description: >-
+    n1 received the grant a second ago and has not reported since. An earlier challenge does not
+    shorten its time to respond, because the move can interrupt its connection to AWS for up to 20
+    s.
+  extends: power-loss-of-the-holder
+  changes: {addresses.eip.granted: 1 s ago}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 22.0 s left to report"
+
+- name: new-active-node-dies-after-a-late-claim
+  description: >-
+    n2 got the IP by a claim that arrived 6 s late, and died before its next report. The move may
+    have interrupted its connection to AWS, but the start on n1 has waited 12 s, which is the limit.
+  nodes:
+    n1: {next_within: 500 ms, resources: {eip: starting for 12 s}, awaiting: [eip],
+         lost: {n2: 12 s}, challenging_for: 12 s}
+    n2: {received: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, awaiting: [eip]}
+  addresses: {eip: {holder: n2, term: 8, granted: 15 s ago}}
+  expect: {rule: R070, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (12.0 s)"
+
+- name: start-has-not-waited-12-seconds-for-the-new-active-node
+  description: >-
+    The start on n1 has waited one millisecond less, so the grace period of n2 still applies.
+  extends: new-active-node-dies-after-a-late-claim
+  changes: {nodes.n1.resources.eip: starting for 11.999 s}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 8.0 s left to report"
+
+- name: grace-period-of-the-new-active-node-has-ended
+  description: >-
+    The start on n1 has waited less than 12 s, but the move was 23 s ago. n2 has had 20 s to
+    reconnect and 3 s to report.
+  extends: new-active-node-dies-after-a-late-claim
+  changes: {nodes.n1.resources.eip: starting for 6 s, nodes.n2.received: 23 s ago,
+            addresses.eip.granted: 23 s ago}
+  expect: {rule: R070, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (3.0 s)"
+
+- name: holder-that-is-not-registered
+  description: >-
+    The address is on an instance that the arbiter does not know, as after a first deployment.
+  nodes:
+    n1: {}
+    n2: {next_within: 500 ms, resources: {eip: started for 60 s}, awaiting: [eip],
+         challenging_for: 3 s}
+  addresses: {eip: {holder: i-0000000000000beef, term: 0}}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 1: i-0000000000000beef stopped reporting (3.0 s)"
+
+- name: former-holders-heartbeat-comes-late
+  description: >-
+    n1 died and n2 received the grant. EventBridge then delivers the last heartbeat of n1, sent
+    while n1 was the holder. A report is a claim only if its node is waiting for the address.
+  extends: former-holder-claims-again
+  changes: {nodes.n1.awaiting: []}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n2 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: former-holder-claims-again
+  description: >-
+    n2 received the grant and died. n1 runs the service again and is waiting for the address.
+  nodes:
+    n1: {next_within: 10 s, resources: {eip: started for 60 s}, awaiting: [eip], challenging_for: 12 s}
+    n2: {received: 12 s ago, resources: {eip: started for 20 s}}
+  addresses: {eip: {holder: n2, term: 8, granted: 40 s ago}}
+  expect: {rule: R070, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (12.0 s)"
+
+- name: minority-partition-waits-twice-as-long
+  description: >-
+    The claimant is in a partition without quorum. The holder may have quorum and may only have lost
+    a few reports, so it gets twice as long to respond.
+  extends: two-of-three-nodes-lost
+  changes: {nodes.n1.received: 5 s ago}
+  near_miss_of: R070
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: node-boots-into-a-partition
+  description: >-
+    n2 left cleanly and now boots into a partition. The holder does not know that it is being
+    challenged, so the arbiter waits until its next steady-state report is overdue.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n1.members: [n1]}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 8.0 s left to report"
+
+- name: holder-that-cannot-read-its-pacemaker
+  description: >-
+    The holder reports every second, but has been unable to query Pacemaker for 3 s. Its reports
+    neither release the address nor count as a response to the challenge.
+  extends: power-loss-of-the-holder
+  changes:
+    nodes.n1.received: 200 ms ago
+    nodes.n1.pacemaker: unknown
+    nodes.n1.resources.eip: unknown for 2.8 s
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: holder-that-could-not-read-its-pacemaker-once
+  description: A single failed Pacemaker query does not show whether the service is running.
+  extends: holder-that-cannot-read-its-pacemaker
+  changes: {nodes.n1.resources.eip: unknown for 300 ms}
+  near_miss_of: R070
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.5 s left to report"
+
+- name: holder-whose-agent-does-not-know-the-resource
+  description: >-
+    The holder's agent was restarted with other resources, so its reports never count as a response
+    to the challenge.
+  extends: power-loss-of-the-holder
+  changes:
+    nodes.n1.received: 200 ms ago
+    nodes.n1.resources: {vip: started for 60 s}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: claimant-that-cannot-read-its-pacemaker
+  description: >-
+    Pacemaker runs the resource agent's start action on n2, so n2 claims the address regardless of
+    the output of crm_mon.
+  extends: power-loss-of-the-holder
+  changes: {nodes.n2.pacemaker: unknown}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: holder-reported-just-under-3-seconds-ago
+  description: During a long challenge, silence is measured from the holder's last report.
+  extends: holder-responded-and-then-fell-silent
+  changes: {nodes.n1.received: 2.999 s ago}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: member-holder-has-not-responded-yet
+  description: A holder that its peer can reach may be silent until its report deadline.
+  extends: member-holder-is-not-yet-overdue
+  changes:
+    nodes.n1.received: 9.5 s ago
+    nodes.n2.challenging_for: 9 s
+    nodes.n2.resources.eip: starting for 9 s
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 2.0 s left to report"
+
+- name: holder-state-is-unknown-for-3-seconds
+  description: Silence is measured from when the state of the holder's resource became unknown.
+  extends: holder-responded-and-then-fell-silent
+  changes:
+    nodes.n1.received: 0 s ago
+    nodes.n1.pacemaker: unknown
+    nodes.n1.resources.eip: unknown for 3 s
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: holder-state-is-unknown-for-just-under-3-seconds
+  description: The holder has one millisecond left to read its state.
+  extends: holder-state-is-unknown-for-3-seconds
+  changes: {nodes.n1.resources.eip: unknown for 2.999 s}
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 0.0 s left to report"
+
+- name: online-holder-reports-an-unknown-state
+  description: An unknown resource state counts as silence even if Pacemaker is online.
+  extends: holder-that-cannot-read-its-pacemaker
+  changes: {nodes.n1.pacemaker: online}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: holder-cannot-confirm-a-started-resource
+  description: A started resource is not a claim while the node cannot query Pacemaker.
+  extends: holder-that-cannot-read-its-pacemaker
+  changes: {nodes.n1.resources.eip: started for 60 s}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: holder-cannot-confirm-a-long-start
+  description: Without Pacemaker's status, a start is a claim for 5 s, which ended 3 s ago.
+  extends: holder-that-cannot-read-its-pacemaker
+  changes: {nodes.n1.resources.eip: starting for 7.8 s}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: restarted-holder-omits-the-resource
+  description: >-
+    If the holder omits the resource, silence is measured from the end of the second in which its
+    agent started.
+  extends: holder-responded-and-then-fell-silent
+  changes: {nodes.n1.received: 0 s ago, nodes.n1.resources: {}, nodes.n1.agent_started: 4 s ago}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+
+- name: recently-restarted-holder-omits-the-resource
+  description: The agent started one second later, so the holder still has time to report.
+  extends: restarted-holder-omits-the-resource
+  changes: {nodes.n1.agent_started: 3 s ago}
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 1.0 s left to report"
+
+- name: claimant-cannot-confirm-a-long-start
+  description: Without Pacemaker's status, a start stops being a claim after 5 s.
+  extends: claimant-that-cannot-read-its-pacemaker
+  changes: {nodes.n2.resources.eip: starting for 5.001 s}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: grace-period-of-the-new-active-node-is-about-to-end
+  description: n2 has one millisecond left to reconnect and report.
+  extends: grace-period-of-the-new-active-node-has-ended
+  changes: {addresses.eip.granted: 22.999 s ago}
+  expect: {rule: R999, kind: keep}
+  message: "n2 keeps 203.0.113.10 (eip) for now: n1 claims it, and n2 has 0.0 s left to report"
+
+- name: new-holder-reported-right-after-the-move
+  description: >-
+    A report from within a second of the move may predate the move, so n1 still gets time to
+    reconnect to AWS.
+  extends: holder-responded-and-then-fell-silent
+  changes:
+    addresses.eip.granted: 5 s ago
+    nodes.n1.received: 4.1 s ago
+    nodes.n1.resources.eip: starting for 9 s
+    nodes.n1.next_within: 1 s
+    nodes.n2.challenging_for: 4.9 s
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 18.0 s left to report"
+
+- name: new-holder-reconnected-and-then-died
+  description: n1 sent a report 1.1 s after the move, so it needs no time to reconnect.
+  extends: new-holder-reported-right-after-the-move
+  changes: {nodes.n1.received: 3.1 s ago, nodes.n1.late: 800 ms}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.1 s)"
+
+- name: new-holder-started-the-service-and-then-died
+  description: >-
+    The report is delayed, but the newly started service shows that it was sent after the move.
+  extends: new-holder-reconnected-and-then-died
+  changes: {nodes.n1.late: 1.9 s, nodes.n1.resources.eip: started for 1 s}
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.1 s)"
+
+- name: new-holder-ran-the-service-before-the-move
+  description: A service that started before the move does not show that n1 has reconnected.
+  extends: new-holder-started-the-service-and-then-died
+  changes: {nodes.n1.resources.eip: started for 9 s}
+  expect: {rule: R072, kind: update}
+  message: "n1 keeps 203.0.113.10 (eip): it is still reporting, so n2's claim is a split-brain and is refused; Pacemaker will stop the resource on n2"
+
+- name: another-ip-has-just-moved-to-the-holder
+  description: The move of another IP can also interrupt the holder's connection to AWS.
+  extends: holder-responded-and-then-fell-silent
+  changes:
+    addresses.vip.holder: n1
+    addresses.vip.private_ip_index: 0
+    addresses.vip.granted: 4 s ago
+    nodes.n1.received: 4.1 s ago
+    nodes.n2.challenging_for: 4 s
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 19.0 s left to report"
+
+- name: another-ip-moved-to-the-holder-23-seconds-ago
+  description: The holder has had 20 s to reconnect and 3 s to report.
+  extends: another-ip-has-just-moved-to-the-holder
+  changes:
+    addresses.vip.granted: 23 s ago
+    nodes.n1.received: 23.1 s ago
+    nodes.n2.challenging_for: 23 s
+  expect: {rule: R070, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"

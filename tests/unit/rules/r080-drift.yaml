@@ -1,0 +1,94 @@
+- name: address-was-moved-manually
+  description: >-
+    The holder's instance metadata does not list the address, and no other node claims it.
+  nodes:
+    n1: {resources: {eip: started for 60 s}, public_ips: [198.51.100.7]}
+    n2: {}
+  addresses: {eip: {holder: n1, granted: 90 s ago}}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+
+- name: address-is-on-the-holder
+  description: The metadata service shows the address, among others.
+  extends: address-was-moved-manually
+  changes: {nodes.n1.public_ips: [198.51.100.7, 203.0.113.10]}
+  near_miss_of: R080
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: the-metadata-service-is-unreachable
+  description: The holder cannot read its instance metadata, which is not evidence of drift.
+  extends: address-was-moved-manually
+  changes: {nodes.n1.public_ips: unknown}
+  near_miss_of: R080
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: the-metadata-service-lags
+  description: >-
+    The move was confirmed 15 s before the report, and instance metadata can lag by that much.
+  extends: address-was-moved-manually
+  changes: {addresses.eip.granted: 15 s ago}
+  near_miss_of: R080
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: the-lag-is-over
+  description: One millisecond later, lag no longer explains the missing address.
+  extends: the-metadata-service-lags
+  changes: {addresses.eip.granted: 15.001 s ago}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+
+- name: drift-after-a-withdrawn-claim
+  description: n2 lost contact with the holder, but does not run the service.
+  nodes:
+    n1: {resources: {eip: started for 60 s}, public_ips: []}
+    n2: {next_within: 500 ms, awaiting: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
+  addresses: {eip: {holder: n1, granted: 90 s ago}}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+
+- name: drift-during-a-challenge
+  description: >-
+    Another node claims the address and will be refused, because the holder responds. That claim
+    must not delay the address's return to the holder.
+  extends: drift-after-a-withdrawn-claim
+  changes: {nodes.n2.resources: {eip: starting for 500 ms}}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+
+- name: another-resource-agent-moves-the-ip
+  description: The arbiter does not undo a move by another resource agent, such as awseip.
+  extends: address-was-moved-manually
+  changes: {nodes.n1.moved_externally: [eip]}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: delayed-report-was-sent-during-the-lag
+  description: The report arrived 20 s after the move, but was sent while metadata could lag.
+  extends: address-was-moved-manually
+  changes: {addresses.eip.granted: 20 s ago, nodes.n1.late: 5 s}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: delayed-report-was-sent-after-the-lag
+  description: The report was sent one millisecond later, so it shows drift.
+  extends: delayed-report-was-sent-during-the-lag
+  changes: {nodes.n1.late: 4.999 s}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+
+- name: drift-while-a-nofailover-node-claims
+  description: The claim of an ineligible node does not delay the repair.
+  extends: drift-during-a-challenge
+  changes: {nodes.n2.nofailover: true}
+  expect: {rule: R080, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+
+- name: drift-before-the-holder-responds
+  description: The holder may be dead, and a repair would keep the claimant waiting.
+  extends: drift-during-a-challenge
+  changes: {nodes.n1.received: 2.5 s ago, nodes.n2.challenging_for: 2 s}
+  expect: {rule: R999, kind: keep}
+  message: "n1 keeps 203.0.113.10 (eip) for now: n2 claims it, and n1 has 1.0 s left to report"

@@ -1,0 +1,187 @@
+"""Loads the YAML scenarios into cluster states and expected decisions.
+
+A scenario lists its differences from a healthy cluster, in which every node has just reported, is
+online, can reach all other nodes, and has had the resource stopped for a minute. A scenario with
+`extends` is a copy of another scenario, with the values that `changes` lists by path.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import yaml
+from eip_arbiter.decision import decide
+from eip_arbiter.decision.models import ClusterState, Decision, Grant
+
+from tests.support.builders import NOW, POLICY
+from tests.unit.rules.state_parser import parse_address, parse_node, take_choice
+from tests.unit.rules.yaml_reader import ScenarioError, Section
+
+SCENARIO_FOLDER = Path(__file__).parent
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The parts of a decision that a scenario specifies.
+
+    Attributes:
+        rule: The ID of the rule that decides.
+        kind: `keep`, `update`, `grant` or `resume`.
+        message: The decision's message.
+        to: The scenario's key for the node that gets the grant, or None.
+        routine: Whether the decision is too common to be logged.
+    """
+
+    rule: str
+    kind: str
+    message: str
+    to: str | None
+    routine: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """One situation and its expected decision.
+
+    Attributes:
+        name: The scenario's unique name.
+        description: The description of the situation.
+        state: The cluster's state.
+        resource: The resource whose address is decided.
+        expected: The expected decision.
+        extends: The name of the base scenario, or None.
+        changes: The paths of the facts that differ from the base scenario.
+        near_miss_of: For a near miss, the rule that decides the base scenario, which differs in one
+            fact.
+        keys: The scenario's key for each node, by instance ID.
+    """
+
+    name: str
+    description: str
+    state: ClusterState
+    resource: str
+    expected: Outcome
+    extends: str | None
+    changes: tuple[str, ...]
+    near_miss_of: str | None
+    keys: Mapping[str, str]
+
+    def decide(self) -> Decision:
+        """Return the decision of the production rules."""
+        return decide(self.state, self.resource, POLICY, NOW)
+
+
+@cache
+def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
+    """Return all scenarios by name, in file and line order.
+
+    Raises:
+        ScenarioError: A key or name is unknown, missing or duplicated.
+    """
+    raw: dict[str, dict[str, Any]] = {}
+    for path in sorted(folder.glob("*.yaml")):
+        for entry in yaml.safe_load(path.read_text(encoding="utf-8")):
+            name = entry.get("name")
+            if not isinstance(name, str) or name in raw:
+                raise ScenarioError(
+                    f"{path.name}: a scenario has a missing or duplicate name: {name}"
+                )
+            raw[name] = entry
+    return {name: parse_scenario(name, raw) for name in raw}
+
+
+def parse_scenario(name: str, raw: dict[str, dict[str, Any]]) -> Scenario:
+    """Build one scenario, including the facts that it inherits."""
+    root = Section(name, _merge_with_base(name, raw))
+    expect = root.take_section("expect")
+    nodes = root.take_sections("nodes")
+    names = tuple(node.take("name", key) for key, node in nodes.items())
+    nodes_by_key = {
+        key: parse_node(node, number, names[number - 1], names)
+        for number, (key, node) in enumerate(nodes.items(), 1)
+    }
+    instances = {key: node.instance_id for key, node in nodes_by_key.items()}
+    addresses = {
+        resource: parse_address(section, resource, number, instances)
+        for number, (resource, section) in enumerate(root.take_sections("addresses").items(), 1)
+    }
+    paused_ms = root.take_duration_ms("paused_for", "0 s")
+    scenario = Scenario(
+        name=root.take_str("name"),
+        description=root.take_str("description"),
+        state=ClusterState(
+            cluster_id="web",
+            version=12,
+            nodes={node.instance_id: node for node in nodes_by_key.values()},
+            addresses=addresses,
+            paused_until_ms=NOW + paused_ms if paused_ms else 0,
+        ),
+        resource=root.take_str("address", next(iter(addresses), "")),
+        expected=_parse_expected(expect, root.take_str("message")),
+        extends=root.take("extends"),
+        changes=tuple(root.take("changes", {})),
+        near_miss_of=root.take("near_miss_of"),
+        keys={instance: key for key, instance in instances.items()},
+    )
+    root.reject_unknown_keys()
+    return scenario
+
+
+def _merge_with_base(name: str, raw: dict[str, dict[str, Any]]) -> dict[str, Any]:
+    """Return a scenario's document merged with that of its base scenario."""
+    entry = raw[name]
+    if "extends" not in entry:
+        return entry
+    if entry["extends"] not in raw:
+        raise ScenarioError(f"{name}: extends {entry['extends']!r}, which is not a scenario")
+    base = copy.deepcopy(_merge_with_base(entry["extends"], raw))
+    for key in ("extends", "changes", "near_miss_of", "description", "expect", "message"):
+        base.pop(key, None)
+    for path, value in entry.get("changes", {}).items():
+        *parents, last = path.split(".")
+        place = base
+        for parent in parents:
+            place = place.setdefault(parent, {})
+        place[last] = value
+    unknown = set(entry) - {
+        "name",
+        "description",
+        "extends",
+        "changes",
+        "near_miss_of",
+        "expect",
+        "message",
+    }
+    if unknown:
+        raise ScenarioError(f"{name}: changes belong under `changes`: {', '.join(sorted(unknown))}")
+    return {**base, **entry}
+
+
+def _parse_expected(section: Section, message: str) -> Outcome:
+    expected = Outcome(
+        rule=section.take_str("rule"),
+        kind=take_choice(section, "kind", "", ("keep", "update", "grant", "resume")),
+        message=message,
+        to=section.take("to"),
+        routine=section.take_bool("routine", default=False),
+    )
+    section.reject_unknown_keys()
+    return expected
+
+
+def run_scenario(scenario: Scenario) -> Outcome:
+    """Return the actual decision for a scenario, for comparison with the expected one."""
+    decision = scenario.decide()
+    to = scenario.keys[decision.holder] if isinstance(decision, Grant) else None
+    return Outcome(
+        rule=decision.rule,
+        kind=type(decision).__name__.lower(),
+        message=decision.message,
+        to=to,
+        routine=getattr(decision, "is_routine", False),
+    )
