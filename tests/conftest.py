@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.profiles import register_profiles
 from tools.lab.cluster.sandbox import set_session_priority
+
+register_profiles()
 
 TESTS = Path(__file__).parent
 CPU_BOUND_FOLDERS = ("e2e/exhaustive", "e2e/packages", "simulation", "tools/spec", "unit")

@@ -22,7 +22,6 @@ from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_contract.envelope import build_event_source
 from eip_contract.report import DETAIL_TYPE
-from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
 from tests import ROOT
@@ -44,13 +43,6 @@ UNTAGGED_INSTANCE = builders.instance_id(9)
 """An instance that is not tagged for any cluster."""
 CONTEXT = FakeLambdaContext(9_000)
 """The context object that Lambda passes to a handler."""
-
-THOROUGH = settings(
-    max_examples=60,
-    deadline=None,
-    derandomize=True,
-    suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
-)
 
 
 @dataclass

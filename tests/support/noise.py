@@ -64,6 +64,9 @@ VARIANTS = {
 }
 """What replaces each message: random characters, or wording that belongs to another situation."""
 
+_SCALAR_TYPES = (str, int, type(None))
+"""Most values have these types, so checking for them first makes a traversal much faster."""
+
 
 @dataclass
 class Noise:
@@ -124,6 +127,8 @@ class Noise:
 
 def rebuild(value: Any) -> Any:
     """Return a deep copy, so that installed noise also reaches records that existed before."""
+    if isinstance(value, _SCALAR_TYPES):
+        return value
     if is_dataclass(value) and not isinstance(value, type):
         return replace(value, **{f.name: rebuild(getattr(value, f.name)) for f in fields(value)})
     if isinstance(value, Mapping):
@@ -135,6 +140,8 @@ def rebuild(value: Any) -> Any:
 
 def strip_text(value: Any) -> Any:
     """Return everything except the messages of a result, as plain values."""
+    if isinstance(value, _SCALAR_TYPES):
+        return value
     if is_dataclass(value):
         names = (f.name for f in fields(value) if f.name not in TEXT_FIELDS.get(type(value), ()))
         return type(value).__name__, {name: strip_text(getattr(value, name)) for name in names}

@@ -11,7 +11,7 @@ import jsonschema
 import pytest
 from eip_contract.envelope import build_event_source, parse_envelope, parse_instance_state
 from eip_contract.report import ReportRejected, parse_report
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 EVENTS = Path(__file__).parents[3] / "events"
@@ -121,7 +121,6 @@ JSON = st.recursive(
 )
 
 
-@settings(max_examples=100, deadline=None)
 @given(field=st.sampled_from(sorted(SCHEMA["properties"])), value=JSON)
 def test_parser_and_schema_agree_on_any_value_of_any_property(field: str, value: Any) -> None:
     detail = load(ACCEPTED[0])["detail"] | {field: value}

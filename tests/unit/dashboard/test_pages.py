@@ -20,7 +20,7 @@ from eip_arbiter.decision.models import HistoryEntry, Membership
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
 from eip_contract.validation import NAME_PATTERN
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.builders import N1, N2, N3, NOW, address
@@ -272,10 +272,10 @@ def test_node_that_died_while_active_is_not_reported_as_multiple_active() -> Non
 def test_store_error_is_shown_with_refresh_button() -> None:
     class FailingStore(Clusters):
         def list_cluster_ids(self) -> frozenset[str]:
-            raise StoreError("DynamoDB did not answer")
+            raise StoreError("DynamoDB did not respond")
 
     widget = page(FailingStore({}))
-    assert "The state of the clusters cannot be read DynamoDB did not answer" in text(widget)
+    assert "The state of the clusters cannot be read DynamoDB did not respond" in text(widget)
     assert labels(widget) == ["Refresh"]
 
 
@@ -300,7 +300,6 @@ ANY_TEXT = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 
 
 @given(ANY_TEXT)
-@settings(deadline=None, max_examples=60)
 def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: str) -> None:
     def tags(value: str) -> list[str]:
         entry = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", value, "", value)
@@ -310,7 +309,7 @@ def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: 
         assert value.strip() in text(widget)
         return [node.tag for node in widget.root.walk() if node.tag]
 
-    assert tags(untrusted_text) == tags("calm")
+    assert tags(untrusted_text) == tags("plain")
 
 
 def palette(theme: str) -> dict[str, str]:

@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.fake_region import JSON, OF_CLUSTER, THOROUGH, UNTAGGED_INSTANCE, Region
+from tests.support.fake_region import JSON, OF_CLUSTER, UNTAGGED_INSTANCE, Region
 
 ACTIONS = st.sampled_from(
     [
@@ -20,7 +20,7 @@ ACTIONS = st.sampled_from(
 REQUESTS = st.fixed_dictionaries(
     {"action": ACTIONS},
     optional={
-        "cluster": st.sampled_from(["web", "other", "nobodys", "A" * 2000, "../web", 7]),
+        "cluster": st.sampled_from(["web", "other", "unknown", "A" * 2000, "../web", 7]),
         "resource": st.sampled_from(["eip", "vip", "", None]),
         "target": st.sampled_from(
             ["n1", "n2", UNTAGGED_INSTANCE, *OF_CLUSTER["other"], {}, "n2; id"]
@@ -78,7 +78,6 @@ MAX_MESSAGE_LENGTH = 1_200
 """An operator reads the message in a terminal, so it must not echo long input."""
 
 
-@THOROUGH
 @given(
     payloads=st.lists(st.one_of(nearly_valid_requests(), REQUESTS, JSON), min_size=1, max_size=6)
 )

@@ -188,14 +188,15 @@ def compute_alerts() -> dict[str, Any]:
         name: CHECKER.check_cluster(rebuild(state), last_check)
         for name, state, last_check in list_example_clusters()
     }
-    results = {}
+    results: dict[str, Any] = {}
     for first, before in clusters.items():
         alerts, opened = update_alerts(before, CheckResult(), NOW + 200_000)
         stored = decode_check_result(encode_check_result(CheckResult(alerts=alerts)), {})
+        results[first] = None, strip_text(opened)
         for second, after in clusters.items():
             alerts, events = update_alerts(after, stored, NOW + 260_000)
             kinds = tuple(event.detail_type for event in events)
-            results[f"{first} -> {second}"] = kinds, strip_text((opened, events, alerts))
+            results[f"{first} -> {second}"] = kinds, strip_text((events, alerts))
     return results
 
 

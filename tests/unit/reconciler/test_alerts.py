@@ -1,11 +1,7 @@
-"""Which alerts the reconciler sends as a cluster's problems change from minute to minute.
-
-Set `DAYS=7` to simulate a week in the randomized test.
-"""
+"""Which alerts the reconciler sends as a cluster's problems change from minute to minute."""
 
 from __future__ import annotations
 
-import os
 from dataclasses import replace
 from typing import Any
 
@@ -27,6 +23,7 @@ from tests.support.builders import (
     snapshot,
     standing_by,
 )
+from tests.support.profiles import is_soak_run
 from tests.support.random_problems import (
     IN_A_PAUSE,
     KINDS,
@@ -89,12 +86,13 @@ def _build_node(number: int, overrides: dict[str, Any], now_ms: int) -> Node:
 
 
 @pytest.mark.timeout(1_800)
-def test_each_random_problem_in_forty_clusters_opens_and_resolves_one_alert() -> None:
-    minutes, names = (
-        round(1_440 * float(os.environ.get("DAYS", "0.5"))),
-        [f"c{n}" for n in range(40)],
+def test_each_random_problem_opens_and_resolves_one_alert() -> None:
+    cluster_count, minutes = (40, 2 * 24 * 60) if is_soak_run() else (6, 12 * 60)
+    names = [f"c{number}" for number in range(cluster_count)]
+    problems, pages = (
+        generate_problems(names, minutes, seed=1, most_gap=120 if is_soak_run() else 30),
+        [],
     )
-    problems, pages = generate_problems(names, minutes, seed=1, most_gap=120), []
     schedule = by_minute(problems)
     for name in names:
         cluster = MonitoredCluster(name)
@@ -106,7 +104,6 @@ def test_each_random_problem_in_forty_clusters_opens_and_resolves_one_alert() ->
             pages.append(
                 (minute, "trigger" if each.detail_type == PROBLEM_OPENED else "resolve", key)
             )
-    print(f"{len(problems)} problems, {len(pages) // 2} alerts")  # noqa: T201 - for `-rP`
     assert {problem.kind for problem in problems} == KINDS.keys()
     assert list_paging_errors(problems, pages) == []
 

@@ -6,7 +6,7 @@ report is lost, delayed or reordered, so any failure shows a gap in the rules.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import product
 from typing import Any
@@ -23,7 +23,9 @@ BEGIN_MS = 1_795_352_400_000
 START_WAIT_MS = 18_000
 """How long a start waits for its grant: the 20 s timeout minus the resource agent's reserve."""
 RUN_DURATION_MS = 21_000
-CLAIM_MS, LATE_MS = 1_000, 7
+HOLDER_DELAY_MS = 7
+"""How much longer than announced each of the holder's report intervals is."""
+CLAIM_INTERVAL_MS = 1_000
 """A real node claims four times per second. Once is enough here, and runs four times as fast."""
 IDS = {"n1": "i-00000001", "n2": "i-00000002"}
 
@@ -42,16 +44,16 @@ class Pattern:
     quorum_mode: str = "two_node"
     members: tuple[str, ...] = ("n1", "n2")
     suspects: tuple[str, ...] = ()
-    within_ms: int = CLAIM_MS
+    within_ms: int = CLAIM_INTERVAL_MS
 
     @property
     def claims(self) -> bool:
-        """Whether this report is a claim, as docs/internals/architecture.md defines it."""
+        """Whether this report is a claim, according to the definition in `decision.rules`."""
         running = self.pacemaker in ("online", "standby", "maintenance", "pending")
         return self.state in ("started", "starting") and running and not self.failing
 
 
-def holders() -> Iterator[Pattern | None]:
+def _generate_holders() -> Iterator[Pattern | None]:
     """Yield every report that a holder can repeat, and None for a dead holder."""
     yield None
     for parts in product(
@@ -67,7 +69,7 @@ def holders() -> Iterator[Pattern | None]:
         yield Pattern(*parts)
 
 
-def claimants() -> Iterator[Pattern]:
+def _generate_claimants() -> Iterator[Pattern]:
     """Yield every report that a healthy claimant can repeat."""
     for state, quorate, mode, members, suspects in product(
         ("started", "starting"),
@@ -79,23 +81,45 @@ def claimants() -> Iterator[Pattern]:
         yield Pattern(state, "online", (), quorate, mode, members, suspects)
 
 
-def pairs() -> Iterator[tuple[Pattern | None, Pattern]]:
+def generate_pairs() -> Iterator[tuple[Pattern | None, Pattern]]:
     """Yield every pair of holder and claimant reports that agree on the quorum mode."""
-    for holder, claimant in product(list(holders()), list(claimants())):
+    for holder, claimant in product(list(_generate_holders()), list(_generate_claimants())):
         if holder is None or holder.quorum_mode == claimant.quorum_mode:
             yield holder, claimant
 
 
-def only_claimant_is_quorate(holder: Pattern, claimant: Pattern) -> bool:
-    """Return True if only the claimant has a majority quorum."""
-    return claimant.quorum_mode == "majority" and claimant.quorate and not holder.quorate
+def assert_safe_and_live(pairs: Iterable[tuple[Pattern | None, Pattern]]) -> None:
+    """Assert that each holder is replaced in time if it fails, and otherwise stays."""
+    runner = PatternRunner()
+    for holder, claimant in pairs:
+        failover_ms = runner.measure_failover_ms(holder, claimant)
+        if holder is None or not holder.claims:
+            assert failover_ms is not None, f"{claimant} never replaces {holder}"
+            assert failover_ms <= START_WAIT_MS, f"{claimant} replaces {holder} too late"
+        elif not _may_replace_claiming_holder(holder, claimant):
+            assert failover_ms is None, f"{claimant} must not replace {holder}"
+
+
+def _may_replace_claiming_holder(holder: Pattern, claimant: Pattern) -> bool:
+    """Return True if the holder is allowed to lose the address although it keeps claiming it."""
+    if claimant.quorum_mode == "majority" and claimant.quorate and not holder.quorate:
+        return True
+    if holder.within_ms == 1_000:
+        return False
+    # This pattern cannot occur, because a real agent that suspects a peer reports every second.
+    if holder.suspects:
+        return True
+    # This is the cost of the 3 s timeout: a holder that sees no partition reports every 10 s. Two
+    # honest nodes see the same partition, so this case requires a claimant that lies. See
+    # docs/security.md.
+    return "n2" in holder.members and ("n1" not in claimant.members or "n1" in claimant.suspects)
 
 
 class _Region:
     """A fake of EC2 and the inventory, which also discards all telemetry."""
 
     def __init__(self) -> None:
-        self.where: str | None = None
+        self.interface_id: str | None = None
 
     def associate(
         self,
@@ -106,14 +130,16 @@ class _Region:
         trust_describe: bool = False,
     ) -> str:
         assert (allow_reassociation, trust_describe) == (True, False), "unexpectedly slow move"
-        self.where = interface
+        self.interface_id = interface
         return "eipassoc-1"
 
     def disassociate(self, _association: str) -> None:
-        self.where = None
+        self.interface_id = None
 
     def locate(self, _allocation: str, _after_ms: int = 0) -> Association | None:
-        return Association("eipassoc-1", self.where, "10.0.0.1") if self.where else None
+        return (
+            Association("eipassoc-1", self.interface_id, "10.0.0.1") if self.interface_id else None
+        )
 
     def describe_node(self, instance: str) -> tuple[str, Node]:
         return "web", Node(instance, f"eni-{instance[-1]}", (f"10.0.0.{instance[-1]}",))
@@ -179,11 +205,11 @@ class PatternRunner:
         )
         self._arbiter.on_report(report, self.now)
 
-    def granted_after_ms(self, holder: Pattern | None, claimant: Pattern) -> int | None:
+    def measure_failover_ms(self, holder: Pattern | None, claimant: Pattern) -> int | None:
         """Return how long the claimant takes to get the address, or None if it never does."""
         begin = self.now = self._begin
         self.store._clusters["web"] = self._steady_state  # noqa: SLF001 - states are immutable
-        self._region.where = "eni-1"
+        self._region.interface_id = "eni-1"
         due = {"n1": begin if holder else begin + 2 * RUN_DURATION_MS, "n2": begin}
         while True:
             name = "n1" if due["n1"] <= due["n2"] else "n2"
@@ -193,7 +219,7 @@ class PatternRunner:
             pattern = holder if name == "n1" else claimant
             assert pattern is not None
             self._send_report(name, pattern, self.now - begin, awaiting=name == "n2")
-            due[name] += pattern.within_ms + (LATE_MS if name == "n1" else 0)
+            due[name] += pattern.within_ms + (HOLDER_DELAY_MS if name == "n1" else 0)
             address = self._state.addresses["eip"]
             if address.holder == IDS["n2"] and address.phase is Phase.SETTLED:
                 return self.now - begin

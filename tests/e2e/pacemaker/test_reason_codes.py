@@ -1,0 +1,41 @@
+"""Tests that the agent derives reason codes from the CIB with Pacemaker's real scheduler."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from eip_contract.report import ReasonCode
+
+from tests.support.agent.cibs import cib, primitive, ran
+from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
+
+BAN = BAN_ON_N2.format("eip")
+FAILED = {"n2": "fail-count-eip#start_0=INFINITY"}
+CIBS = {
+    ReasonCode.RESOURCE_MISSING: cib(primitive("db"), nodes={"n1": ran("db"), "n2": ""}),
+    ReasonCode.BANNED_BY_COMMAND: cib(EIP, constraints=BAN.replace("avoid", "cli-ban-eip-on-n2")),
+    ReasonCode.BANNED_BY_CONSTRAINT: cib(
+        EIP, constraints=BAN.replace("avoid", "cli-gateway-failed-host")
+    ),
+    ReasonCode.NODE_STANDBY: cib(EIP, attributes={"n2": "standby=on"}),
+    ReasonCode.NODE_MAINTENANCE: cib(EIP, attributes={"n2": "maintenance=true"}),
+    ReasonCode.NODE_UNHEALTHY: cib(
+        EIP, options="node-health-strategy=migrate-on-red", attributes={"n2": "#health-disk=red"}
+    ),
+    ReasonCode.RESOURCE_FAILED: cib(
+        EIP, nodes={"n1": ran("eip"), "n2": ran("eip", rc=1)}, transient=FAILED
+    ),
+    ReasonCode.MAINTENANCE_MODE: cib(EIP, options="maintenance-mode=true"),
+    ReasonCode.STOP_ALL_RESOURCES: cib(EIP, options="stop-all-resources=true"),
+    ReasonCode.RESOURCE_DISABLED: cib(primitive("eip", "target-role=Stopped")),
+    ReasonCode.RESOURCE_UNMANAGED: cib(primitive("eip", "is-managed=false")),
+}
+
+
+@pytest.mark.parametrize("code", CIBS, ids=lambda code: code.value)
+def test_agent_reports_the_code_that_matches_the_cib(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: ReasonCode
+) -> None:
+    result = OfflineCluster(tmp_path, monkeypatch).predict(CIBS[code])
+    assert (result.could_run, result.reason_code) == (False, code)
