@@ -136,22 +136,22 @@ def standing_by(number: int = 2, **changes: Any) -> Node:
 
 
 def claiming(
-    number: int = 2, *, lost: tuple[str, ...] = ("n1",), alarm_ms: int = 3_500, **changes: Any
+    number: int = 2, *, lost: tuple[str, ...] = ("n1",), challenge_ms: int = 3_500, **changes: Any
 ) -> Node:
     """Build a node that is starting the resource because the nodes in `lost` are unreachable.
 
-    `alarm_ms` is how long ago the node's challenge began.
+    `challenge_ms` is how long ago the node's challenge began.
     """
     defaults: dict[str, Any] = {
         "state": "starting",
         "for_ms": 500,
         "next_report_within_ms": 500,
         "members": tuple(n for n in ("n1", "n2") if n not in lost),
-        "suspects": dict.fromkeys(lost, alarm_ms),
+        "suspects": dict.fromkeys(lost, challenge_ms),
         "awaiting": ("eip",),
     }
     report = last_report(number, **(defaults | changes))
-    return node(number, report, challenge_since_ms=NOW - alarm_ms)
+    return node(number, report, challenge_since_ms=NOW - challenge_ms)
 
 
 def dead(number: int = 1, *, silent_ms: int = 5_000, **changes: Any) -> Node:

@@ -256,7 +256,7 @@ def test_granted_start_records_the_table_id() -> None:
 
 
 PAUSED = dataclasses.replace(status(PEER), paused_until_ms=2_000)
-APART = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
+PARTITIONED = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
 
 
 def test_multiple_active_resource_is_cleaned_up_despite_a_refusal() -> None:

@@ -38,7 +38,7 @@ WITH_FORCED_REQUEST = address(request=FailoverRequest("o-1", N2, True, NOW - 1_0
 WITH_REQUEST = address(request=FailoverRequest("o-1", N2, False, NOW - 1_000, NOW + 60_000))
 
 
-def asking(**changes: Any) -> Node:
+def vote_requester(**changes: Any) -> Node:
     """Return n2, which lost contact with n1 3.5 s ago and starts nothing without quorum."""
     return claiming(**{"state": "stopped", "awaiting": (), "ballot": ALONE, **changes})
 
@@ -50,7 +50,7 @@ def with_n1_vote(
     return replace(cluster, votes={N1: Vote(vote_state, 12, 0, NOW - ago_ms)})
 
 
-SILENT_HOLDER = snapshot(dead(ballot=CONNECTED), asking())
+SILENT_HOLDER = snapshot(dead(ballot=CONNECTED), vote_requester())
 # Each case is a cluster state, followed by the expected vote states of n1 and n2.
 CASES = {
     "no partition": (
@@ -58,21 +58,25 @@ CASES = {
         None,
         None,
     ),
-    "partition": (snapshot(holding(ballot=ALONE), asking()), LENT, REFUSED),
+    "partition": (snapshot(holding(ballot=ALONE), vote_requester()), LENT, REFUSED),
     "holder has not requested the vote yet": (
-        snapshot(holding(ballot=CONNECTED), asking()),
+        snapshot(holding(ballot=CONNECTED), vote_requester()),
         None,
         None,
     ),
-    "holder's agent is too old to send a ballot": (snapshot(holding(), asking()), None, None),
+    "holder's agent is too old to send a ballot": (
+        snapshot(holding(), vote_requester()),
+        None,
+        None,
+    ),
     "holder is silent": (SILENT_HOLDER, None, LENT),
     "holder is silent, but the challenge is only 2.5 s old": (
-        snapshot(dead(ballot=CONNECTED), asking(alarm_ms=2_500)),
+        snapshot(dead(ballot=CONNECTED), vote_requester(challenge_ms=2_500)),
         None,
         None,
     ),
     "holder is silent, but AWS was unreachable": (
-        snapshot(dead(), asking(ballot=ALONE._replace(reconnected=True))),
+        snapshot(dead(), vote_requester(ballot=ALONE._replace(reconnected=True))),
         None,
         None,
     ),
@@ -82,62 +86,68 @@ CASES = {
         None,
     ),
     "holder is silent, but n2 is tagged nofailover": (
-        snapshot(dead(), replace(asking(), nofailover=True)),
+        snapshot(dead(), replace(vote_requester(), nofailover=True)),
         None,
         None,
     ),
     "EC2 reports the holder as stopped": (
-        snapshot(going("stopped", holding()), asking()),
+        snapshot(going("stopped", holding()), vote_requester()),
         None,
         KEPT,
     ),
     "holder has stopped Pacemaker": (
-        snapshot(standing_by(1, pacemaker_state="offline"), asking()),
+        snapshot(standing_by(1, pacemaker_state="offline"), vote_requester()),
         None,
         KEPT,
     ),
-    "holder has been silent for 30 s": (snapshot(dead(silent_ms=30_000), asking()), None, KEPT),
+    "holder has been silent for 30 s": (
+        snapshot(dead(silent_ms=30_000), vote_requester()),
+        None,
+        KEPT,
+    ),
     "n1's lease is still valid": (
-        with_n1_vote(snapshot(dead(silent_ms=29_999, ballot=ALONE), asking())),
+        with_n1_vote(snapshot(dead(silent_ms=29_999, ballot=ALONE), vote_requester())),
         LENT,
         REFUSED,
     ),
     "n1's lease has expired": (
-        with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=ALONE), asking())),
+        with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=ALONE), vote_requester())),
         None,
         KEPT,
     ),
     "kept vote does not expire": (
-        with_n1_vote(snapshot(dead(silent_ms=10**8, ballot=KEEPS_VOTE), asking())),
+        with_n1_vote(snapshot(dead(silent_ms=10**8, ballot=KEEPS_VOTE), vote_requester())),
         LENT,
         REFUSED,
     ),
     "kept vote ends when EC2 reports the node as stopped": (
-        with_n1_vote(snapshot(going("stopped", dead(ballot=KEEPS_VOTE)), asking())),
+        with_n1_vote(snapshot(going("stopped", dead(ballot=KEEPS_VOTE)), vote_requester())),
         REFUSED,
         KEPT,
     ),
     "kept vote ends with a forced request": (
         with_n1_vote(
-            snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), asking(), at=WITH_FORCED_REQUEST)
+            snapshot(
+                dead(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester(), at=WITH_FORCED_REQUEST
+            )
         ),
         None,
         KEPT,
     ),
     "forced request waits for the lease to expire": (
-        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), asking(), at=WITH_FORCED_REQUEST)),
+        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), vote_requester(), at=WITH_FORCED_REQUEST)),
         LENT,
         REFUSED,
     ),
     "kept vote survives a request without force": (
         with_n1_vote(
-            snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), asking(), at=WITH_REQUEST)
+            snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester(), at=WITH_REQUEST)
         ),
         LENT,
         REFUSED,
     ),
     "kept vote ends when only n2 reports that the partition healed": (
-        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), asking(ballot=Ballot(20, 16)))),
+        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), vote_requester(ballot=Ballot(20, 16)))),
         None,
         LENT,
     ),
@@ -147,22 +157,24 @@ CASES = {
         None,
     ),
     "holder's service failed": (
-        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking())),
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), vote_requester())),
         RECALLED,
         REFUSED,
     ),
     "holder's service failed, but its vote is recent": (
-        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking()), ago_ms=14_000),
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), vote_requester()), ago_ms=14_000),
         LENT,
         REFUSED,
     ),
     "service failed on both nodes": (
-        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking(state="failed"))),
+        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), vote_requester(state="failed"))),
         LENT,
         REFUSED,
     ),
     "holder's service failed, but n2 has already returned the vote": (
-        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), asking(ballot=Ballot(12, 8, 1)))),
+        with_n1_vote(
+            snapshot(standing_by(1, **SERVICE_FAILED), vote_requester(ballot=Ballot(12, 8, 1)))
+        ),
         LENT,
         REFUSED,
     ),
@@ -170,7 +182,7 @@ CASES = {
         with_n1_vote(
             snapshot(
                 standing_by(1, pacemaker_state="standby", ballot=ALONE),
-                asking(),
+                vote_requester(),
                 at=address(holder=N2),
             )
         ),
@@ -178,26 +190,26 @@ CASES = {
         REFUSED,
     ),
     "resource is disabled, and the holder has not requested the vote yet": (
-        snapshot(standing_by(1, ballot=CONNECTED), asking()),
+        snapshot(standing_by(1, ballot=CONNECTED), vote_requester()),
         None,
         None,
     ),
     "holder's instance stopped during a pause": (
-        replace(snapshot(going("stopped", holding()), asking()), paused_until_ms=NOW + 1),
+        replace(snapshot(going("stopped", holding()), vote_requester()), paused_until_ms=NOW + 1),
         None,
         KEPT,
     ),
     "new table knows only the IP's interface": (
         snapshot(
             holding(ballot=ALONE),
-            asking(),
+            vote_requester(),
             at=address(holder=None, interface_id="eni-00000000000000002"),
         ),
         REFUSED,
         LENT,
     ),
     "EC2 is stopping a winner that still requests the vote": (
-        with_n1_vote(snapshot(going("stopping", holding(ballot=ALONE)), asking())),
+        with_n1_vote(snapshot(going("stopping", holding(ballot=ALONE)), vote_requester())),
         REFUSED,
         KEPT,
     ),
@@ -207,7 +219,7 @@ CASES = {
         LENT,
     ),
     "holder is silent, but n2 is in standby mode": (
-        snapshot(dead(ballot=CONNECTED), asking(pacemaker_state="standby")),
+        snapshot(dead(ballot=CONNECTED), vote_requester(pacemaker_state="standby")),
         None,
         None,
     ),
@@ -221,7 +233,7 @@ CASES = {
                     reason_code=ReasonCode.BANNED_BY_COMMAND,
                     ballot=ALONE,
                 ),
-                asking(),
+                vote_requester(),
                 at=address(holder=N2),
             )
         ),
@@ -236,39 +248,42 @@ CASES = {
                     **SERVICE_FAILED
                     | {"reason": "eip is disabled", "reason_code": ReasonCode.RESOURCE_DISABLED},
                 ),
-                asking(),
+                vote_requester(),
             )
         ),
         LENT,
         REFUSED,
     ),
     "slow winner that can still run the service keeps the vote": (
-        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED | {"could_run": True}), asking())),
+        with_n1_vote(
+            snapshot(standing_by(1, **SERVICE_FAILED | {"could_run": True}), vote_requester())
+        ),
         LENT,
         REFUSED,
     ),
     "ring numbers restarted on a new disk": (
         replace(
-            snapshot(holding(ballot=Ballot(4, 0)), asking()), votes={N1: Vote(LENT, 4, 0, NOW)}
+            snapshot(holding(ballot=Ballot(4, 0)), vote_requester()),
+            votes={N1: Vote(LENT, 4, 0, NOW)},
         ),
         LENT,
         REFUSED,
     ),
     "kept vote ends with a forced request for another IP": (
         replace(
-            with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), asking())),
+            with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester())),
             addresses={"eip": address(), "other": replace(WITH_FORCED_REQUEST, resource="other")},
         ),
         None,
         KEPT,
     ),
     "winner is only restarting the service": (
-        with_n1_vote(snapshot(standing_by(1, ballot=ALONE), asking())),
+        with_n1_vote(snapshot(standing_by(1, ballot=ALONE), vote_requester())),
         LENT,
         REFUSED,
     ),
     "n1 returned the recalled vote": (
-        with_n1_vote(snapshot(standing_by(1, ballot=Ballot(12, 8, 1)), asking()), RECALLED),
+        with_n1_vote(snapshot(standing_by(1, ballot=Ballot(12, 8, 1)), vote_requester()), RECALLED),
         REFUSED,
         LENT,
     ),
@@ -303,17 +318,21 @@ def test_ip_is_not_granted_while_another_node_has_the_vote() -> None:
 
 def test_winner_does_not_depend_on_request_order_when_each_node_holds_an_ip() -> None:
     addresses = {"eip": address(), "other": address(resource="other", holder=N2)}
-    only_n2_asks = replace(snapshot(holding(ballot=CONNECTED), asking()), addresses=addresses)
+    only_n2_asks = replace(
+        snapshot(holding(ballot=CONNECTED), vote_requester()), addresses=addresses
+    )
     assert decide_vote(only_n2_asks, POLICY, NOW) is None
     decision = decide_vote(
-        replace(snapshot(holding(ballot=ALONE), asking()), addresses=addresses), POLICY, NOW
+        replace(snapshot(holding(ballot=ALONE), vote_requester()), addresses=addresses), POLICY, NOW
     )
     assert decision is not None
     assert decision.votes[N1].state == LENT
 
 
 def test_reassigning_an_expired_vote_is_conditional_on_its_nodes_last_report() -> None:
-    expired = snapshot(dead(silent_ms=30_000, ballot=ALONE), asking(), at=address(holder=N2))
+    expired = snapshot(
+        dead(silent_ms=30_000, ballot=ALONE), vote_requester(), at=address(holder=N2)
+    )
     decision = decide_vote(with_n1_vote(expired), POLICY, NOW)
     assert decision is not None
     assert ReportVersion(N1, 1, 101) in decision.read_set

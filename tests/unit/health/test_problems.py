@@ -336,7 +336,7 @@ def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() 
 @pytest.mark.parametrize(
     "cluster",
     [
-        of(n1(ago_ms=2_000), claiming(alarm_ms=1_000)),
+        of(n1(ago_ms=2_000), claiming(challenge_ms=1_000)),
         of(
             n1(
                 state="stopped",

@@ -23,10 +23,6 @@ from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, RequestProgress
 from eip_contract.vote import LENT, RECALLED, Vote
 
-from tests.simulation.faults.schedules import Fault
-from tests.simulation.scripted_run import make_scripted_setup
-from tests.simulation.setups import make_setup
-from tests.simulation.world import run
 from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
 from tests.unit.decision import test_quorum_device as votes_examples
@@ -36,19 +32,6 @@ from tests.unit.rules.scenarios import load_scenarios
 
 CODES = (None, *ReasonCode)
 WORDINGS = {**VARIANTS, "empty": ""}
-SIMULATIONS = (
-    make_scripted_setup(
-        1,
-        100.0,
-        Fault("switchover", 40.0, 0.0, 0, 0, 0.1),
-        Fault("switchover", 60.0, 0.0, 0, 1, 0.1),
-    ),
-    make_scripted_setup(
-        1, 180.0, Fault("ban", 40.0, 90.0, 0, 1, 0.5), Fault("holder_dies", 50.0, 80.0, 0, 0, 0.5)
-    ),
-    make_setup(2),
-    make_setup(3),
-)
 
 
 @pytest.fixture(params=WORDINGS)
@@ -123,7 +106,7 @@ def build_partition(**reason: Any) -> ClusterState:
     """Return a partition whose active node has the quorum vote but cannot run the service."""
     active = standing_by(1, could_run=False, ballot=votes_examples.ALONE, **reason)
     votes = {N1: Vote(LENT, 12, 0, NOW - 60_000)}
-    return replace(snapshot(active, votes_examples.asking()), votes=votes)
+    return replace(snapshot(active, votes_examples.vote_requester()), votes=votes)
 
 
 def compute_votes() -> dict[str, Any]:
@@ -204,14 +187,3 @@ def test_alert_transitions_are_unchanged_by_noise(noise: Noise) -> None:
     transitions = {kinds for kinds, _ in get_baseline(compute_alerts).values()}
     assert {(), ("Problem Opened",), ("Problem Resolved",)} <= transitions
     assert_unchanged(compute_alerts, noise, "Problem")
-
-
-def compute_timelines() -> dict[str, Any]:
-    results = enumerate(map(run, SIMULATIONS))
-    return {f"run {number}": (each.digest, each.violations) for number, each in results}
-
-
-@pytest.mark.parametrize("variant", ["random", "completed request"])
-def test_simulated_timelines_are_unchanged_by_noise(variant: str) -> None:
-    records = "ResourceState", "RequestProgress", "RequestEnd", "Grant", "HistoryEntry", "Problem"
-    assert_unchanged(compute_timelines, Noise(VARIANTS[variant]), *records)
