@@ -70,7 +70,7 @@ class Limit(Enum):
     PATH_CUT = 20, TIMING, "waits up to {} s for a report"
 
     # Availability.
-    START = 5, TIMING, "one heartbeat plus {} s for a stop, a start and the move"
+    START = 5, TIMING, "one report interval plus {} s for a stop, a start and the move"
     SERVICE_DURING_FAULTS = 30, TIMING, "a node serves within {} s of the most recent fault"
     TAKEOVER = 14, TIMING, "the IP moves within {} s of the failure"
     FAILOVER_REQUEST = 15, TIMING, "The target serves within {} s"
@@ -198,7 +198,7 @@ class Allowance(Enum):
     NEW_PUBLIC_ADDRESS = Terms(
         _LAB, None,
         "a node whose only path to AWS was the Elastic IP waits for a new public address",
-        "is not healthy until EC2 assigns it a new public address",
+        "cannot take over again until EC2 assigns it a new public address",
     )
     GROUP_ORDER = Terms(
         _LAB, 5,

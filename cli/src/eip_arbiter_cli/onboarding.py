@@ -73,8 +73,9 @@ _SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/nodes.md."
 def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     """Add a cluster or a node to the arbiter, or update agents.
 
-    This command does not move any address, and it is safe to run again. The default resource ID is
-    eip for an Elastic IP and vip for an overlay IP.
+    This command does not move any address. It authorizes every instance that has the cluster's tag.
+    To run it again in a shared VPC, repeat all arguments. The default resource ID is eip for an
+    Elastic IP and vip for an overlay IP.
 
     \b
     Examples:
