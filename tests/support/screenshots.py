@@ -1,6 +1,6 @@
-"""Writes the dashboard screenshots for the README and the docs to `docs/images/`.
+"""Writes the dashboard screenshots to `docs/images/`.
 
-Run it with `make screenshots`. The data is fixed, but Chromium uses the local machine's fonts.
+Run `python -m tests.support.screenshots`. The data is fixed, but Chromium uses the local fonts.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ def show(
     size: tuple[int, int],
     theme: str = "light",
     cluster: str = "",
-    playground: FaultPanel | None = None,
+    fault_panel: FaultPanel | None = None,
 ) -> None:
     """Open a dashboard page in the browser, rendered as in the local demo."""
     event = {"cluster": cluster, "widgetContext": {"theme": theme}}
     widget = sanitize_widget(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
     visit = PageState("a-token", dark=theme == "dark")
     file = folder / "page.html"
-    file.write_text(render_dashboard(widget, f"{ARN}-Dashboard", visit, playground, "a-nonce"))
+    file.write_text(render_dashboard(widget, f"{ARN}-Dashboard", visit, fault_panel, "a-nonce"))
     width, height = size
     metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
@@ -89,7 +89,7 @@ def main() -> None:
             nodes: Any = _Nodes()
             broken = FaultPanel(nodes, active_faults={"partition"})
             partitioned = fleet(*ill()[:1])
-            show(browser, partitioned, folder, size=size, theme="dark", playground=broken)
+            show(browser, partitioned, folder, size=size, theme="dark", fault_panel=broken)
             keep(browser, "demo", "body", margin=0)
         finally:
             browser.quit()

@@ -6,7 +6,7 @@ from eip_agent.tools.doctor.resources import MIN_START_TIMEOUT_SECONDS
 from eip_arbiter.decision.models import Policy
 
 START_RESERVE_MS = 2_000
-"""The time left when a refused start gives up (the resource agent's `START_RESERVE_SECONDS`)."""
+"""The time left when a refused start gives up (the resource agent's `START_MARGIN_SECONDS`)."""
 
 
 def start_needs_ms(policy: Policy) -> int:
