@@ -15,7 +15,7 @@ from typing import Any
 from moto.core import responses
 from moto.core.serialize import BaseJSONSerializer, XFormedAttributePicker
 from moto.dynamodb.comparisons import ConditionExpressionParser
-from moto.dynamodb.parsing.expressions import UpdateExpressionParser
+from moto.dynamodb.parsing import expressions
 from moto.ec2.models.core import TaggedEC2Resource
 from moto.ec2.models.tags import TagBackend
 
@@ -26,7 +26,7 @@ def install() -> None:
     """Apply all patches. Call this once in each process."""
     _cache_action_names(responses)
     _cache_attribute_names(XFormedAttributePicker)
-    _cache_expressions(ConditionExpressionParser, UpdateExpressionParser)
+    _cache_expressions(ConditionExpressionParser, expressions)
     _pass_attribute_values_through(BaseJSONSerializer)
     _look_up_tags_by_id(TaggedEC2Resource)
 
@@ -52,11 +52,12 @@ def _cache_attribute_names(picker: Any) -> None:
     picker.get_possible_keys = get_possible_keys
 
 
-def _cache_expressions(condition_parser: Any, update_parser: Any) -> None:
+def _cache_expressions(condition_parser: Any, update_module: Any) -> None:
     """Parse each DynamoDB expression once. Moto copies a syntax tree before it changes it."""
     cache = functools.lru_cache(_CACHED_EXPRESSIONS)
     lexer = condition_parser(None, None, None)
     condition_parser._lex_one_node = staticmethod(cache(lexer._lex_one_node))
+    update_parser = update_module.UpdateExpressionParser
     update_parser.make = staticmethod(cache(update_parser.make))
 
 
