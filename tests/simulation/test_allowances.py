@@ -148,6 +148,7 @@ def test_summary_shows_allowances_and_the_runs_in_which_each_check_applied() -> 
     document, lines = summary.as_json(), [" ".join(line.split()) for line in summary.lines()]
     assert document["runs_by_conditional_check"] == {
         "one move per fault": 2,
+        "recovery is in time": 0,
         "a node serves within 30 s": 1,
         "the final failover works": 3,
     }
