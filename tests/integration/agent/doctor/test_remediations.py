@@ -308,10 +308,10 @@ def test_imds_check_passes_when_only_the_credentials_are_missing(
 
     monkeypatch.setattr(ImdsClient, "credentials", no_role)
     settings = dataclasses.replace(SETTINGS, metadata_endpoint=node.url)
+    # This separate check has the same name, and its finding depends on who runs the test.
+    monkeypatch.setattr(aws, "_check_unprivileged_imds_access", lambda _endpoint: ())
     findings = aws.check_aws(settings, None, {})
-    # Use the first finding of each check. As root, the doctor adds a second finding about the
-    # metadata service, which depends on whether an unprivileged user can run this interpreter.
-    levels = {finding.check: finding.level for finding in reversed(findings)}
+    levels = {finding.check: finding.level for finding in findings}
     assert (levels["Metadata service"], levels["Credentials"]) == ("ok", "failure")
     assert "Metadata service" not in {
         f.check for f in findings if f.level in ("warning", "failure")
