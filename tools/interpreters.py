@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 
-def interpreter(version: str) -> str | None:
+def find_interpreter(version: str) -> str | None:
     """Return the path of a working Python of a version such as "3.9", or None if there is none."""
     from_pyenv = sorted(Path.home().glob(f".pyenv/versions/{version}.*/bin/python"))
     current = Path(sys.executable).resolve()

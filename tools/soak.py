@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from tools.interpreters import interpreter
+from tools.interpreters import find_interpreter
 from tools.source_tree import ROOT
 
 PYTHON = os.path.relpath(sys.executable, ROOT)
@@ -73,7 +73,7 @@ class Suite:
 
 def build_suites() -> list[Suite]:
     """Return all suites."""
-    pythons = [path for minor in range(9, 15) if (path := interpreter(f"3.{minor}"))]
+    pythons = [path for minor in range(9, 15) if (path := find_interpreter(f"3.{minor}"))]
     fault_modes, releases = ("", "--overlay", "--predictions"), ("trixie", "sid", "bookworm")
     run = f"{PYTHON} -m"
     return [

@@ -17,7 +17,7 @@ def copy_project(destination: Path) -> Path:
     return destination
 
 
-def isolated_environment() -> dict[str, str]:
+def build_isolated_environment() -> dict[str, str]:
     """Return an environment in which a process in a copy cannot import from the working tree."""
     return {
         name: value

@@ -21,7 +21,7 @@ from tests.simulation.faults.schedules import Fault
 from tests.simulation.scripted_run import make_scripted_setup
 from tests.simulation.setups import make_setup
 from tests.simulation.world import Result, run
-from tools.source_tree import copy_project, isolated_environment
+from tools.source_tree import build_isolated_environment, copy_project
 
 PRODUCT = ("layers/contract/src", "layers/core/src", "node_agent/src", "functions")
 PACKAGES = ("eip_contract", "eip_arbiter", "eip_agent")
@@ -99,7 +99,7 @@ def simulate(root: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "tests.simulation", *arguments],
         cwd=root,
-        env=isolated_environment() | {"PYTHONHASHSEED": "12345"},
+        env=build_isolated_environment() | {"PYTHONHASHSEED": "12345"},
         capture_output=True,
         text=True,
         check=False,

@@ -13,7 +13,7 @@ import pytest
 from tools.planted_bugs.__main__ import check_bugs
 from tools.planted_bugs.bugs import BUGS, Bug
 from tools.planted_bugs.runner import Outcome, run_with_bug
-from tools.source_tree import ROOT, isolated_environment
+from tools.source_tree import ROOT, build_isolated_environment
 
 EXAMPLE = Bug("X1", "The limit is wrong", "limits.py", "10", "11", "test_limits.py::test_limit")
 
@@ -31,7 +31,7 @@ def test_every_named_test_exists_and_is_part_of_make_test() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "--collect-only", "-q", *files],
         cwd=ROOT,
-        env=isolated_environment(),
+        env=build_isolated_environment(),
         capture_output=True,
         text=True,
         check=False,

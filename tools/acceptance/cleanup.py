@@ -151,7 +151,11 @@ class Cleanup:
                     yield Resource(f"state table {table}", partial(self._delete_table, table))
 
     def _delete_table(self, table: str) -> None:
-        """Delete a state table, unless a stack still uses it or it belongs to another owner."""
+        """Delete the state table that the arbiter's stack retains when the stack is deleted.
+
+        Raises:
+            AcceptanceError: The stack still exists, or the table does not have this run's tag.
+        """
         dynamodb = self._client("dynamodb")
         if self._stacks.find(self._names.arbiter_stack) is not None:
             raise AcceptanceError("Not deleted because its stack still exists")
@@ -159,6 +163,8 @@ class Cleanup:
         tags = dynamodb.list_tags_of_resource(ResourceArn=arn)["Tags"]
         if {"Key": STACK_TAG, "Value": self._names.run} not in tags:
             raise AcceptanceError(_NOT_TAGGED)
+        # DynamoDB cannot delete a table that is protected or is being updated. Despite its name,
+        # the `table_exists` waiter waits until the table's status is ACTIVE again.
         dynamodb.update_table(TableName=table, DeletionProtectionEnabled=False)
         dynamodb.get_waiter("table_exists").wait(TableName=table)
         dynamodb.delete_table(TableName=table)

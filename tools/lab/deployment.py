@@ -129,14 +129,14 @@ def make_aws_blocker(aws: AwsEmulator) -> Callable[[str, AwsBlockMode | None], N
     """
     faults: dict[str, Fault] = {}
 
-    def block(node: str, block_mode: AwsBlockMode | None) -> None:
+    def set_aws_block(node: str, block_mode: AwsBlockMode | None) -> None:
         if node in faults:
             faults.pop(node).clear()
         if block_mode is not None:
             mode: Mode = "blackhole" if block_mode == "blackhole" else "refuse"
             faults[node] = aws.faults.set(mode, principal=node)
 
-    return block
+    return set_aws_block
 
 
 @contextlib.contextmanager
@@ -172,8 +172,8 @@ def simulated_deployment(
         pages = {node: _find_free_port() for node in nodes}
         cluster = build_simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
         with contextlib.ExitStack() as stack:
-            stack.callback(cluster.down)
-            cluster.up()
+            stack.callback(cluster.tear_down)
+            cluster.boot_all()
             yield Deployment(
                 aws=aws,
                 world=world,

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tools.lab.cluster import page, sandbox
-from tools.lab.cluster.network import AWS_ADDRESS, AWS_INTERFACE, aws_mac
+from tools.lab.cluster.network import AWS_ADDRESS, AWS_INTERFACE, get_aws_mac
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import (
     CLUSTER_ID,
@@ -119,7 +119,7 @@ def real_cluster(
                 resources=layout.resources if resources is None else resources,
                 overlays=overlays,
                 tables=tables,
-                macs={name: aws_mac(cluster.node(name).number) for name in nodes},
+                macs={name: get_aws_mac(cluster.node(name).number) for name in nodes},
                 layout=layout,
             )
         )
@@ -127,8 +127,8 @@ def real_cluster(
             lambda node, is_online: cluster.set_internet_access(node, enabled=is_online)
         )
         with contextlib.ExitStack() as stack:
-            stack.callback(cluster.down)
-            cluster.up()
+            stack.callback(cluster.tear_down)
+            cluster.boot_all()
             yield Environment(cluster, aws, worlds[0], at_boot)
 
 
@@ -223,7 +223,7 @@ def start_agent(cluster: RealCluster, name: str, env: Mapping[str, str] | None =
     )
     node = cluster.node(name)
     cluster.wait_until(
-        lambda: not agent.running or bool(node.pids("eip-agent")), "the agent starts", 60
+        lambda: not agent.is_running or bool(node.pids("eip-agent")), "the agent starts", 60
     )
 
 
@@ -237,4 +237,6 @@ def build_package() -> Path:
 
 def _resolve_node_path(cluster: RealCluster, node: str, path: str) -> Path:
     """Return the host's path to a node's file, or a nonexistent path if the node is powered off."""
-    return cluster.node(node).path(path) if cluster.node(node).powered else Path("/nonexistent")
+    return (
+        cluster.node(node).path(path) if cluster.node(node).is_powered_on else Path("/nonexistent")
+    )

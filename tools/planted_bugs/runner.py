@@ -14,7 +14,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 from tools.planted_bugs.bugs import Bug
-from tools.source_tree import isolated_environment
+from tools.source_tree import build_isolated_environment
 
 # This limit is only a backstop: pytest stops each test after two minutes.
 PYTEST_TIMEOUT_SECONDS = 900
@@ -46,7 +46,7 @@ def run_tests(root: Path, tests: Iterable[str]) -> PytestRun:
     """Run tests in a copy of the project."""
     report = root / "junit.xml"
     report.unlink(missing_ok=True)
-    environment = isolated_environment()
+    environment = build_isolated_environment()
     # Later copies reuse the compiled files of the first run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     done = subprocess.run(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.agent.fake_node import RESOURCE_AGENT, ROOT, SOURCE_DIRS, FakeNode, wait_until
-from tools.interpreters import interpreter
+from tools.interpreters import find_interpreter
 
 CURRENT_VERSION = f"{sys.version_info[0]}.{sys.version_info[1]}"
 VERSIONS = ("3.9", "3.10", "3.11", "3.12", "3.13", "3.14")
@@ -19,7 +19,7 @@ VERSIONS = ("3.9", "3.10", "3.11", "3.12", "3.13", "3.14")
 @pytest.fixture(params=VERSIONS)
 def python(request: pytest.FixtureRequest) -> str:
     """Return the path of an interpreter for each version, from pyenv or PATH."""
-    if path := interpreter(request.param):
+    if path := find_interpreter(request.param):
         return path
     if request.param == CURRENT_VERSION:
         pytest.fail(f"Python {CURRENT_VERSION} is running these tests but was not found")

@@ -16,7 +16,7 @@ from eip_arbiter_cli import installer
 from tests import ROOT
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
-from tools.interpreters import interpreter
+from tools.interpreters import find_interpreter
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -51,7 +51,7 @@ def python39_bin(source: Path, tmp_path: Path) -> Path:
 
     The build runs with no tools on the PATH, and the sources are deleted afterward.
     """
-    python = interpreter("3.9")
+    python = find_interpreter("3.9")
     if python is None:
         # CI also skips this test, because it installs only Debian packages and Debian ships one
         # Python version. The test summary lists the skip.

@@ -96,7 +96,7 @@ def unconfigured_cluster() -> Iterator[RealCluster]:
         cib.write_text(config.build_initial_cib({"dc-deadtime": "2s"}, {}))
         shutil.chown(cib, "hacluster", "haclient")
     yield cluster
-    cluster.down()
+    cluster.tear_down()
 
 
 @pytest.fixture(scope="module")

@@ -31,11 +31,11 @@ CONNECT_SCRIPT = (
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[RealCluster]:
     cluster = RealCluster(2, at_boot=page.serve)
-    cluster.up()
+    cluster.boot_all()
     cluster.pcs("n1", *CREATE_RESOURCE.split())
     wait_until_running(cluster, "eip", seconds=30)
     yield cluster
-    cluster.down()
+    cluster.tear_down()
 
 
 @pytest.fixture(autouse=True)
@@ -120,7 +120,7 @@ def test_frozen_node_drops_out_and_rejoins_with_its_processes_intact(cluster: Re
     cluster.wait_until(is_alone, "n2 sees only itself")
     cluster.thaw("n1")
     cluster.wait_online()
-    assert sleeper.running
+    assert sleeper.is_running
     sleeper.stop()
     assert sleeper.exit_code is not None
 

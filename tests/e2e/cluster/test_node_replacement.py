@@ -49,7 +49,7 @@ def replace_instances(env: Environment, *nodes: str) -> None:
         for node in nodes:
             step(node)
     if len(nodes) == len(cluster.nodes):
-        cluster.up()
+        cluster.boot_all()
     seconds = cluster.wait_until(
         lambda: is_serving(env), "a node serves the IP", MAX_RECOVERY_SECONDS
     )

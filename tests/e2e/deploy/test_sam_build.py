@@ -14,7 +14,7 @@ import pytest
 from tests import ROOT
 from tests.e2e.deploy.emulator import SAM
 from tests.support.prerequisites import require
-from tools.interpreters import interpreter
+from tools.interpreters import find_interpreter
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -72,7 +72,7 @@ def list_packages(layer: Path) -> set[str]:
 
 
 def test_sam_build_succeeds_if_python3_is_39_with_an_old_pip(tmp_path: Path) -> None:
-    base = interpreter("3.9")
+    base = find_interpreter("3.9")
     require("Python 3.9", available=base is not None)
     python = create_python(tmp_path / "venv", base=str(base))
     assert run(python, "-m", "ensurepip").returncode == 0

@@ -18,7 +18,7 @@ from tests import ROOT
 from tests.e2e.packages.conftest import Packages, build_packages
 from tests.e2e.packages.distributions import DISTRIBUTIONS, FORCE_DEBIAN, create_rpm_database
 from tests.support.prerequisites import require
-from tools.interpreters import interpreter
+from tools.interpreters import find_interpreter
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -124,7 +124,7 @@ def test_maintainer_is_taken_from_environment(
 def test_packages_are_identical_with_other_python_umask_and_folder(
     packages: Packages, tmp_path: Path
 ) -> None:
-    pythons = [found for version in ("3.9", "3.13") if (found := interpreter(version))]
+    pythons = [found for version in ("3.9", "3.13") if (found := find_interpreter(version))]
     for index, python in enumerate([*pythons, "/usr/bin/python3"]):
         previous_umask = os.umask(0o077)
         try:

@@ -80,7 +80,7 @@ def test_remediation_command_is_the_same_on_every_channel_and_runs_as_printed(
     (email,) = channels.mailbox.receive()
     assert email.subject.startswith(f"DOWN: no node is serving {channels.cluster.id} ")
     remediation, silence = email.commands
-    (on_dashboard,) = [node.content() for node in channels.page.walk() if node.tag == "code"]
+    (on_dashboard,) = [node.get_text() for node in channels.page.walk() if node.tag == "code"]
     assert (
         remediation
         == on_dashboard
@@ -135,7 +135,7 @@ def test_text_from_a_node_is_sanitized_and_attributed_on_every_channel(
         channels.mailbox.receive()[0].text,
         channels.get_payload("chat")["content"]["description"],
         channels.get_payload("pager")["payload"]["custom_details"]["details"],
-        " ".join(node.content() for node in channels.page.walk() if node.tag == "p"),
+        " ".join(node.get_text() for node in channels.page.walk() if node.tag == "p"),
         run("status", channels.cluster.id).out,
     )
     for text in texts:

@@ -94,7 +94,7 @@ def test_api_function_accepts_requests_of_buttons(
     for node in sanitize_widget(invoke_widget(steady_cluster)).root.walk():
         if node.tag != ACTION:
             continue
-        request = json.loads(node.content())
+        request = json.loads(node.get_text())
         if "action" not in request:
             assert node.attributes["endpoint"] == dashboard_arn
             continue

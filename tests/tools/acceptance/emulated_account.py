@@ -218,7 +218,7 @@ class EmulatedAccount:
                 self.aws.faults.break_connections(node)
 
         world.auto_ips.on_connectivity_change = on_connectivity_change
-        cluster.up()
+        cluster.boot_all()
 
     def _delete_resources(self, stack: Stack) -> None:
         """Delete the stack's resources that `is_empty` checks, except for the retained table."""

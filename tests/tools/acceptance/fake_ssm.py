@@ -66,7 +66,9 @@ class FakeSsm:
 
     def handle(self, operation: str, request: Json) -> Json:
         if operation == "DescribeInstanceInformation":
-            online = [i for i, node in self._nodes.items() if self._cluster.node(node).powered]
+            online = [
+                i for i, node in self._nodes.items() if self._cluster.node(node).is_powered_on
+            ]
             entries = [{"InstanceId": instance, "PingStatus": "Online"} for instance in online]
             return {"InstanceInformationList": entries}
         if operation == "SendCommand":
@@ -84,7 +86,7 @@ class FakeSsm:
     def stop_nodes(self) -> None:
         for node in self._nodes.values():
             self._kill_background_processes(node)
-        self._cluster.down()
+        self._cluster.tear_down()
 
     def _execute(self, command_id: str, request: Json) -> None:
         def finish(status: str, stdout: str = "", stderr: str = "") -> None:
@@ -94,7 +96,7 @@ class FakeSsm:
         (instance,) = request["InstanceIds"]
         node, script = self._nodes[instance], "\n".join(request["Parameters"]["commands"])
         deadline = time.monotonic() + request["TimeoutSeconds"]
-        while not self._cluster.node(node).powered or node in self.disconnected:
+        while not self._cluster.node(node).is_powered_on or node in self.disconnected:
             if time.monotonic() > deadline:
                 finish("TimedOut")
                 return

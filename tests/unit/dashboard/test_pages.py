@@ -68,14 +68,14 @@ def _texts(node: Node) -> Iterator[str]:
 
 
 def labels(widget: Widget) -> list[str]:
-    return [node.content() for node in widget.root.walk() if node.tag == "button"]
+    return [node.get_text() for node in widget.root.walk() if node.tag == "button"]
 
 
 def actions(widget: Widget) -> dict[str, tuple[dict[str, Any], str]]:
     """Return the request and the confirmation prompt of each button, keyed by its label."""
     action_nodes = [node for node in widget.root.walk() if node.tag == ACTION]
     button_actions = [
-        (json.loads(a.content()), a.attributes.get("confirmation", "")) for a in action_nodes
+        (json.loads(a.get_text()), a.attributes.get("confirmation", "")) for a in action_nodes
     ]
     return dict(zip(labels(widget), button_actions, strict=True))
 
@@ -154,13 +154,13 @@ def test_cluster_with_two_addresses_has_a_row_for_each() -> None:
 
 def test_single_cluster_is_shown_directly_and_other_cluster_pages_have_back_button() -> None:
     assert "← All clusters" not in labels(PAGES["one cluster"])
-    assert PAGES["one cluster"].fields() == {}
+    assert PAGES["one cluster"].get_form_fields() == {}
     assert labels(PAGES["mail"])[0] == "← All clusters"
 
 
 def test_dashboard_refresh_stays_on_open_page() -> None:
     clusters = fleet(*ill())
-    fields = page(clusters, "mail").fields()
+    fields = page(clusters, "mail").get_form_fields()
     assert "DOWN: no node is serving mail" in text(page(clusters, forms={"all": fields}))
     back, _ = actions(page(clusters, "mail"))["← All clusters"]
     html = build_dashboard(clusters).render(
@@ -207,12 +207,12 @@ def test_down_cluster_offers_forced_failover_and_explains_its_effect() -> None:
     request, prompt = buttons["Force a failover to n2"]
     assert (request["action"], request["target"], request["force"]) == ("failover", "n2", True)
     assert "clear bans, failures and standby mode on n2 and start the service" in prompt
-    (command,) = [node.content() for node in PAGES["mail"].root.walk() if node.tag == "code"]
+    (command,) = [node.get_text() for node in PAGES["mail"].root.walk() if node.tag == "code"]
     assert command.startswith("eip-arbiter failover mail --to n2 --force --stack ")
 
 
 def test_last_move_is_shown_as_timeline() -> None:
-    steps = [node.content() for node in PAGES["one cluster"].root.walk() if node.tag == "li"]
+    steps = [node.get_text() for node in PAGES["one cluster"].root.walk() if node.tag == "li"]
     assert steps[:5] == [
         "2026-11-22 12:28:56 UTClast report from n1",
         "+3.90 sn2 requested the IP",
@@ -229,7 +229,7 @@ def test_active_node_keeps_its_label_when_clone_has_same_name() -> None:
 
 def diagram_description(clusters: Clusters, cluster_id: str = "") -> str:
     nodes = page(clusters, cluster_id).root.walk()
-    return next(node.content() for node in nodes if node.tag == "title")
+    return next(node.get_text() for node in nodes if node.tag == "title")
 
 
 def test_diagram_has_text_description() -> None:
@@ -252,7 +252,7 @@ def test_node_order_in_diagram_does_not_depend_on_active_node(count: int) -> Non
             fleet(cluster("web", *nodes, at={"holder": nodes[count - active].instance_id}))
         )
         return [
-            node.content()
+            node.get_text()
             for node in widget.root.walk()
             if node.tag == "text" and "name" in node.attributes["class"]
         ]
@@ -346,7 +346,7 @@ def test_diagram_shows_each_of_three_availability_zones() -> None:
     members = ("n1", "n2", "n3")
     nodes = [runs(1, members=members), waits(2, members=members), waits(3, members=members)]
     widget = page(fleet(cluster("web", *nodes)))
-    texts = [node.content() for node in widget.root.walk() if node.tag == "text"]
+    texts = [node.get_text() for node in widget.root.walk() if node.tag == "text"]
     assert [label for label in texts if label.startswith("eu-")] == [
         "eu-central-1a",
         "eu-central-1b",

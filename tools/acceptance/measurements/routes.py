@@ -94,18 +94,25 @@ def measure_traffic(run: Run) -> list[Result]:
 
 
 def find_traffic_lags(
-    changes: Sequence[Mapping[str, Any]], move_times: Sequence[float], window: float
+    changes: Sequence[Mapping[str, Any]], move_times: Sequence[float], window_seconds: float
 ) -> list[float | None]:
-    """Return the seconds until the probe noticed each move, or None if not within `window`.
+    """Return how many seconds each route change took to affect the probe's traffic.
 
-    The moves alternate between making the web server reachable and making it unreachable.
+    Args:
+        changes: The probe's observations, oldest first. Each has the Unix time `at` which the web
+            server became reachable (`ok` is True) or unreachable (`ok` is False).
+        move_times: The Unix time of each route change. The first one makes the web server
+            reachable, the second one makes it unreachable, and so on.
+        window_seconds: The time allowed for each route change. The result is None for a route
+            change that had no effect within this time.
     """
     lags = list[float | None]()
     for index, moved_at in enumerate(move_times):
-        is_reachable = index % 2 == 0
-        delays = [change["at"] - moved_at for change in changes if change["ok"] is is_reachable]
-        lag = next((delay for delay in delays if -_CLOCK_SKEW_SECONDS <= delay < window), None)
-        lags.append(None if lag is None else max(0.0, lag))
+        expected_ok = index % 2 == 0
+        delays = [change["at"] - moved_at for change in changes if change["ok"] is expected_ok]
+        # The probe uses the node's clock, so an immediate effect can appear to precede the move.
+        in_window = [delay for delay in delays if -_CLOCK_SKEW_SECONDS <= delay < window_seconds]
+        lags.append(max(0.0, in_window[0]) if in_window else None)
     return lags
 
 

@@ -23,12 +23,12 @@ DELAY_SECONDS = 5.0
 the command's output first, because it resends lost output only minutes later."""
 
 
-def _delay(command: str) -> str:
+def _build_delayed_command(command: str) -> str:
     """Return a command that prints the node's time and runs `command` after `DELAY_SECONDS`."""
     return f"date +%s.%N; (sleep {DELAY_SECONDS:g}; {command}) > /dev/null 2>&1 < /dev/null &"
 
 
-POWER_LOSS = _delay("echo b > /proc/sysrq-trigger")
+POWER_LOSS = _build_delayed_command("echo b > /proc/sysrq-trigger")
 """Reboots without stopping any service or notifying the cluster. EC2 sees no state change."""
 
 
@@ -61,7 +61,7 @@ def move_resource(resource: str, node: str) -> str:
     resource from its current node until the lifetime expires.
     """
     options = f"--resource {resource} --node {node} --force --lifetime PT5M"
-    return _delay(f"crm_resource --move {options}")
+    return _build_delayed_command(f"crm_resource --move {options}")
 
 
 def clear_bans(resource: str) -> str:

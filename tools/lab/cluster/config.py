@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from xml.sax.saxutils import quoteattr
 
-from tools.lab.cluster.network import ring_address
+from tools.lab.cluster.network import get_ring_address
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -36,7 +36,7 @@ def build_corosync_conf(nodes: Mapping[str, int], token_ms: int, quorum: str = "
     quorum_lines = "".join(f"  {option}\n" for option in options.split(", ") if option)
     members = "".join(
         f"  node {{\n    name: {name}\n    nodeid: {number}\n"
-        f"    ring0_addr: {ring_address(number)}\n  }}\n"
+        f"    ring0_addr: {get_ring_address(number)}\n  }}\n"
         for name, number in nodes.items()
     )
     return f"""totem {{

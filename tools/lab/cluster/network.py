@@ -28,17 +28,17 @@ PARTITION_BRIDGE = "partition"
 _BRIDGES = (RING_BRIDGE, PARTITION_BRIDGE, "aws")
 
 
-def ring_address(number: int) -> str:
+def get_ring_address(number: int) -> str:
     """Return a node's IP address on the Corosync ring."""
     return f"10.77.0.{number}"
 
 
-def aws_address(number: int) -> str:
+def get_aws_address(number: int) -> str:
     """Return a node's IP address on the AWS network."""
     return f"10.78.0.{number}"
 
 
-def aws_mac(number: int) -> str:
+def get_aws_mac(number: int) -> str:
     """Return a node's MAC address on the AWS network."""
     return _build_mac(number, 2)
 
@@ -60,7 +60,7 @@ def remove_bridges() -> None:
 def connect_node(node: str, number: int, pid: int) -> None:
     """Connect a booted node to both networks. `pid` is the node's init process."""
     ring = f"ring0 address {_build_mac(number, 1)}"
-    aws = f"{AWS_INTERFACE} address {aws_mac(number)}"
+    aws = f"{AWS_INTERFACE} address {get_aws_mac(number)}"
     _run_ip(
         [
             f"link add {node}-ring type veth peer name {ring} netns {pid}",
@@ -73,8 +73,8 @@ def connect_node(node: str, number: int, pid: int) -> None:
         [
             "link set lo up",
             f"addr add {METADATA_ADDRESS}/32 dev lo",
-            f"addr add {ring_address(number)}/24 dev ring0",
-            f"addr add {aws_address(number)}/24 dev {AWS_INTERFACE}",
+            f"addr add {get_ring_address(number)}/24 dev ring0",
+            f"addr add {get_aws_address(number)}/24 dev {AWS_INTERFACE}",
             "link set ring0 up",
             f"link set {AWS_INTERFACE} up",
         ],
@@ -88,7 +88,8 @@ def connect_client(name: str, number: int, pid: int) -> None:
         [f"link add {name} type veth peer name eth0 netns {pid}", f"link set {name} master aws up"]
     )
     _run_ip(
-        ["link set lo up", f"addr add {aws_address(number)}/24 dev eth0", "link set eth0 up"], pid
+        ["link set lo up", f"addr add {get_aws_address(number)}/24 dev eth0", "link set eth0 up"],
+        pid,
     )
 
 
@@ -99,7 +100,7 @@ def disconnect_client(name: str) -> None:
 
 def set_client_route(pid: int, destination: str, number: int | None) -> None:
     """Route a client's packets for `destination` to node `number`, or drop them if it is None."""
-    route = f"{destination} via {aws_address(number)}" if number else f"blackhole {destination}"
+    route = f"{destination} via {get_aws_address(number)}" if number else f"blackhole {destination}"
     _run_ip([f"route replace {route}"], pid)
 
 
@@ -145,7 +146,7 @@ def restore_internet(number: int) -> None:
 
 
 def _build_drop_rule(number: int) -> list[str]:
-    return f"INPUT -i aws -s {aws_address(number)} -j DROP".split()
+    return f"INPUT -i aws -s {get_aws_address(number)} -j DROP".split()
 
 
 def block_input(pid: int, match: str, mode: Literal["DROP", "REJECT"] = "DROP") -> None:
@@ -162,7 +163,7 @@ def unblock_input(pid: int, match: str, mode: Literal["DROP", "REJECT"] = "DROP"
 
 def match_ring_traffic(sender: int | None = None) -> str:
     """Return the iptables options that match ring traffic from one node, or from all nodes."""
-    return "-i ring0" if sender is None else f"-i ring0 -s {ring_address(sender)}"
+    return "-i ring0" if sender is None else f"-i ring0 -s {get_ring_address(sender)}"
 
 
 def _run_iptables_on_node(pid: int, action: str, *options: str) -> str:
@@ -173,7 +174,7 @@ def _run_iptables_on_node(pid: int, action: str, *options: str) -> str:
 
 def _change_aws_rule(action: str, number: int, mode: AwsBlockMode) -> None:
     # Exempt the responses of the node's web page, which are identified by their source port.
-    rule = f"INPUT -i aws -s {aws_address(number)} -p tcp ! --sport {PAGE_PORT} -j"
+    rule = f"INPUT -i aws -s {get_aws_address(number)} -p tcp ! --sport {PAGE_PORT} -j"
     target = "DROP" if mode == "blackhole" else "REJECT --reject-with tcp-reset"
     _run(["iptables", "-w", action, *rule.split(), *target.split()])
 

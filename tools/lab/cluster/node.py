@@ -115,7 +115,7 @@ class Node:
         """
         if not path.startswith(tuple(f"{root}/" for root in _COPY_ON_WRITE)):
             raise ValueError(f"{path} is not on a node's own disk")
-        root = Path(f"/proc/{self._pid}/root") if self.powered else self.disk
+        root = Path(f"/proc/{self._pid}/root") if self.is_powered_on else self.disk
         target = root / path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         if isinstance(content, str):
@@ -129,13 +129,13 @@ class Node:
             target.chmod(mode)
 
     @property
-    def powered(self) -> bool:
+    def is_powered_on(self) -> bool:
         """True while the node's init process is running."""
         return self._unshare is not None and self._unshare.poll() is None
 
     def boot(self) -> None:
         """Create the node's namespaces and network links, without starting any services."""
-        if self.powered:
+        if self.is_powered_on:
             raise ClusterError(f"{self.name} is already powered on")
         pid_file = self.home / "pid"
         pid_file.unlink(missing_ok=True)
@@ -160,7 +160,7 @@ class Node:
             )
         deadline = time.monotonic() + _BOOT_TIMEOUT_SECONDS
         while not pid_file.exists():
-            if not self.powered or time.monotonic() > deadline:
+            if not self.is_powered_on or time.monotonic() > deadline:
                 raise ClusterError(f"{self.name}: {(self.home / 'log/init.log').read_text()}")
             time.sleep(0.005)
         self._pid = int(pid_file.read_text())
@@ -246,7 +246,7 @@ class Node:
                 start_new_session=True,
             )
         process = NodeProcess(wrapper)
-        self._spawned = [p for p in self._spawned if p.running] + [process]
+        self._spawned = [p for p in self._spawned if p.is_running] + [process]
         return process
 
     def _wrap_command(self, argv: Sequence[str], user: int | None) -> list[str]:
@@ -265,7 +265,7 @@ class Node:
         Raises:
             ClusterError: The node is powered off.
         """
-        if self._pid is None or not self.powered:
+        if self._pid is None or not self.is_powered_on:
             raise ClusterError(f"{self.name} is powered off")
         return self._pid
 
@@ -275,7 +275,7 @@ class Node:
 
     def pids(self, name_prefix: str = "") -> list[int]:
         """Return the sandbox PIDs of the node's processes whose names start with the prefix."""
-        return find_processes(self._namespace, name_prefix) if self.powered else []
+        return find_processes(self._namespace, name_prefix) if self.is_powered_on else []
 
     def kill(self, name_prefix: str, number: int = signal.SIGKILL) -> None:
         """Signal the processes whose names start with the prefix, and wait for them to exit."""

@@ -86,7 +86,7 @@ class NodeProcess:
         return self._pid
 
     @property
-    def running(self) -> bool:
+    def is_running(self) -> bool:
         """True until the process exits."""
         return self._wrapper.poll() is None
 
@@ -117,7 +117,7 @@ class NodeProcess:
 
     def resume_wrapper(self) -> None:
         """Resume `nsenter`, which suspends itself whenever its child is suspended."""
-        if self.running:
+        if self.is_running:
             self._wrapper.send_signal(signal.SIGCONT)
 
 

@@ -96,9 +96,9 @@ class RealCluster:
 
     def address(self, node: str) -> str:
         """Return a node's IP address on the AWS network, where it serves its web page."""
-        return network.aws_address(self._nodes[node].number)
+        return network.get_aws_address(self._nodes[node].number)
 
-    def up(self) -> float:
+    def boot_all(self) -> float:
         """Boot all nodes, wait until they are online, and return the elapsed seconds."""
         started_at = time.monotonic()
         with ThreadPoolExecutor(len(self._nodes)) as pool:
@@ -106,12 +106,12 @@ class RealCluster:
         self.wait_online()
         return time.monotonic() - started_at
 
-    def down(self) -> None:
+    def tear_down(self) -> None:
         """Power off all nodes and remove the networks, so that another cluster can be created."""
         for name, node in self._nodes.items():
             self.restore_aws(name)
             self.set_internet_access(name, enabled=True)
-            if node.powered:
+            if node.is_powered_on:
                 node.power_off()
         network.remove_bridges()
 
@@ -155,7 +155,7 @@ class RealCluster:
             self._apply_partition()
 
     def _apply_partition(self) -> None:
-        powered = {name for name, node in self._nodes.items() if node.powered}
+        powered = {name for name, node in self._nodes.items() if node.is_powered_on}
         network.move_to_bridge(sorted(powered - self._partitioned), network.RING_BRIDGE)
         network.move_to_bridge(sorted(powered & self._partitioned), network.PARTITION_BRIDGE)
 
@@ -163,7 +163,7 @@ class RealCluster:
         """Block access to AWS from a node. Instance metadata stays reachable, as it does on EC2."""
         with self._network_lock:
             self.restore_aws(node)
-            if how != "unreachable" or self._nodes[node].powered:
+            if how != "unreachable" or self._nodes[node].is_powered_on:
                 network.block_aws(node, self._nodes[node].number, how)
             self._aws_blocks[node] = how
 
@@ -171,7 +171,7 @@ class RealCluster:
         """Restore access to AWS from a node."""
         with self._network_lock:
             how = self._aws_blocks.pop(node, None)
-            if how is not None and (how != "unreachable" or self._nodes[node].powered):
+            if how is not None and (how != "unreachable" or self._nodes[node].is_powered_on):
                 network.restore_aws(node, self._nodes[node].number, how)
 
     def set_internet_access(self, node: str, *, enabled: bool) -> None:
@@ -215,7 +215,7 @@ class RealCluster:
         """Clear all faults, restart stopped nodes, and wait until all nodes are online."""
         for name, node in self._nodes.items():
             self.restore_aws(name)
-            if not node.powered:
+            if not node.is_powered_on:
                 self.power_on(name)
             node.thaw()
         self.heal()
@@ -283,7 +283,7 @@ class RealCluster:
 
     def view(self, node: str) -> ClusterView | None:
         """Return the cluster status on a node, or None if Pacemaker does not respond."""
-        if not self._nodes[node].powered:
+        if not self._nodes[node].is_powered_on:
             return None
         xml = self.run(node, ["crm_mon", "-1", "--inactive", "--output-as=xml"], check=False).stdout
         try:

@@ -69,7 +69,7 @@ class PageState:
         """The theme's name in CloudWatch."""
         return "dark" if self.dark else "light"
 
-    def fields(self) -> dict[str, str]:
+    def get_form_fields(self) -> dict[str, str]:
         """Return the state as form fields."""
         return {"token": self.token, "theme": self.theme, "forms": self.forms}
 
@@ -78,9 +78,9 @@ def render_dashboard(
     widget: Widget, widget_arn: str, state: PageState, panel: FaultPanel | None, nonce: str
 ) -> str:
     """Render the widget, which refreshes every two seconds, next to the fault panel."""
-    fields = {k: v for k, v in state.fields().items() if k != "token"}
+    fields = {k: v for k, v in state.get_form_fields().items() if k != "token"}
     refresh_url, other_theme = f"/?{urlencode(fields)}", "light" if state.dark else "dark"
-    body = render_with_forms(widget, widget_arn, hidden_fields=state.fields())
+    body = render_with_forms(widget, widget_arn, hidden_fields=state.get_form_fields())
     theme_url = html.escape(f"/?{urlencode({**fields, 'theme': other_theme})}")
     switch = f'<a class="end" href="{theme_url}">Use {other_theme} theme</a>'
     note = f"<p>{_TITLE}: AWS is emulated and Pacemaker is simulated.</p>"
@@ -101,7 +101,7 @@ def _render_fault_panel(panel: FaultPanel, state: PageState) -> str:
     for switch in panel.list_switches():
         is_active = switch.name in panel.active_faults
         label = html.escape(switch.repair_label if is_active else switch.inject_label)
-        fields = _render_hidden_inputs({**state.fields(), "switch": switch.name})
+        fields = _render_hidden_inputs({**state.get_form_fields(), "switch": switch.name})
         button = f'<button aria-pressed="{str(is_active).lower()}">{label}</button>'
         separator = "<hr>" if switch.name.startswith("power") else ""
         parts.append(f'{separator}<form method="post" action="/break">{fields}{button}</form>')
@@ -113,7 +113,7 @@ def _render_fault_panel(panel: FaultPanel, state: PageState) -> str:
 def render_confirmation(action: Action, state: PageState) -> str:
     """Render the confirmation before a function call, with the safe choice first."""
     question, question_mark, details = (action.confirmation or "Call the function?").partition("?")
-    fields = _render_hidden_inputs({**state.fields(), **asdict(action)})
+    fields = _render_hidden_inputs({**state.get_form_fields(), **asdict(action)})
     yes = f'<form method="post" action="/call">{fields}<button>Yes</button></form>'
     prompt = (
         f"<h1>{html.escape(question + question_mark)}</h1><p>{html.escape(details.strip())}</p>"

@@ -65,7 +65,7 @@ class WidgetServer(http.server.ThreadingHTTPServer):
         context = {"theme": state.theme, "forms": {"all": forms}, "params": {}}
         markup = self.aws.invoke("Dashboard", {**payload, "widgetContext": context}).result
         widget = sanitize_widget(str(markup))
-        state = PageState(state.token, state.dark, json.dumps(widget.fields()))
+        state = PageState(state.token, state.dark, json.dumps(widget.get_form_fields()))
         arn = self.aws.functions.get("Dashboard").spec.arn
         return render_dashboard(widget, arn, state, self.fault_panel, nonce)
 

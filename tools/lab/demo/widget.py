@@ -68,7 +68,7 @@ class Node:
         for child in self.children:
             yield from child.walk()
 
-    def content(self) -> str:
+    def get_text(self) -> str:
         """Return the text of this node and all of its descendants."""
         return "".join(node.text for node in self.walk())
 
@@ -105,7 +105,7 @@ class Widget:
     root: Node
     removed: tuple[str, ...]
 
-    def fields(self) -> dict[str, str]:
+    def get_form_fields(self) -> dict[str, str]:
         """Return the form fields, which CloudWatch sends with each call."""
         inputs = (node.attributes for node in self.root.walk() if node.tag == "input")
         return {field["name"]: field.get("value", "") for field in inputs if "name" in field}
@@ -159,7 +159,7 @@ def render_with_forms(widget: Widget, widget_arn: str, *, hidden_fields: dict[st
             elif children and children[-1].tag:
                 children[-1] = _build_form(children[-1], child, widget_arn, hidden_fields)
             else:
-                excerpt = child.content()[:40]
+                excerpt = child.get_text()[:40]
                 raise ValueError(f"no element directly precedes the action {excerpt}")
         node.children = children
     return str(root)
@@ -169,7 +169,7 @@ def _build_form(
     element: Node, action: Node, widget_arn: str, hidden_fields: dict[str, str]
 ) -> Node:
     """Build a form that does what CloudWatch does when the element is clicked."""
-    attributes, payload = action.attributes, action.content()
+    attributes, payload = action.attributes, action.get_text()
     json.loads(payload)
     endpoint = attributes["endpoint"]
     if attributes.get("display", "widget") == "widget":

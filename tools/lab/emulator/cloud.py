@@ -301,6 +301,8 @@ class AwsEmulator:
     def on_instance_changed(self, instance_id: str, states: tuple[str, ...]) -> None:
         """Emit an EC2 state-change event for each state. Called by `ec2_corrections`."""
         arn = f"arn:aws:ec2:{self.region}:{self.account_id}:instance/{instance_id}"
+        # `states` is a sequence such as ("stopping", "stopped"). If the instance was already in a
+        # transitional state, `set_instance_state` sets the flag, because that event was sent then.
         for state in states[1:] if self._skip_transitional else states:
             self.events.emit(
                 "aws.ec2",

@@ -30,9 +30,9 @@ def partition(lab: Lab, node: str) -> Iterator[Verifier]:
     lab.cluster.partition(node)
     peers = [lab.cluster.node(name) for name in lab.cluster.nodes if name != node]
     results = {
-        _probe(lab, node, network.ring_address(peer.number), _CLOSED_PORT)
+        _probe(lab, node, network.get_ring_address(peer.number), _CLOSED_PORT)
         for peer in peers
-        if peer.powered
+        if peer.is_powered_on
     }
     yield lambda: "" if results <= {"unreachable", "powered off"} else f"ring probes: {results}"
     lab.cluster.heal()
@@ -99,7 +99,7 @@ def _probe(lab: Lab, node: str, address: str, port: int) -> str:
 
     The result is "powered off" if another fault powers the node off before or during the probe.
     """
-    if not lab.cluster.node(node).powered:
+    if not lab.cluster.node(node).is_powered_on:
         return "powered off"
     command = ["python3", "-IS", "-c", _PROBE_SCRIPT, address, str(port)]
     result = lab.cluster.run(node, command, check=False)

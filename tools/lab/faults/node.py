@@ -112,7 +112,7 @@ def _shut_down(lab: Lab, node: str) -> None:
 
 
 def _verify_powered_off(lab: Lab, node: str) -> str:
-    return f"{node} is still powered on" if lab.cluster.node(node).powered else ""
+    return f"{node} is still powered on" if lab.cluster.node(node).is_powered_on else ""
 
 
 def _verify_exited(lab: Lab, node: str, program: str) -> str:

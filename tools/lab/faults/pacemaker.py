@@ -71,5 +71,5 @@ def _try_on_each_node(lab: Lab, *arguments: str) -> Iterator[CompletedProcess[st
     """Run `crm_attribute` for `enable-acl` on one node after another, until the caller stops."""
     command = ["crm_attribute", "--type", "crm_config", "--name", "enable-acl", *arguments]
     for name in lab.cluster.nodes:
-        if lab.cluster.node(name).powered:
+        if lab.cluster.node(name).is_powered_on:
             yield lab.cluster.run(name, command, check=False)

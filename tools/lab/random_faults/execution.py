@@ -135,7 +135,7 @@ class _FaultScheduler:
 
     def _has_agent_crashed(self, name: str) -> bool:
         node = self._lab.cluster.node(name)
-        is_down = node.powered and not node.pids("eip-agent") and not _is_agent_loading(node)
+        is_down = node.is_powered_on and not node.pids("eip-agent") and not _is_agent_loading(node)
         # Check for faults last, because one may have begun while the processes were being listed.
         return is_down and not self._active_faults[name]
 

@@ -196,7 +196,7 @@ class RealContext(Context):
     def power_on_all(self) -> None:
         """Boot every node that is powered off."""
         for node in self.cluster.nodes:
-            if not self.cluster.node(node).powered:
+            if not self.cluster.node(node).is_powered_on:
                 self.cluster.power_on(node)
                 self.links_up_at = time.monotonic()
 

@@ -63,7 +63,7 @@ class Outage:
         stops = sum(
             ctx.count_operations(node, action="stop") - before[node]
             for node in ctx.cluster.nodes
-            if ctx.cluster.node(node).powered
+            if ctx.cluster.node(node).is_powered_on
         )
         ctx.record_with_limit("healthy_stops", stops, None if ctx.solution.is_baseline else 0)
 

@@ -123,15 +123,29 @@ class QuorumContext(RealContext):
         }
         self.announce_fault(name)
 
-    def check(self, name: str, value: float, **limits: float) -> None:
-        """Record a measurement of this phase. `limits` gives the upper limit for each policy."""
-        self.record_with_limit(f"{self._phase or 'repair'}: {name}", value, limits.get(self.policy))
+    def record_in_phase(self, name: str, value: float) -> None:
+        """Record a measurement of this phase that has no limit."""
+        self.check_limit(name, value)
 
-    def check_overlap(self, service: str = DB, **limits: float) -> None:
-        """Record how long a service ran on both nodes, and on how many nodes it runs now."""
+    def check_limit(self, name: str, value: float, **limit_by_policy: float) -> None:
+        """Record a measurement of this phase, and check the limit for this cluster's policy.
+
+        Each keyword is a policy. For example, `freeze=0, stop=3` allows at most 0 with `freeze`,
+        at most 3 with `stop`, and any value with `two_node`.
+        """
+        limit = limit_by_policy.get(self.policy)
+        self.record_with_limit(f"{self._phase or 'repair'}: {name}", value, limit)
+
+    def check_time_on_both_nodes(self, service: str, **limit_by_policy: float) -> None:
+        """Check how many seconds a service ran on both nodes at the same time in this phase.
+
+        The limits work as in `check_limit`. The current number of instances is only recorded.
+        """
         history = self.read_history(service)
-        self.check(f"{service} multiple_active_seconds", history.multiple_active_seconds, **limits)
-        self.check(f"{service} instances", len(history.running))
+        self.check_limit(
+            f"{service} multiple_active_seconds", history.multiple_active_seconds, **limit_by_policy
+        )
+        self.record_in_phase(f"{service} instances", len(history.running))
 
     def read_history(self, service: str) -> ServiceHistory:
         """Return the starts and stops of a service in this phase."""
@@ -170,7 +184,7 @@ class QuorumContext(RealContext):
     def wait_for_takeover(self) -> None:
         """Wait until the standby node serves, and record the time."""
         seconds = self.wait(lambda: self.is_serving(self.standby), f"{self.standby} serves")
-        self.check("takeover_seconds", seconds)
+        self.record_in_phase("takeover_seconds", seconds)
 
     def wait_for_log(self, node: str, text: str, poll_seconds: float = 0.05) -> float:
         """Wait until Corosync or the agent logs a text in this phase. Return the elapsed time."""
@@ -204,21 +218,23 @@ def _partition(ctx: QuorumContext) -> None:
             lambda: ctx.read_history(STANDALONE_DB).multiple_active_seconds,
             "the database without an IP runs on both nodes",
         )
-    ctx.check_overlap(freeze=0, stop=0)
-    ctx.check_overlap(STANDALONE_DB, freeze=_LOSER_STOP_SECONDS, stop=_LOSER_STOP_SECONDS)
-    ctx.check("healthy_stops", ctx.count_stops(ctx.active), freeze=0, stop=0)
+    ctx.check_time_on_both_nodes(DB, freeze=0, stop=0)
+    ctx.check_time_on_both_nodes(
+        STANDALONE_DB, freeze=_LOSER_STOP_SECONDS, stop=_LOSER_STOP_SECONDS
+    )
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), freeze=0, stop=0)
 
     ctx.start_phase("repair")
     ctx.wait_for_steady_state()
-    ctx.check_overlap(freeze=0, stop=0)
-    ctx.check("healthy_stops", ctx.count_stops(ctx.active, [DB, CLONE]), freeze=0, stop=0)
+    ctx.check_time_on_both_nodes(DB, freeze=0, stop=0)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active, [DB, CLONE]), freeze=0, stop=0)
 
 
 def _power_off_active_node(ctx: QuorumContext) -> None:
     ctx.start_phase("power loss")
     ctx.cluster.power_off(ctx.active)
     ctx.wait_for_takeover()
-    ctx.check("healthy_stops", ctx.count_stops(ctx.standby), freeze=0, two_node=0)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.standby), freeze=0, two_node=0)
 
 
 def _isolate_active_node(ctx: QuorumContext) -> None:
@@ -230,7 +246,7 @@ def _isolate_active_node(ctx: QuorumContext) -> None:
     time.sleep(_OBSERVATION_SECONDS)
     if ctx.policy == "stop":
         ctx.wait_for_winner(ctx.standby)
-    ctx.check_overlap(stop=_LOSER_STOP_SECONDS)
+    ctx.check_time_on_both_nodes(DB, stop=_LOSER_STOP_SECONDS)
 
 
 def _partition_offline(ctx: QuorumContext) -> None:
@@ -241,16 +257,16 @@ def _partition_offline(ctx: QuorumContext) -> None:
     ctx.wait_for_reaction(ctx.active, ctx.standby)
     if ctx.policy == "stop":
         ctx.wait(lambda: not any(map(ctx.running_on, _SERVICES)), "both nodes stop all services")
-    ctx.check_overlap(freeze=0, stop=0)
-    ctx.check("healthy_stops", sum(map(ctx.count_stops, ctx.cluster.nodes)), freeze=0)
+    ctx.check_time_on_both_nodes(DB, freeze=0, stop=0)
+    ctx.check_limit("healthy_stops", sum(map(ctx.count_stops, ctx.cluster.nodes)), freeze=0)
 
     ctx.start_phase("AWS restored")
     ctx.restore_aws()
     if ctx.has_device:
         ctx.wait_for_winner(ctx.active)
     time.sleep(_OBSERVATION_SECONDS)
-    ctx.check_overlap(freeze=0, stop=0)
-    ctx.check("healthy_stops", ctx.count_stops(ctx.active, [DB, CLONE]), freeze=0)
+    ctx.check_time_on_both_nodes(DB, freeze=0, stop=0)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active, [DB, CLONE]), freeze=0)
 
 
 def _power_off_offline(ctx: QuorumContext) -> None:
@@ -259,8 +275,8 @@ def _power_off_offline(ctx: QuorumContext) -> None:
     ctx.block_aws("blackhole")
     ctx.cluster.power_off(ctx.active)
     ctx.wait_for_reaction(ctx.standby)
-    ctx.check(f"{DB} instances", len(ctx.running_on(DB)), freeze=0, stop=0)
-    ctx.check("healthy_stops", ctx.count_stops(ctx.standby), freeze=0)
+    ctx.check_limit(f"{DB} instances", len(ctx.running_on(DB)), freeze=0, stop=0)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.standby), freeze=0)
 
     ctx.start_phase("AWS restored")
     ctx.restore_aws()
@@ -273,30 +289,34 @@ def _lose_standby_then_aws(ctx: QuorumContext) -> None:
     ctx.start_phase("standby power loss")
     ctx.cluster.power_off(ctx.standby)
     ctx.wait_for_winner(ctx.active)
-    ctx.check("healthy_stops", ctx.count_stops(ctx.active), **never)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), **never)
 
     # Once EC2 reports the standby node as stopped, the survivor keeps the vote without a lease.
     ctx.start_phase("AWS outage")
     ctx.aws.set_instance_state(standby_id, "stopped")
     if ctx.has_device:
-        ctx.check("vote_kept_seconds", ctx.wait_for_log(ctx.active, "arbiter_response=kept"))
+        ctx.record_in_phase(
+            "vote_kept_seconds", ctx.wait_for_log(ctx.active, "arbiter_response=kept")
+        )
         time.sleep(_SYNC_TIMEOUT_SECONDS)  # The survivor confirms this in its next report.
     ctx.block_aws("blackhole")
     time.sleep(_LONGER_THAN_LEASE_SECONDS)
-    ctx.check("healthy_stops", ctx.count_stops(ctx.active), **never)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), **never)
     is_quorate = re.search(r"Quorate: +Yes", ctx.read_quorum_status(ctx.active))
-    ctx.check("nodes_without_quorum", int(not is_quorate), **never)
+    ctx.check_limit("nodes_without_quorum", int(not is_quorate), **never)
     ctx.cluster.power_off(ctx.active)
     ctx.aws.set_instance_state(standby_id, "running")
 
     ctx.start_phase("boot without AWS")
     with ThreadPoolExecutor() as pool:
         list(pool.map(ctx.cluster.power_on, ctx.cluster.nodes))
-    ctx.check("started_seconds", ctx.wait(lambda: ctx.running_on(DB), "the database starts"))
+    ctx.record_in_phase(
+        "started_seconds", ctx.wait(lambda: ctx.running_on(DB), "the database starts")
+    )
     time.sleep(_SYNC_TIMEOUT_SECONDS)
     # There is no limit, because Pacemaker may queue the clone behind the IP, which waits for AWS.
-    ctx.check(f"{CLONE} instances", len(ctx.running_on(CLONE)))
-    ctx.check_overlap(DB, **never)
+    ctx.record_in_phase(f"{CLONE} instances", len(ctx.running_on(CLONE)))
+    ctx.check_time_on_both_nodes(DB, **never)
 
 
 def _fail_agent(ctx: QuorumContext, *, hangs: bool) -> None:
@@ -320,13 +340,15 @@ def _fail_agent(ctx: QuorumContext, *, hangs: bool) -> None:
     if ctx.has_device:
         ctx.wait_for_winner(ctx.active, ctx.standby)
     # With `freeze`, a node stops nothing until its agent has restarted and is refused the vote.
-    ctx.check_overlap(
-        freeze=_LOSER_STOP_SECONDS + ready_seconds, stop=_LOSER_STOP_SECONDS + _SYNC_TIMEOUT_SECONDS
+    ctx.check_time_on_both_nodes(
+        DB,
+        freeze=_LOSER_STOP_SECONDS + ready_seconds,
+        stop=_LOSER_STOP_SECONDS + _SYNC_TIMEOUT_SECONDS,
     )
     history = ctx.read_history(DB)
-    ctx.check(f"{DB} stops", len(history.stops))
+    ctx.record_in_phase(f"{DB} stops", len(history.stops))
     if history.starts:
-        ctx.check("started_seconds", history.starts[0][0] - ctx.started_at)
+        ctx.record_in_phase("started_seconds", history.starts[0][0] - ctx.started_at)
 
 
 def _read_unit_seconds(setting: str) -> int:

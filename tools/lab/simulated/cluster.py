@@ -87,14 +87,14 @@ class SimulatedCluster:
         """Return a node, for operations that the `Cluster` protocol does not offer."""
         return self._nodes[name]
 
-    def up(self) -> None:
+    def boot_all(self) -> None:
         """Start the model, boot all nodes, and wait until they have formed a cluster."""
         self._thread.start()
         for name in self._nodes:
             self.power_on(name)
         self.wait_until(self._has_full_membership, "all nodes are members")
 
-    def down(self) -> None:
+    def tear_down(self) -> None:
         """Stop the model and kill the processes of all nodes."""
         self._stopping.set()
         if self._thread.is_alive():
@@ -126,7 +126,7 @@ class SimulatedCluster:
     def power_on(self, node: str) -> None:
         """Boot a node that is powered off."""
         with self._lock:
-            self._nodes[node].powered = True
+            self._nodes[node].is_powered_on = True
         self._at_boot(self, node)
         self.start(node)
 
@@ -293,7 +293,7 @@ class SimulatedCluster:
             failed_resource = next(failures, "")
             with self._lock:
                 node.busy = False
-                if node.powered:
+                if node.is_powered_on:
                     self._finish_operation(partition, node, action, failed_resource)
 
         node.busy = True

@@ -64,7 +64,7 @@ class SimulatedNode:
     Attributes:
         name: The node's name in Pacemaker.
         folder: Contains the node's commands, logs and runtime files.
-        powered: The node is powered on.
+        is_powered_on: The node is powered on.
         stack_running: Corosync and Pacemaker are running.
         stack_started_at: When they were started. All times are `time.monotonic()` values.
         leaving: A clean shutdown of Corosync and Pacemaker is in progress.
@@ -86,7 +86,7 @@ class SimulatedNode:
 
     name: str
     folder: Path
-    powered: bool = False
+    is_powered_on: bool = False
     stack_running: bool = False
     stack_started_at: float = 0.0
     leaving: bool = False
@@ -160,7 +160,7 @@ class SimulatedNode:
         """Kill all processes and clear the node's /run folder. Other files are preserved."""
         self.send_signal(signal.SIGKILL)
         self.processes.clear()
-        self.powered = self.stack_running = self.leaving = False
+        self.is_powered_on = self.stack_running = self.leaving = False
         self.role, self.members = "Stopped", set()
         for path in (self.folder / "run").iterdir():
             if path.is_dir():
