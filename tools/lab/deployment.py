@@ -86,14 +86,19 @@ class Deployment:
 
 
 def get_status(aws: AwsEmulator) -> dict[str, Any]:
-    """Return the API's `status` response, and retry if DynamoDB was unavailable.
+    """Return the API's `status` response, and retry after a timeout or a DynamoDB error.
 
     Raises:
         ClusterError: All attempts failed.
+        RuntimeError: The function crashed.
     """
     response: dict[str, Any] = {}
     for _ in range(_STATUS_ATTEMPTS):
-        response = aws.invoke("Api", {"action": "status", "cluster": CLUSTER_ID}).result or {}
+        invocation = aws.invoke("Api", {"action": "status", "cluster": CLUSTER_ID})
+        if invocation.error and invocation.error.get("errorType") == "Sandbox.Timedout":
+            response = invocation.error  # A busy machine can cause this.
+        else:
+            response = invocation.result or {}
         if "addresses" in response:
             return response
         time.sleep(_STATUS_PAUSE_SECONDS)

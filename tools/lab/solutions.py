@@ -57,10 +57,10 @@ class Solution:
     def remove(self, environment: Environment) -> None:
         """Delete the resource and wait until no node lists it."""
         environment.cluster.pcs("n1", "resource", "delete", RESOURCE)
-        read_view = environment.cluster.view
+        views = environment.cluster.view
         environment.cluster.wait_until(
             lambda: all(
-                (view := read_view(name)) is not None and view.resource(RESOURCE) is None
+                (view := views(name)) is not None and view.resource(RESOURCE) is None
                 for name in environment.cluster.nodes
             ),
             f"{self.name} is removed",
@@ -189,7 +189,7 @@ class EipArbiter(Solution):
     def is_steady(self, environment: Environment) -> bool:
         """Return True if all nodes report a healthy cluster and Pacemaker lists no failure."""
         status = get_status(environment.aws)
-        read_view = [environment.cluster.view(name) for name in environment.cluster.nodes]
+        views = [environment.cluster.view(name) for name in environment.cluster.nodes]
         return (
             not any(address["split_brain"] for address in status["addresses"])
             and not any(node["suspects"] for node in status["nodes"])
@@ -197,5 +197,5 @@ class EipArbiter(Solution):
                 node["report_age_ms"] is not None and node["report_age_ms"] < _MAX_REPORT_AGE_MS
                 for node in status["nodes"]
             )
-            and all(view is not None and not view.failures for view in read_view)
+            and all(view is not None and not view.failures for view in views)
         )

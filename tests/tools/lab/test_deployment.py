@@ -1,11 +1,14 @@
-"""The client probe of a deployment."""
+"""The client probe and the status request of a deployment."""
 
 from __future__ import annotations
 
 from pathlib import Path
-from unittest.mock import MagicMock
+from unittest.mock import MagicMock, PropertyMock
+
+import pytest
 
 from tools.lab.deployment import Deployment
+from tools.lab.solutions import EipArbiter
 
 
 def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource(
@@ -28,3 +31,19 @@ def test_node_responds_only_if_it_has_the_ip_and_runs_the_resource(
     assert deployment.probe_client() == "n2"
     holder.return_value = None
     assert deployment.probe_client() is None
+
+
+def build_environment_whose_first_status_fails(error_type: str) -> MagicMock:
+    failure = MagicMock(error={"errorType": error_type})
+    type(failure).result = PropertyMock(side_effect=RuntimeError(error_type))
+    success = MagicMock(error=None, result={"addresses": [], "nodes": []})
+    return MagicMock(aws=MagicMock(invoke=MagicMock(side_effect=[failure, success])))
+
+
+def test_steady_state_check_retries_when_the_status_request_times_out() -> None:
+    assert EipArbiter().is_steady(build_environment_whose_first_status_fails("Sandbox.Timedout"))
+
+
+def test_steady_state_check_fails_when_the_api_function_crashes() -> None:
+    with pytest.raises(RuntimeError, match="KeyError"):
+        EipArbiter().is_steady(build_environment_whose_first_status_fails("KeyError"))
