@@ -75,21 +75,42 @@ def build_suites() -> list[Suite]:
     """Return all suites."""
     pythons = [path for minor in range(9, 15) if (path := find_interpreter(f"3.{minor}"))]
     fault_modes, releases = ("", "--overlay", "--predictions"), ("trixie", "sid", "bookworm")
+    quorum_policies = ("freeze", "stop")
     run = f"{PYTHON} -m"
     return [
         Suite(
             "sim",
             "50 simulated runs",
-            35,
+            30,
             lambda seed: f"{run} tests.simulation --seeds 50 --first {seed} --no-shrink",
+            seeds_per_batch=50,
+        ),
+        Suite(
+            "sim",
+            "50 simulated runs of the quorum device's vote",
+            5,
+            lambda seed: (
+                f"VOTE_FIRST_SEED={seed} VOTE_SEEDS=50 {run} pytest -q "
+                "tests/simulation/test_quorum_device.py -k test_random_faults"
+            ),
             seeds_per_batch=50,
         ),
         Suite(
             "cluster",
             "10 random faults on real clusters",
-            35,
+            25,
             lambda seed: (
                 f"{run} tools.lab.random_faults --runs 10 --seed {seed} {fault_modes[seed % 3]}"
+            ),
+            program="pcs",
+        ),
+        Suite(
+            "cluster",
+            "10 random faults on real clusters with the quorum device",
+            10,
+            lambda seed: (
+                f"{run} tools.lab.random_faults --runs 10 --seed {seed} "
+                f"--quorum-device {quorum_policies[seed % 2]}"
             ),
             program="pcs",
         ),

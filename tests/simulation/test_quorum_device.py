@@ -39,6 +39,7 @@ from tests.simulation.product import (
 from tests.support.builders import NOW, POLICY, address, instance_id, node, node_report
 from tools.lab.limits import Allowance, Limit
 
+FIRST_SEED = int(os.environ.get("VOTE_FIRST_SEED", "0"))
 RANDOM_RUNS = int(os.environ.get("VOTE_SEEDS", "12"))
 FAULT_KINDS = ("ring", "power", "hung", "restart", "can_send", "can_receive", "failed", "reconnect")
 TICK_SECONDS, FAULTS_SECONDS, RECOVERY_SECONDS = 0.25, 200, 60
@@ -218,7 +219,7 @@ class World:
 
 def test_random_faults_never_give_two_votes_and_one_node_has_quorum_afterward() -> None:
     vote_states = Counter[str]()
-    for seed in range(RANDOM_RUNS):
+    for seed in range(FIRST_SEED, FIRST_SEED + RANDOM_RUNS):
         world = World(seed)
         world.run(FAULTS_SECONDS, faults=True)
         world.keep_only_partition()
