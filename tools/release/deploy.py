@@ -386,6 +386,8 @@ class SamDeploy:
             context = command.make_context(
                 "deploy", ["--guided", *self.arguments], click.Context(command, info_name="sam")
             )
+        except click.exceptions.Exit as error:  # The parser has printed the output of --help.
+            sys.exit(error.exit_code)
         except click.ClickException as error:
             raise CommandError(f"{error.format_message()}\nCorrect the option in ARGS.") from error
         self.options = {
