@@ -18,8 +18,6 @@ from tests.simulation.setups import Overlay
 from tests.simulation.world import run
 from tests.support.agent.records import with_fields
 
-SEEDS = (1, 2, 3)
-
 
 def wait_for_report(sim: ScriptedRun, node: Node) -> float:
     """Advance to the node's next report, and return the time."""

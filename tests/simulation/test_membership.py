@@ -9,8 +9,6 @@ from tests.simulation.model.node import Node
 from tests.simulation.scripted_run import ScriptedRun
 from tests.simulation.world import SimulatedCluster
 
-SEEDS = (1, 2, 3)
-
 
 def boot_only_two_nodes(cluster: SimulatedCluster) -> None:
     for node in cluster.nodes[2:]:

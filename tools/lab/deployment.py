@@ -174,7 +174,7 @@ def simulated_deployment(
         world.subscribe_to_connectivity(
             lambda node, is_online: block_aws(node, None if is_online else "blackhole")
         )
-        pages = {node: _find_free_port() for node in nodes}
+        pages = {node: find_free_port() for node in nodes}
         cluster = build_simulated_cluster(folder, aws, world, pages, token_ms=token_ms)
         with contextlib.ExitStack() as stack:
             stack.callback(cluster.tear_down)
@@ -210,7 +210,7 @@ def build_simulated_cluster(
         token_ms: Corosync's token timeout.
         cluster_id: The value of the tag `eip-arbiter:cluster`.
     """
-    ports = {node: _find_free_port() for node in pages}
+    ports = {node: find_free_port() for node in pages}
 
     def boot(cluster: SimulatedCluster, name: str) -> None:
         node, metadata_port = cluster.node(name), ports[name]
@@ -259,7 +259,8 @@ def build_simulated_cluster(
     )
 
 
-def _find_free_port() -> int:
+def find_free_port() -> int:
+    """Return a loopback TCP port that is currently unused."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])

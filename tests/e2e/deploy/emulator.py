@@ -12,7 +12,6 @@ import contextlib
 import os
 import re
 import signal
-import socket
 import subprocess
 import time
 import urllib.error
@@ -26,6 +25,7 @@ import boto3
 
 from tests import ROOT
 from tests.support.prerequisites import require
+from tools.lab.deployment import find_free_port
 
 REGION = "eu-central-1"
 SAM = ROOT / ".venv-sam/bin/sam"
@@ -140,7 +140,7 @@ def start_ministack(home: Path) -> Iterator[Emulator]:
     """Start MiniStack, and stop it and its child processes when the block ends."""
     require(".venv-sam (make .venv-sam/.ok)", available=SAM.exists())
     require(".venv-e2e (make .venv-e2e/.ok)", available=MINISTACK.exists())
-    port = _find_free_port()
+    port = find_free_port()
     environment = {
         "BIND_HOST": "127.0.0.1",
         "GATEWAY_PORT": str(port),
@@ -170,9 +170,3 @@ def _wait_ready(server: Emulator, process: subprocess.Popen[bytes]) -> None:
             return
         assert time.monotonic() < deadline, "MiniStack did not start in time"
         time.sleep(0.1)
-
-
-def _find_free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])

@@ -12,7 +12,7 @@ from eip_contract.report import ReasonCode
 from greenlet import getcurrent
 
 from tests.simulation.model.agent import AgentProcess
-from tests.simulation.model.clock import EPOCH_SECONDS, Loop, Process
+from tests.simulation.model.clock import Loop, Process
 from tests.simulation.model.configuration import GROUP
 from tests.simulation.model.fake_machine import FakeFiles
 from tests.simulation.model.pacemaker import PacemakerCluster
@@ -103,10 +103,6 @@ class Node:
     def log(self, line: str) -> None:
         """Add a line to the timeline under this node's name."""
         self._log(f"{self.key}: {line}")
-
-    def wall_ms(self) -> int:
-        """Return the time on the node's wall clock."""
-        return int((self.loop.now + EPOCH_SECONDS + self.clock_offset) * 1000)
 
     def get_halt_time(self) -> float:
         """Return when the node lost power or froze, or a future time if it is running."""

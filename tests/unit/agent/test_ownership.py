@@ -255,10 +255,6 @@ def test_granted_start_records_the_table_id() -> None:
     )
 
 
-PAUSED = dataclasses.replace(status(PEER), paused_until_ms=2_000)
-PARTITIONED = with_view(membership__members=("n1",), membership__lost=frozenset({"n2"}))
-
-
 def test_multiple_active_resource_is_cleaned_up_despite_a_refusal() -> None:
     refused = status(PEER, replies={ME: Reply("ec2", 1, 9)})
     banned = build_starting_state(

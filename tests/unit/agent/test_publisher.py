@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import threading
+from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -143,6 +144,19 @@ def test_function_url_sends_urgent_and_failed_reports_once() -> None:
     wait_until(lambda: via_url == [2, 3, 4], "an older report is not sent again")
 
 
+def start_publishers(
+    via_bus: list[int], send_to_url: Callable[[NodeReport], None]
+) -> tuple[Publisher, Publisher]:
+    """Start the EventBridge publisher, which appends to `via_bus`, and the URL publisher."""
+    url_publisher = Publisher(send_to_url, CallStatus("publish_report"))
+    publisher = Publisher(
+        lambda outgoing: via_bus.append(outgoing.seq), CallStatus("publish_report"), url_publisher
+    )
+    publisher.start()
+    url_publisher.start()
+    return publisher, url_publisher
+
+
 def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -159,15 +173,7 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
             raise AwsError("timeout", "the function URL")
         via_url.append(outgoing.seq)
 
-    def call_status() -> CallStatus:
-        return CallStatus("publish_report")
-
-    url_publisher = Publisher(call, call_status())
-    publisher = Publisher(
-        lambda outgoing: via_bus.append(outgoing.seq), call_status(), url_publisher
-    )
-    publisher.start()
-    url_publisher.start()
+    publisher, url_publisher = start_publishers(via_bus, call)
 
     def claim(seq: int) -> None:
         publisher.offer(dataclasses.replace(report(), seq=seq, awaiting=("eip",)), urgent=True)
@@ -220,15 +226,7 @@ def test_heartbeats_alternate_transports_and_fall_back_when_the_url_fails() -> N
             raise AwsError("timeout", "the function URL")
         via_url.append(outgoing.seq)
 
-    def call_status() -> CallStatus:
-        return CallStatus("publish_report")
-
-    url_publisher = Publisher(call, call_status())
-    publisher = Publisher(
-        lambda outgoing: via_bus.append(outgoing.seq), call_status(), url_publisher
-    )
-    publisher.start()
-    url_publisher.start()
+    publisher, url_publisher = start_publishers(via_bus, call)
 
     def offer_heartbeat(seq: int) -> None:
         publisher.offer(dataclasses.replace(report(), seq=seq), repeated=True)
