@@ -109,10 +109,20 @@ def _with_public_ip(node: Node, public_ip: Any) -> Node:
     )
 
 
-def ill() -> list[ClusterRecord]:
-    """Build one unhealthy cluster for each common kind of problem."""
+def build_split_brain(name: str) -> ClusterRecord:
+    """Build a cluster whose nodes reach the arbiter but not each other."""
     lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
     alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
+    return cluster(
+        name,
+        runs(**lost),
+        waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
+        at={"replies": refused(N2, NOW - 93_000)},
+    )
+
+
+def ill() -> list[ClusterRecord]:
+    """Build one unhealthy cluster for each common kind of problem."""
     request = FailoverRequest(
         "ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6
     )
@@ -123,12 +133,7 @@ def ill() -> list[ClusterRecord]:
         "reason_code": ReasonCode.BANNED_BY_COMMAND,
     }
     return [
-        cluster(
-            "payments",
-            runs(**lost),
-            waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
-            at={"replies": refused(N2, NOW - 93_000)},
-        ),
+        build_split_brain("payments"),
         cluster(
             "mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",), **banned)
         ),
@@ -192,7 +197,8 @@ def moved() -> Clusters:
         ),
         HistoryEntry(
             "web", 37, "*", 0, at_ms - 5 * DAY_MS - HOUR_MS, "update",
-            "web is paused for 60 min: no automatic failover (by alice: “kernel update”)",
+            "web is paused for 60 min: automatic failover is off, and addresses do not follow "
+            "services that Pacemaker moves (by alice: “kernel update”)",
             "", "pause",
         ),
     )  # fmt: skip

@@ -15,13 +15,24 @@ from selenium.webdriver import Chrome
 
 from tests import ROOT
 from tests.support.chromium import chromium
-from tests.support.fake_fleet import ARN, Clusters, build_dashboard, fleet, ill, moved, well
+from tests.support.fake_fleet import (
+    ARN,
+    Clusters,
+    build_dashboard,
+    build_split_brain,
+    fleet,
+    ill,
+    moved,
+    well,
+)
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.pages import PageState, render_dashboard
 from tools.lab.demo.widget import sanitize_widget
 
 PICTURES = ROOT / "docs" / "images"
-WIDTH = 1200
+# The site scales images to 736 pixels, so the text in a wider screenshot is hard to read.
+WIDTH = 1000
+DEMO_WIDTH = 1120  # The demo also shows the fault panel.
 
 
 class _Nodes:
@@ -88,7 +99,7 @@ def main() -> None:
             keep(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
             broken = FaultPanel(nodes, active_faults={"partition"})
-            partitioned = fleet(*ill()[:1])
+            partitioned, size = fleet(build_split_brain("web")), (DEMO_WIDTH, 800)
             show(browser, partitioned, folder, size=size, theme="dark", fault_panel=broken)
             keep(browser, "demo", "body", margin=0)
         finally:
