@@ -57,6 +57,8 @@ myst_heading_anchors = 4
 highlight_language = "none"  # By default, Sphinx highlights shell commands as Python.
 html_theme = "furo"
 html_title = "EIP Arbiter"
+html_static_path = ["site.css"]
+html_css_files = ["site.css"]
 html_copy_source = False
 html_show_copyright = False
 
