@@ -42,6 +42,7 @@ def render_page() -> str:
 def _describe_arbiter_commands(parent: click.Context) -> Iterator[str]:
     """Yield the paragraphs for each `eip-arbiter` command, without the global options."""
     global_names = {option.name for option in cli.params}
+    previous_name, previous_options = "", ""
     for name, command in cli.commands.items():
         context = click.Context(command, parent, name)
         usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
@@ -51,7 +52,12 @@ def _describe_arbiter_commands(parent: click.Context) -> Iterator[str]:
         yield f"### eip-arbiter {name}"
         yield f"`{usage}`"
         yield description
-        yield _format_click_options(options, context)
+        formatted_options = _format_click_options(options, context)
+        if formatted_options and formatted_options == previous_options:
+            yield f"The options are the same as for `{previous_name}`."
+        else:
+            yield formatted_options
+        previous_name, previous_options = name, formatted_options
 
 
 def _format_click_options(parameters: Iterable[click.Parameter], context: click.Context) -> str:

@@ -43,7 +43,9 @@ def _list_agent_settings() -> Iterator[Row]:
     for paragraph in sample.strip().split("\n\n"):
         names = re.findall(r"(?m)^#?([a-z_]+) =", paragraph)
         comment = " ".join(re.findall(r"(?m)^# (.*)", paragraph))
-        defaults = (_format_default(getattr(Settings(), name)) for name in names)
+        defaults = [_format_default(getattr(Settings(), name)) for name in names]
+        if len(set(defaults)) == 1:
+            defaults = defaults[:1]
         yield format_names(names), ", ".join(defaults), comment
 
 
