@@ -1,7 +1,8 @@
-"""pytest hooks that share the CPUs fairly among the parallel workers."""
+"""pytest hooks that save CPU time and share it fairly among the parallel workers."""
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 from itertools import groupby
@@ -9,10 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lambda_fork_server import ForkedProcess
 from tests.support.profiles import register_profiles
 from tools.lab.cluster.sandbox import set_session_priority
+from tools.lab.emulator import runtime
 
 register_profiles()
+pytest.register_assert_rewrite("tests.e2e.cluster.helpers", "tests.e2e.cluster.migration")
+runtime.start_process = ForkedProcess  # type: ignore[assignment]
 
 TESTS = Path(__file__).parent
 CPU_BOUND_FOLDERS = ("e2e/exhaustive", "e2e/packages", "simulation", "tools/spec", "unit")
@@ -39,7 +44,19 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if hasattr(item.config, "workerinput"):
         # Some of the agent's unit tests run real threads with real timeouts.
         uses_threads = _is_in(item.path, ("unit/agent",))
-        set_session_priority(high=uses_threads or not _is_in(item.path, CPU_BOUND_FOLDERS))
+        uses_emulator = "module_aws" in getattr(item, "fixturenames", ())
+        is_cpu_bound = _is_in(item.path, CPU_BOUND_FOLDERS)
+        set_session_priority(high=uses_threads or uses_emulator or not is_cpu_bound)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from scanning the imported modules again and again."""
+    gc.freeze()
+
+
+def pytest_sessionfinish() -> None:
+    """Make pytest's final garbage collections cheap. They would take seconds in each process."""
+    gc.freeze()
 
 
 def pytest_keyboard_interrupt() -> None:

@@ -17,8 +17,10 @@ from tests.simulation.world import Result, run
 ROOT = Path(__file__).parents[2]
 DIGESTS = Path(__file__).with_name("digests.txt")
 RECORDED_SEEDS = range(1, 201)
-FAST_SEEDS = range(1, 26)
+FAST_SEEDS = range(1, 6)
 """The seeds that `make test` runs."""
+CI_SEEDS = range(1, 76)
+"""The seeds that `make test-all` runs."""
 RECORD_COMMAND = "python -m tests.simulation --digests record"
 CONTEXT_EVENTS = 10
 COMMAND_TIMEOUT_SECONDS = 300

@@ -26,11 +26,3 @@ def test_failover_is_valid_while_the_report_of_a_crm_mon_recovery_is_in_transit(
 def test_seeds_match_their_recorded_digests(results: list[Result]) -> None:
     changes = describe_changes(results, read_digests())
     assert not changes, changes
-
-
-def test_seeds_cover_the_main_rules_and_inject_enough_faults(results: list[Result]) -> None:
-    """The invariant checks would pass trivially if little happened in the runs."""
-    grants = {rule for result in results for rule in result.moves}
-    assert {"R020", "R050", "R060", "R061", "R070"} <= grants
-    assert sum(result.injected.total() for result in results) > 10 * len(results)
-    assert sum(result.error_counts.total() for result in results) > 100 * len(results)

@@ -23,7 +23,9 @@ def ctx() -> Iterator[OnCallContext]:
 
 def test_command_from_the_alert_ends_the_outage(ctx: OnCallContext) -> None:
     assert SUITE.run_scenario(ctx, "banned-standby").failures == []
-    assert ctx.messages[0].startswith("email: DOWN: no node is serving web")
+    # A new stack raises ReconcilerAlarm if CloudWatch evaluates it before the first data point.
+    messages = [message for message in ctx.messages if "ReconcilerAlarm" not in message]
+    assert messages[0].startswith("email: DOWN: no node is serving web")
     assert ctx.steps[0] == f"eip-arbiter failover web --to {ctx.standby} --force"
 
 

@@ -92,6 +92,21 @@ class Invocation:
         return json.loads(self.response)
 
 
+def start_process(
+    handler: str, directory: Path, variables: Mapping[str, str]
+) -> subprocess.Popen[bytes]:
+    """Start the runtime client in a new session. The tests replace this with a faster method."""
+    return subprocess.Popen(
+        [sys.executable, "-m", "awslambdaric", handler],
+        cwd=directory,
+        env=variables,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
+    )
+
+
 class Environment:
     """One execution environment: a process that handles one invocation at a time."""
 
@@ -105,15 +120,8 @@ class Environment:
         self._log_lock = threading.Lock()
         self._partial_line, self._lines = b"", list[bytes]()
         self._api = RuntimeApi(self._work, self._messages)
-        self._process = subprocess.Popen(
-            [sys.executable, "-m", "awslambdaric", spec.handler],
-            cwd=spec.code,
-            env={**variables, "AWS_LAMBDA_RUNTIME_API": f"127.0.0.1:{self._api.server_port}"},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
+        variables = {**variables, "AWS_LAMBDA_RUNTIME_API": f"127.0.0.1:{self._api.server_port}"}
+        self._process = start_process(spec.handler, spec.code, variables)
         assert self._process.stdout  # noqa: S101 - stdout is a pipe
         self._pipe = self._process.stdout.fileno()
         os.set_blocking(self._pipe, False)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests import ROOT
-from tests.integration.examples.example_cluster import ExampleCluster, deploy_example
+from tests.e2e.examples.example_cluster import ExampleCluster, deploy_example
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.examples.example_cluster import deploy_example
+from tests.e2e.examples.example_cluster import deploy_example
 from tools.lab.emulator import custom_resources
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError

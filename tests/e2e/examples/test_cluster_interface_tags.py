@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests import ROOT
-from tests.integration.examples.example_cluster import ExampleCluster
+from tests.e2e.examples.example_cluster import ExampleCluster
 from tools.lab.emulator.assumptions import INSTANT
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.offerings import not_offered

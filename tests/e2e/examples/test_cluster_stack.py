@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.examples.example_cluster import ExampleCluster, deploy_example
+from tests.e2e.examples.example_cluster import ExampleCluster, deploy_example
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 
