@@ -162,7 +162,7 @@ def evaluate_deployment(
 
 def _describe_next_step(target: Target, before: Stack, after: Stack) -> str:
     if before.get("StackStatus", CHANGE_SET_PENDING) != CHANGE_SET_PENDING:
-        return f"{target} is updated. Next, upgrade the nodes: docs/nodes.md, 'Upgrade'."
+        return f"{target} is updated. Next, upgrade the nodes: docs/operations.md, 'Upgrade'."
     email = get_parameter_values(after).get("NotifyEmail")
     confirm = f"confirm the subscription email that AWS sent to {email}, and " if email else ""
     return f"{target} is deployed. Next, {confirm}prepare the nodes: docs/getting-started.md."
