@@ -15,7 +15,7 @@ from tools.lab.emulator.runtime import Invocation
 
 
 @pytest.fixture
-def deployed(aws: AwsEmulator) -> Mapping[str, str]:
+def deployed_env(aws: AwsEmulator) -> Mapping[str, str]:
     """Return the environment variables that the template sets for the arbitration function."""
     return aws.functions.get("Arbitration").spec.environment
 
@@ -43,19 +43,19 @@ def get_settings_errors(environment: Mapping[str, str]) -> list[str]:
     return tail.split("; ")
 
 
-def test_deployed_settings_are_valid(deployed: Mapping[str, str]) -> None:
-    settings = read_settings(deployed)
+def test_deployed_settings_are_valid(deployed_env: Mapping[str, str]) -> None:
+    settings = read_settings(deployed_env)
     assert settings.policy.drift_grace_ms == 15_000
 
 
 @pytest.mark.parametrize("function", ["Arbitration", "Api", "Reconciler"])
 def test_function_fails_to_start_and_names_each_missing_setting(
-    invoke_with_environment: Any, deployed: Mapping[str, str], function: str
+    invoke_with_environment: Any, deployed_env: Mapping[str, str], function: str
 ) -> None:
     failed = invoke_with_environment(function, {"STACK_NAME": "eip-arbiter"})
     assert failed.error is not None
     assert failed.error["errorType"] == "SettingsError"
-    missing = set(deployed) - {"STACK_NAME"}
+    missing = set(deployed_env) - {"STACK_NAME"}
     assert len(missing) >= 5
     for name in missing:
         assert name in failed.error["errorMessage"]
@@ -64,16 +64,17 @@ def test_function_fails_to_start_and_names_each_missing_setting(
 
 @pytest.mark.parametrize("value", ["", "0", " 3", "-3", "3s", "0x3", "٣", "1e1"])
 def test_drift_seconds_is_rejected_unless_positive_integer(
-    deployed: Mapping[str, str], value: str
+    deployed_env: Mapping[str, str], value: str
 ) -> None:
-    assert get_settings_errors({**deployed, "DRIFT_SECONDS": value}) == [
+    assert get_settings_errors({**deployed_env, "DRIFT_SECONDS": value}) == [
         f"DRIFT_SECONDS is {value!r}, not a whole number above 0"
     ]
 
 
 def test_dashboard_fails_to_start_without_api_function_arn(
-    invoke_with_environment: Any, deployed: Mapping[str, str]
+    invoke_with_environment: Any, deployed_env: Mapping[str, str]
 ) -> None:
     assert (
-        "API_FUNCTION_ARN" in invoke_with_environment("Dashboard", deployed).error["errorMessage"]
+        "API_FUNCTION_ARN"
+        in invoke_with_environment("Dashboard", deployed_env).error["errorMessage"]
     )

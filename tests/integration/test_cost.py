@@ -142,7 +142,7 @@ def test_two_node_item_fits_one_write_unit_in_split_brain_and_barely_exceeds_it_
     report_fields = {"for_ms": 99_000, "public_ips": (cluster.public_ip,), "request": progress}
     local.deliver(cluster.claims("n2", lost=("n1",), **report_fields))
     local.deliver(cluster.claims("n1", lost=("n2",), **report_fields))
-    assert local.telemetry.of("decided") == ["R072"]
+    assert local.telemetry.get_labels("decided") == ["R072"]
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES
     local.arbiter.on_instance_state(cluster.instance("n2"), "stopping", local.now_ms)
     state, until_ms = cluster.snapshot, local.now_ms + 600_000

@@ -77,7 +77,7 @@ class SimulatedCluster:
             token_seconds=setup.token_seconds,
             start_seconds=setup.start_seconds,
             run=lambda peer, *rest: self._get_node(peer).run_resource_agent(*rest),
-            alert=lambda peer: self._alert(self._get_node(peer)),
+            alert=lambda peer: self._run_alert_agent(self._get_node(peer)),
         )
         for peer in self.pacemaker.peers.values():
             number = 16 * (index + 1) + peer.number
@@ -151,9 +151,10 @@ class SimulatedCluster:
         return self.nodes[peer.number - 1]
 
     @staticmethod
-    def _alert(node: Node) -> None:
+    def _run_alert_agent(node: Node) -> None:
+        """Notify the node's agent, if it is running, that Pacemaker has reported an event."""
         if node.agent:
-            node.agent.push()
+            node.agent.send_alert()
 
 
 class UnverifiedCluster(SimulatedCluster):

@@ -65,7 +65,7 @@ CHAT = {
 """https://docs.aws.amazon.com/chatbot/latest/adminguide/custom-notifs.html"""
 
 
-def delivered(sample: str, event: dict[str, Any], **given: str) -> list[dict[str, Any]]:
+def render_payloads(sample: str, event: dict[str, Any], **given: str) -> list[dict[str, Any]]:
     """Return the payloads that the rules of an example template send for an event.
 
     The event and the payloads are validated against their schemas. `given` overrides the template's

@@ -111,7 +111,7 @@ def address(**changes: Any) -> Address:
     return replace(default, **changes)
 
 
-def refused(instance: str, at_ms: int = NOW) -> dict[str, Reply]:
+def build_refusal(instance: str, at_ms: int = NOW) -> dict[str, Reply]:
     """Return the replies of an address whose claim by `instance` was refused as a split-brain."""
     return {instance: Reply(SPLIT_BRAIN, 1, 1, at_ms)}
 
@@ -154,18 +154,18 @@ def claiming(
     return node(number, report, challenge_since_ms=NOW - challenge_ms)
 
 
-def dead(number: int = 1, *, silent_ms: int = 5_000, **changes: Any) -> Node:
+def silent_node(number: int = 1, *, silent_ms: int = 5_000, **changes: Any) -> Node:
     """Build a node that last reported `silent_ms` ago, when it was running the resource."""
     return holding(number, ago_ms=silent_ms, **changes)
 
 
-def going(state: str, who: Node) -> Node:
+def with_ec2_state(state: str, who: Node) -> Node:
     """Return the node `who` after EC2 has reported that its instance is in `state`."""
     incarnation = who.report.incarnation if who.report else 0
     return replace(who, ec2_event=InstanceStateEvent(state, NOW - 50, incarnation))
 
 
-def decided(cluster: ClusterState, now_ms: int = NOW) -> Decision:
+def get_decision(cluster: ClusterState, now_ms: int = NOW) -> Decision:
     """Return the decision for the cluster's only address."""
     return decide(cluster, "eip", POLICY, now_ms)
 

@@ -20,8 +20,8 @@ from tests.support.builders import (
     NOW,
     POLICY,
     address,
+    build_refusal,
     holding,
-    refused,
     snapshot,
     standing_by,
 )
@@ -33,7 +33,7 @@ MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
 
 
 @dataclass
-class Clusters:
+class FakeFleet:
     """A fake of every data source that `Dashboard` reads.
 
     Attributes:
@@ -66,7 +66,7 @@ class Clusters:
         return ZONES
 
 
-def build_dashboard(clusters: Clusters) -> Dashboard:
+def build_dashboard(clusters: FakeFleet) -> Dashboard:
     """Build the production dashboard on top of the given clusters."""
     return Dashboard(
         reader=clusters,
@@ -77,24 +77,27 @@ def build_dashboard(clusters: Clusters) -> Dashboard:
     )
 
 
-def runs(number: int = 1, **changes: Any) -> Node:
+def active_node(number: int = 1, **changes: Any) -> Node:
     """Build a node that has run the resource for days."""
     return holding(number, **{"for_ms": 3 * DAY_MS, "public_ips": ("203.0.113.10",), **changes})
 
 
-def waits(number: int = 2, **changes: Any) -> Node:
+def standby_node(number: int = 2, **changes: Any) -> Node:
     """Build a node that has been a standby node for days."""
     return standing_by(number, **{"for_ms": 3 * DAY_MS, "public_ips": (), **changes})
 
 
-def cluster(
+def build_cluster(
     name: str, *nodes: Node, at: Mapping[str, Any] | None = None, **changes: Any
 ) -> ClusterRecord:
     """Build a cluster's record. `at` overrides fields of its address, `changes` of its state."""
     number = sum(name.encode()) % 250
     address_fields = {"changed_at_ms": NOW - 3 * DAY_MS, "ip": f"203.0.113.{number}", **(at or {})}
     state = snapshot(
-        *(_with_public_ip(n, address_fields["ip"]) for n in nodes or (runs(), waits())),
+        *(
+            _with_public_ip(n, address_fields["ip"])
+            for n in nodes or (active_node(), standby_node())
+        ),
         at=address(**address_fields),
     )
     return ClusterRecord(name, replace(state, cluster_id=name, **changes))
@@ -113,15 +116,15 @@ def build_split_brain(name: str) -> ClusterRecord:
     """Build a cluster whose nodes reach the arbiter but not each other."""
     lost: dict[str, Any] = {"members": ("n1",), "suspects": {"n2": 95_000}}
     alone: dict[str, Any] = {"members": ("n2",), "suspects": {"n1": 95_000}}
-    return cluster(
+    return build_cluster(
         name,
-        runs(**lost),
-        waits(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
-        at={"replies": refused(N2, NOW - 93_000)},
+        active_node(**lost),
+        standby_node(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
+        at={"replies": build_refusal(N2, NOW - 93_000)},
     )
 
 
-def ill() -> list[ClusterRecord]:
+def build_unhealthy_clusters() -> list[ClusterRecord]:
     """Build one unhealthy cluster for each common kind of problem."""
     request = FailoverRequest(
         "ops-1", N2, force=False, issued_at_ms=NOW - 9_000, until_ms=NOW + HOUR_MS // 6
@@ -134,37 +137,41 @@ def ill() -> list[ClusterRecord]:
     }
     return [
         build_split_brain("payments"),
-        cluster(
-            "mail", runs(ago_ms=140_000), waits(suspects={"n1": 139_000}, members=("n2",), **banned)
+        build_cluster(
+            "mail",
+            active_node(ago_ms=140_000),
+            standby_node(suspects={"n1": 139_000}, members=("n2",), **banned),
         ),
-        cluster("search", runs(), waits(failing=("/srv is read-only",))),
-        cluster(
+        build_cluster("search", active_node(), standby_node(failing=("/srv is read-only",))),
+        build_cluster(
             "wiki",
-            runs(),
-            waits(),
+            active_node(),
+            standby_node(),
             paused_until_ms=NOW + HOUR_MS,
             paused_by="by alice: “kernel update”",
         ),
-        cluster(
+        build_cluster(
             "chat",
-            runs(),
-            waits(),
+            active_node(),
+            standby_node(),
             at={"request": request},
         ),
     ]
 
 
-def well(count: int) -> list[ClusterRecord]:
+def build_healthy_clusters(count: int) -> list[ClusterRecord]:
     """Build `count` healthy clusters with realistic names."""
     names = ("api", "auth", "billing", "build", "cache", "db", "dns", "files", "git", "ldap")
-    return [cluster(f"{names[n % len(names)]}-{n // len(names) + 1:02d}") for n in range(count)]
+    return [
+        build_cluster(f"{names[n % len(names)]}-{n // len(names) + 1:02d}") for n in range(count)
+    ]
 
 
-def fleet(*reads: ClusterRecord, **more: Any) -> Clusters:
-    return Clusters({read.cluster_id: read for read in reads}, **more)
+def build_fleet(*reads: ClusterRecord, **more: Any) -> FakeFleet:
+    return FakeFleet({read.cluster_id: read for read in reads}, **more)
 
 
-def evidence(*nodes: Node) -> str:
+def format_evidence(*nodes: Node) -> str:
     """Return the nodes' reports in the format in which a history entry stores them."""
     return json.dumps(
         {
@@ -180,10 +187,10 @@ def evidence(*nodes: Node) -> str:
     )
 
 
-def moved() -> Clusters:
+def build_fleet_after_failover() -> FakeFleet:
     """Build one cluster that failed over half an hour ago, when its active node lost power."""
     at_ms = NOW - 31 * MINUTE_MS
-    reports = evidence(
+    reports = format_evidence(
         holding(1, ago_ms=NOW - at_ms + 3_940),
         standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
     )
@@ -202,7 +209,7 @@ def moved() -> Clusters:
             "", "pause",
         ),
     )  # fmt: skip
-    nodes = (waits(1, for_ms=29 * MINUTE_MS), runs(2, for_ms=NOW - at_ms - 230))
+    nodes = (standby_node(1, for_ms=29 * MINUTE_MS), active_node(2, for_ms=NOW - at_ms - 230))
     at = {
         "holder": N2,
         "term": 8,
@@ -210,4 +217,4 @@ def moved() -> Clusters:
         "changed_at_ms": at_ms + 31,
         "ip": "203.0.113.10",
     }
-    return fleet(cluster("web", *nodes, at=at), lines={"web": entries})
+    return build_fleet(build_cluster("web", *nodes, at=at), lines={"web": entries})

@@ -3,7 +3,7 @@
 from eip_arbiter.arbitration.notifications import Notification
 
 
-class Silent:
+class NullNotifier:
     """A notifier that discards all notifications, for an arbiter without an event bus."""
 
     def enqueue(self, notification: Notification) -> None:

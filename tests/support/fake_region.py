@@ -27,7 +27,7 @@ from hypothesis import strategies as st
 from tests import ROOT
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support import builders
-from tests.support.fake_notifier import Silent
+from tests.support.fake_notifier import NullNotifier
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.lambda_context import ACCOUNT, REGION, FakeLambdaContext
 
@@ -131,7 +131,7 @@ class Region:
             telemetry=self.telemetry,
             policy=builders.POLICY,
             clock=lambda: self.now_ms,
-            notifier=Silent(),
+            notifier=NullNotifier(),
         )
         self._seq = 0
         for cluster_id, instances in OF_CLUSTER.items():

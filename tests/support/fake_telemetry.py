@@ -51,7 +51,7 @@ class FakeTelemetry:
     def count(self, metric: str, cluster_id: str, value: float = 1) -> None:  # noqa: ARG002
         self.records.append(("count", metric, cluster_id))
 
-    def of(self, kind: str) -> list[str]:
+    def get_labels(self, kind: str) -> list[str]:
         """Return the labels of the calls of one kind, in order."""
         return [label for call_kind, label, _ in self.records if call_kind == kind]
 

@@ -20,14 +20,14 @@ class Invocations:
     def __init__(self, aws: AwsEmulator) -> None:
         self._ended: list[tuple[Any, Invocation]] = []
         self._news = threading.Condition()
-        aws.subscribe_to_invocations(self._note)
+        aws.subscribe_to_invocations(self._record)
 
-    def _note(self, invocation: Invocation) -> None:
+    def _record(self, invocation: Invocation) -> None:
         with self._news:
             self._ended.append((json.loads(invocation.payload), invocation))
             self._news.notify_all()
 
-    def matching(self, wanted: Callable[[Any], bool]) -> list[Invocation]:
+    def list_matching(self, wanted: Callable[[Any], bool]) -> list[Invocation]:
         """Return the invocations whose payload satisfies `wanted`, in order of completion."""
         return [invocation for payload, invocation in self._ended if wanted(payload)]
 
@@ -36,8 +36,8 @@ class Invocations:
     ) -> list[Invocation]:
         """Wait until `count` matching invocations have finished, and fail on a timeout."""
         with self._news:
-            done = self._news.wait_for(lambda: len(self.matching(wanted)) >= count, seconds)
-        finished = self.matching(wanted)
+            done = self._news.wait_for(lambda: len(self.list_matching(wanted)) >= count, seconds)
+        finished = self.list_matching(wanted)
         assert done, f"{len(finished)} of {count} invocations ended within {seconds} s"
         return finished
 
@@ -95,7 +95,7 @@ def metrics(invocation: Invocation) -> list[tuple[str, str, str, float]]:
     return result
 
 
-def refused(response: Item) -> str:
+def assert_refused(response: Item) -> str:
     """Assert that an API response is a refusal, and return its message."""
     assert response["outcome"] == "refused"
     assert response.keys() - {"reason"} == {"outcome", "reason_code", "message"}

@@ -27,7 +27,7 @@ from eip_arbiter.config import read_settings
 from eip_contract.report import NodeReport
 
 from tests.support.cluster_driver import Cluster
-from tests.support.fake_notifier import Silent
+from tests.support.fake_notifier import NullNotifier
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.lambda_context import FakeLambdaContext
 from tools.lab.emulator.cloud import AwsEmulator
@@ -49,9 +49,9 @@ class CallRecorder:
         self.made: list[str] = []
         self.crash_after: int | None = None
         for client in clients:
-            client.meta.events.register("after-call", self._after)
+            client.meta.events.register("after-call", self._record_call)
 
-    def _after(self, model: Any, **_more: Any) -> None:
+    def _record_call(self, model: Any, **_more: Any) -> None:
         self.made.append(model.name)
         if self.crash_after is not None and len(self.made) >= self.crash_after:
             raise SimulatedCrash(f"after {self.made}")
@@ -73,7 +73,7 @@ class HealthyClusterItems:
     at_ms: int
 
     @classmethod
-    def of(cls, cluster: Cluster, now_ms: int) -> Self:
+    def from_cluster(cls, cluster: Cluster, now_ms: int) -> Self:
         assert (cluster.address.term, cluster.world.holder()) == (1, "n1")
         items = json.dumps([item for item in cluster.table().values() if cluster.owns(item)])
         return cls(items, _get_identifiers(cluster), dict(cluster.seqs), now_ms)
@@ -131,7 +131,7 @@ class LocalArbiter:
         self.fleet = DynamoDbFleetStore(dynamodb, self.settings.table_name)
         self._ec2_reader = build_ec2(self.settings, ec2)
         self._settled: HealthyClusterItems | None = None
-        self._arbiter = replace(assembled, notifier=Silent(), clock=lambda: self.now_ms)
+        self._arbiter = replace(assembled, notifier=NullNotifier(), clock=lambda: self.now_ms)
         self.timeouts_ms = {
             name: int(1000 * aws.functions.get(name).spec.timeout_seconds)
             for name in ("Arbitration", "Api", "Reconciler")
@@ -213,7 +213,7 @@ class LocalArbiter:
             self.wait(0.001)
             self.deliver(cluster.runs("n1", for_ms=0))
             if len(cluster.world.nodes) == SETTLED_NODES:
-                self._settled = HealthyClusterItems.of(cluster, self.now_ms)
+                self._settled = HealthyClusterItems.from_cluster(cluster, self.now_ms)
         else:
             self._settled.copy_to(cluster, self.now_ms)
         # Reset the backoff, as if the nodes had registered long ago.

@@ -114,7 +114,7 @@ class LocalReconciler:
         return " ".join(each.problem.details for each in alerts if not each.cleared_at_ms)
 
 
-def writable(store: FleetReader) -> DynamoDbFleetStore:
+def as_writable_store(store: FleetReader) -> DynamoDbFleetStore:
     """Narrow a read-only fleet store to the writable type that the reconciler uses."""
     assert isinstance(store, DynamoDbFleetStore)
     return store

@@ -39,7 +39,7 @@ def _allowed_by(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
         "null": st.none,
         "boolean": st.booleans,
         "integer": lambda: st.integers(schema["minimum"], schema["maximum"]),
-        "string": lambda: _matching(schema["pattern"]),
+        "string": lambda: _strings_matching(schema["pattern"]),
         "array": lambda: st.lists(
             _allowed_by(schema["items"]),
             min_size=schema.get("minItems", 0),
@@ -61,13 +61,13 @@ def _object(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
     )
     if not isinstance(schema.get("additionalProperties"), dict):
         return named
-    names = _matching(schema["propertyNames"]["pattern"])
+    names = _strings_matching(schema["propertyNames"]["pattern"])
     others = st.dictionaries(
         names, _allowed_by(schema["additionalProperties"]), max_size=schema["maxProperties"]
     )
     return st.tuples(others, named).map(lambda pair: pair[0] | pair[1])
 
 
-def _matching(pattern: str) -> st.SearchStrategy[str]:
+def _strings_matching(pattern: str) -> st.SearchStrategy[str]:
     # Python's `$` also matches before a trailing newline, but JSON Schema's does not.
     return st.from_regex(pattern.replace("$", r"\Z"))

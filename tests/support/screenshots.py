@@ -17,13 +17,13 @@ from tests import ROOT
 from tests.support.chromium import chromium
 from tests.support.fake_fleet import (
     ARN,
-    Clusters,
+    FakeFleet,
     build_dashboard,
+    build_fleet,
+    build_fleet_after_failover,
+    build_healthy_clusters,
     build_split_brain,
-    fleet,
-    ill,
-    moved,
-    well,
+    build_unhealthy_clusters,
 )
 from tools.lab.demo.fault_panel import FaultPanel
 from tools.lab.demo.pages import PageState, render_dashboard
@@ -46,7 +46,7 @@ class _Nodes:
 
 def show(
     browser: Chrome,
-    clusters: Clusters,
+    clusters: FakeFleet,
     folder: Path,
     *,
     size: tuple[int, int],
@@ -66,7 +66,7 @@ def show(
     browser.get(file.as_uri())
 
 
-def keep(browser: Chrome, name: str, selector: str, margin: int = 12) -> None:
+def save_screenshot(browser: Chrome, name: str, selector: str, margin: int = 12) -> None:
     """Save a screenshot of one element, with a margin."""
     rect = browser.execute_script(
         "const box = document.querySelector(arguments[0]).getBoundingClientRect();"
@@ -93,15 +93,20 @@ def main() -> None:
         folder, size = Path(directory), (WIDTH, 800)
         browser = chromium(folder / "profile")
         try:
-            show(browser, fleet(*ill(), *well(295)), folder, size=size)
-            keep(browser, "dashboard-fleet", "#widget")
-            show(browser, moved(), folder, size=size)
-            keep(browser, "dashboard-cluster", "#widget")
+            show(
+                browser,
+                build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295)),
+                folder,
+                size=size,
+            )
+            save_screenshot(browser, "dashboard-fleet", "#widget")
+            show(browser, build_fleet_after_failover(), folder, size=size)
+            save_screenshot(browser, "dashboard-cluster", "#widget")
             nodes: Any = _Nodes()
             broken = FaultPanel(nodes, active_faults={"partition"})
-            partitioned, size = fleet(build_split_brain("web")), (DEMO_WIDTH, 800)
+            partitioned, size = build_fleet(build_split_brain("web")), (DEMO_WIDTH, 800)
             show(browser, partitioned, folder, size=size, theme="dark", fault_panel=broken)
-            keep(browser, "demo", "body", margin=0)
+            save_screenshot(browser, "demo", "body", margin=0)
         finally:
             browser.quit()
     for picture in sorted(PICTURES.glob("*.png")):

@@ -26,7 +26,7 @@ from eip_arbiter.health.problems import HealthChecker
 from tests import ROOT
 from tests.support.cleanup import remove_new_resources
 from tests.support.cluster_driver import Cluster
-from tests.support.fake_notifier import Silent
+from tests.support.fake_notifier import NullNotifier
 from tests.support.invocations import Invocations
 from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import LocalReconciler
@@ -170,7 +170,7 @@ def enable_overlay_ips(
         telemetry=local.telemetry,
         for_routes=for_routes or make,
     )
-    local.arbiter = replace(arbiter, notifier=Silent(), clock=lambda: local.now_ms)
+    local.arbiter = replace(arbiter, notifier=NullNotifier(), clock=lambda: local.now_ms)
 
 
 @pytest.fixture

@@ -16,7 +16,9 @@ def start_needs_ms(policy: Policy) -> int:
     return max(with_lost_response, without_quorum) + 2 * policy.fast_report_ms + START_RESERVE_MS
 
 
-def holds(policy: Policy, start_seconds: float = MIN_START_TIMEOUT_SECONDS) -> bool:
+def are_timeouts_consistent(
+    policy: Policy, start_seconds: float = MIN_START_TIMEOUT_SECONDS
+) -> bool:
     """Return True if the timeouts are consistent.
 
     An EC2 call must end before its function times out, and the function must end before the move's

@@ -22,7 +22,7 @@ from eip_contract.state import to_attribute
 from moto import mock_aws
 
 from tests.support import builders
-from tests.support.fake_notifier import Silent
+from tests.support.fake_notifier import NullNotifier
 from tests.support.fake_telemetry import FakeTelemetry
 
 TABLE = "state"
@@ -155,7 +155,7 @@ def measure_reconciler(clusters: int) -> dict[str, Any]:
         telemetry=FakeTelemetry(),
         policy=builders.POLICY,
         clock=lambda: builders.NOW,
-        notifier=Silent(),
+        notifier=NullNotifier(),
     )
     reconciler = Reconciler(arbiter, aws, DynamoDbFleetStore(aws, TABLE), lambda _levels: None)
     started_at = time.process_time()

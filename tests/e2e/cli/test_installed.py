@@ -53,8 +53,7 @@ def python39_bin(source: Path, tmp_path: Path) -> Path:
     """
     python = find_interpreter("3.9")
     if python is None:
-        # CI also skips this test, because it installs only Debian packages and Debian ships one
-        # Python version. The test summary lists the skip.
+        # `.ci/run` does not install Python 3.9, so CI runs this test only if the machine has it.
         pytest.skip("Python 3.9 is not installed")
     check_output(python, "-m", "venv", "venv", cwd=tmp_path)
     pip = ("env", "PATH=/nowhere", tmp_path / "venv/bin/pip")

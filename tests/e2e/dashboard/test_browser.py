@@ -29,7 +29,7 @@ from selenium.webdriver.common.keys import Keys
 from tests import ROOT
 from tests.support.builders import node_report
 from tests.support.chromium import chromium
-from tests.support.fake_fleet import fleet, ill, well
+from tests.support.fake_fleet import build_fleet, build_healthy_clusters, build_unhealthy_clusters
 from tests.support.prerequisites import require
 from tests.support.screenshots import show
 from tools.lab.demo.server import WidgetServer
@@ -189,8 +189,8 @@ class TestDemo:
 def test_pages_fit_window_and_unhealthy_clusters_are_visible_without_scrolling(
     browser: Chrome, tmp_path: Path, size: tuple[int, int], theme: str
 ) -> None:
-    names = ("", *(record.cluster_id for record in ill()))
-    clusters = fleet(*ill(), *well(295))
+    names = ("", *(record.cluster_id for record in build_unhealthy_clusters()))
+    clusters = build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295))
     for name in names:
         show(browser, clusters, tmp_path, size=size, theme=theme, cluster=name)
         assert fits_window(browser), name

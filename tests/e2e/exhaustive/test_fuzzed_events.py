@@ -41,7 +41,7 @@ def list_paths(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
 
 
 @st.composite
-def corrupted(draw: st.DrawFn, document: Any) -> Any:
+def corrupted_copies(draw: st.DrawFn, document: Any) -> Any:
     """Generate a copy of a document with up to three values replaced, removed or added."""
     mutated = copy.deepcopy(document)
     for _ in range(draw(st.integers(1, 3))):
@@ -94,7 +94,7 @@ def corrupted_reports(draw: st.DrawFn) -> Any:
     instance = OF_CLUSTER[cluster_id][number - 1]
     detail = {**report.to_detail(), "cluster_id": cluster_id, "instance_id": instance}
     event = draw(TRANSPORTS)(instance, detail)
-    return draw(corrupted(event)) if draw(st.integers(0, 4)) else event
+    return draw(corrupted_copies(event)) if draw(st.integers(0, 4)) else event
 
 
 @st.composite
@@ -107,7 +107,7 @@ def ec2_events(draw: st.DrawFn) -> Any:
         "time": draw(st.sampled_from(["2026-11-22T13:00:00Z", "1999-01-01T00:00:00Z", "now"])),
         "detail": {"instance-id": draw(INSTANCE_IDS), "state": state},
     }
-    return draw(corrupted(event)) if draw(st.booleans()) else event
+    return draw(corrupted_copies(event)) if draw(st.booleans()) else event
 
 
 EVENTS = st.one_of(
@@ -145,7 +145,7 @@ def test_event_never_raises_affects_another_cluster_or_changes_state_when_reject
         before, call_count = region.state(), len(region.ec2.asked)
         region.handle(event)
         after = region.state()
-        rejected = region.telemetry.of("rejected")
+        rejected = region.telemetry.get_labels("rejected")
         if rejected:
             assert after == before, event
             assert len(region.ec2.asked) == call_count
@@ -168,7 +168,7 @@ def test_schema_valid_report_from_tagged_node_is_accepted(detail: dict[str, Any]
     detail |= {"cluster_id": "web", "instance_id": instance, "incarnation": 7}
     region.telemetry.records.clear()
     region.handle(envelope(instance, detail))
-    if region.telemetry.of("rejected"):
+    if region.telemetry.get_labels("rejected"):
         # The parser adds one rule to the schema: `awaiting` may name only reported resources.
         assert set(detail["awaiting"]) - set(detail["resources"]), region.telemetry
         return
@@ -190,4 +190,4 @@ def test_report_flood_is_rate_limited_before_it_reaches_the_table() -> None:
     report = cluster_state.nodes[flooder].report
     assert report is not None
     assert report.seq == events[int(BUCKET_CAPACITY) - 1]["detail"]["seq"]
-    assert region.telemetry.of("rejected") == ["rate_limited"]
+    assert region.telemetry.get_labels("rejected") == ["rate_limited"]

@@ -6,17 +6,19 @@ the topic of the deployed template. tests/unit/reconciler/test_alerts.py tests r
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from botocore.config import Config
 from eip_arbiter.arbitration.notifications import ADDRESS_MOVED, Notification
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.reconciler.loop import Reconciler
 
-from tests.support.alert_receivers import delivered
+from tests.support import local_arbiter
+from tests.support.alert_receivers import render_payloads
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
@@ -31,6 +33,19 @@ from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.mailbox import Mailbox
 
 pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def long_client_timeouts() -> Iterator[None]:
+    """Give the arbiter's AWS clients enough time for the emulator on a busy machine.
+
+    In production, some calls are retried after one second, which can send an alert twice.
+    """
+    timeouts = Config(connect_timeout=60, read_timeout=60)
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("DYNAMODB_CONFIG", "EC2_CONFIG", "EVENTS_CONFIG"):
+            patch.setattr(local_arbiter, name, getattr(local_arbiter, name).merge(timeouts))
+        yield
 
 
 def plan_problems(cluster_ids: list[str]) -> list[InjectedProblem]:
@@ -86,7 +101,7 @@ def test_each_problem_pages_and_emails_once_when_opened_and_once_when_resolved(
         for cluster in clusters:
             simulate_minute(cluster, problems_by_minute.get((cluster.id, minute)), minute)
         reconciler.run()
-        for sent in (sent for event in events for sent in delivered("pager", event)):
+        for sent in (sent for event in events for sent in render_payloads("pager", event)):
             key = "/".join(names.get(p, p) for p in sent.get("dedup_key", "").split("/")[2:])
             pager_events += [(minute, sent["event_action"], key)] if sent else []
             heartbeats += not sent

@@ -89,7 +89,7 @@ def requests(aws: AwsEmulator, action: str, context: Mapping[str, str] = TAGGED)
     return [Request(action, resource, dict(context)) for resource in kinds]
 
 
-def exercise(aws: AwsEmulator, cluster: Cluster) -> None:
+def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
     """Run every operation of the functions once."""
     cluster.send(cluster.claims("n1", lost=()))
     cluster.send(cluster.runs("n1"))
@@ -121,30 +121,32 @@ def exercise(aws: AwsEmulator, cluster: Cluster) -> None:
 
 
 @pytest.fixture(scope="module")
-def _seen() -> dict[str, set[str]]:
+def _action_cache() -> dict[str, set[str]]:
     return {}
 
 
 @pytest.fixture
-def used(aws: AwsEmulator, cluster: Cluster, _seen: dict[str, set[str]]) -> dict[str, set[str]]:
-    """Return the actions that each function called during `exercise`."""
-    if not _seen:
+def used_actions(
+    aws: AwsEmulator, cluster: Cluster, _action_cache: dict[str, set[str]]
+) -> dict[str, set[str]]:
+    """Return the actions that each function called during `run_all_operations`."""
+    if not _action_cache:
         since = aws.journal.now()
-        exercise(aws, cluster)
+        run_all_operations(aws, cluster)
         for call in aws.journal.calls(since=since):
             if call.principal in FUNCTIONS:
                 action = f"{call.service}:{call.operation}"
-                _seen.setdefault(call.principal, set()).add(action)
-    return _seen
+                _action_cache.setdefault(call.principal, set()).add(action)
+    return _action_cache
 
 
 def test_every_recorded_call_is_allowed_by_its_role(
-    aws: AwsEmulator, used: dict[str, set[str]]
+    aws: AwsEmulator, used_actions: dict[str, set[str]]
 ) -> None:
-    assert used.keys() == set(FUNCTIONS)
+    assert used_actions.keys() == set(FUNCTIONS)
     checks = [
         (policies(aws, function), request)
-        for function, actions in used.items()
+        for function, actions in used_actions.items()
         for action in sorted(actions)
         for request in requests(aws, action)
     ]
@@ -166,10 +168,13 @@ RARELY_USED = {
 
 
 def test_roles_grant_only_actions_that_are_used(
-    aws: AwsEmulator, used: dict[str, set[str]]
+    aws: AwsEmulator, used_actions: dict[str, set[str]]
 ) -> None:
     # The two arbitration functions run the same code and share a role, so combine their calls.
-    used_by_role = {**used, "Arbitration": used["Arbitration"] | used["ArbitrationUrgent"]}
+    used_by_role = {
+        **used_actions,
+        "Arbitration": used_actions["Arbitration"] | used_actions["ArbitrationUrgent"],
+    }
     for function in ("Arbitration", "Reconciler", "Api", "Dashboard"):
         unused = (
             get_granted_actions(policies(aws, function))

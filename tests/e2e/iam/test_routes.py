@@ -26,13 +26,13 @@ PSEUDO_PARAMETERS = {
 
 
 @functools.cache
-def translated(overlay_ips: str) -> Translation:
+def translate_template(overlay_ips: str) -> Translation:
     return translate(ROOT / "template.yaml", {"EnableOverlayIps": overlay_ips})
 
 
 def policies(owner: str, overlay_ips: str = "true") -> list[Any]:
     """Return the deployed policy documents of a role or a managed policy."""
-    translation = translated(overlay_ips)
+    translation = translate_template(overlay_ips)
     logical_ids = {name: name for name in translation.template["Resources"]}
     values = {
         **logical_ids,

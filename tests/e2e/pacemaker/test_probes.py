@@ -13,7 +13,7 @@ from eip_agent.state import ClusterView, LastAction, NodeState
 from eip_agent.system import System
 
 from tests.support.agent.builders import build_node_state
-from tests.support.agent.cibs import cib, group, primitive, ran
+from tests.support.agent.cibs import cib, group, op_history, primitive
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.offline_cluster import EIP
 
@@ -37,7 +37,7 @@ class Cluster:
 
     def set_history(self, history: str, resources: str = EIP) -> None:
         """Write a CIB with the given operation history for n1."""
-        self._path.write_text(cib(resources, nodes={"n1": history, "n2": ran("eip", rc=7)}))
+        self._path.write_text(cib(resources, nodes={"n1": history, "n2": op_history("eip", rc=7)}))
 
     def poll_role(
         self,
@@ -68,8 +68,8 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cluster:
 
 
 OUR_RESOURCE = EIP.replace("provider='pacemaker' type='Dummy'", "provider='eip-arbiter' type='eip'")
-PROBED = ran("eip", task="monitor", rc=7)
-PENDING = ran("eip", task="monitor", rc=193).replace("op-status='0'", "op-status='-1'")
+PROBED = op_history("eip", task="monitor", rc=7)
+PENDING = op_history("eip", task="monitor", rc=193).replace("op-status='0'", "op-status='-1'")
 
 
 @pytest.mark.parametrize(
@@ -80,9 +80,9 @@ PENDING = ran("eip", task="monitor", rc=193).replace("op-status='0'", "op-status
     [
         ("", "unknown"),
         (PENDING, "unknown"),
-        (ran("other", rc=7), "unknown"),
+        (op_history("other", rc=7), "unknown"),
         (PROBED, "stopped"),
-        (ran("eip", task="stop"), "stopped"),
+        (op_history("eip", task="stop"), "stopped"),
     ],
 )
 def test_previously_running_resource_is_unknown_until_probed(
@@ -94,7 +94,7 @@ def test_previously_running_resource_is_unknown_until_probed(
 
 def test_probe_that_finishes_between_two_queries_is_used(cluster: Cluster) -> None:
     cluster.set_history("")
-    assert cluster.poll_role(later_history=ran("eip", task="monitor")) == "started"
+    assert cluster.poll_role(later_history=op_history("eip", task="monitor")) == "started"
 
 
 def test_group_is_stopped_only_after_all_members_are_probed(cluster: Cluster) -> None:
@@ -102,7 +102,7 @@ def test_group_is_stopped_only_after_all_members_are_probed(cluster: Cluster) ->
     settings = replace(SETTINGS, resources=("web",))
     cluster.set_history(PROBED, web)
     assert cluster.poll_role(settings=settings) == "unknown"
-    cluster.set_history(PROBED + ran("app", task="monitor", rc=7), web)
+    cluster.set_history(PROBED + op_history("app", task="monitor", rc=7), web)
     assert cluster.poll_role(settings=settings) == "stopped"
 
 
@@ -112,7 +112,7 @@ def test_stopped_bundle_is_reported_as_stopped(cluster: Cluster) -> None:
         "<bundle id='web'><docker image='x' replicas='1'/><network control-port='3121'/>"
         "<primitive id='app' class='ocf' provider='pacemaker' type='Dummy'/></bundle>"
     )
-    cluster.set_history(ran("web-docker-0", task="stop"), bundle)
+    cluster.set_history(op_history("web-docker-0", task="stop"), bundle)
     assert cluster.poll_role(settings=replace(SETTINGS, resources=("web",))) == "stopped"
 
 

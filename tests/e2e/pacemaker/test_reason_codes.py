@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from eip_contract.report import ReasonCode
 
-from tests.support.agent.cibs import cib, primitive, ran
+from tests.support.agent.cibs import cib, op_history, primitive
 from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
 
 BAN = BAN_ON_N2.format("eip")
 FAILED = {"n2": "fail-count-eip#start_0=INFINITY"}
 CIBS = {
-    ReasonCode.RESOURCE_MISSING: cib(primitive("db"), nodes={"n1": ran("db"), "n2": ""}),
+    ReasonCode.RESOURCE_MISSING: cib(primitive("db"), nodes={"n1": op_history("db"), "n2": ""}),
     ReasonCode.BANNED_BY_COMMAND: cib(EIP, constraints=BAN.replace("avoid", "cli-ban-eip-on-n2")),
     ReasonCode.BANNED_BY_CONSTRAINT: cib(
         EIP, constraints=BAN.replace("avoid", "cli-gateway-failed-host")
@@ -24,7 +24,7 @@ CIBS = {
         EIP, options="node-health-strategy=migrate-on-red", attributes={"n2": "#health-disk=red"}
     ),
     ReasonCode.RESOURCE_FAILED: cib(
-        EIP, nodes={"n1": ran("eip"), "n2": ran("eip", rc=1)}, transient=FAILED
+        EIP, nodes={"n1": op_history("eip"), "n2": op_history("eip", rc=1)}, transient=FAILED
     ),
     ReasonCode.MAINTENANCE_MODE: cib(EIP, options="maintenance-mode=true"),
     ReasonCode.STOP_ALL_RESOURCES: cib(EIP, options="stop-all-resources=true"),

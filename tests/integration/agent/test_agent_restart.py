@@ -163,7 +163,7 @@ def test_loss_without_the_agent_is_cleaned_up_after_its_restart(
     assert node.calls() == ["--cleanup --resource eip --node n1"]
 
 
-def chunked(status: int, body: bytes) -> Iterator[bytes]:
+def build_chunked_response(status: int, body: bytes) -> Iterator[bytes]:
     yield b"HTTP/1.1 %d\r\nTransfer-Encoding: chunked\r\n\r\n" % status
     yield from (b"1\r\n%c\r\n" % byte for byte in body)
     yield b"0\r\n\r\n"
@@ -183,7 +183,7 @@ def truncated_address(status: int, body: bytes) -> Iterator[bytes]:
 
 @pytest.mark.parametrize("is_here", [True, False])
 @pytest.mark.parametrize(
-    "encode", [chunked, bare_line_feeds, after_interim_response, truncated_address]
+    "encode", [build_chunked_response, bare_line_feeds, after_interim_response, truncated_address]
 )
 def test_monitor_without_the_agent_reads_each_form_of_imds_response_correctly(
     node: FakeNode, encode: Callable[[int, bytes], Iterator[bytes]], is_here: bool

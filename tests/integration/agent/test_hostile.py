@@ -11,12 +11,13 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from eip_agent import control
 from eip_agent.arbiter import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError, HttpConnection
@@ -94,18 +95,29 @@ def test_deeply_nested_json_is_rejected() -> None:
             parse_json_object(text)
 
 
-def test_slow_clients_do_not_block_other_clients(node: FakeNode) -> None:
-    node.start()
-    slow = [socket.socket(socket.AF_UNIX) for _ in range(100)]
-    try:
-        for connection in slow:
-            connection.connect(str(node.socket))
-            connection.send(b"{")
-        assert node.run_status_command()["outcome"] == "ok"
-        assert node.run_action("monitor").returncode == 7
-    finally:
-        for connection in slow:
-            connection.close()
+def test_slow_clients_do_not_block_other_clients(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # With these timeouts, only an eviction can free a slot, however slow the machine is.
+    monkeypatch.setattr(control, "_CLIENT_TIMEOUT_SECONDS", 600)
+    monkeypatch.setattr(control, "_SLOT_TIMEOUT_SECONDS", 30)
+    monkeypatch.setattr(control, "_MAX_CONNECTIONS", 4)
+    path = str(tmp_path / "s")
+    control.ControlServer(path, lambda *_: {"outcome": "ok"}).start()
+    with ExitStack() as connections:
+
+        def connect_and_send(request: bytes) -> socket.socket:
+            connection = connections.enter_context(socket.socket(socket.AF_UNIX))
+            # Set the timeout afterward, or `connect` would fail while the backlog is full.
+            connection.connect(path)
+            connection.settimeout(30)
+            connection.sendall(request)
+            return connection
+
+        for _ in range(8):
+            connect_and_send(b"{")
+        response = connect_and_send(b'{"op": "status"}\n').recv(1024)
+        assert parse_json_object(response) == {"outcome": "ok"}
 
 
 @contextmanager
@@ -178,8 +190,9 @@ def test_log_lines_have_journal_priorities(node: FakeNode) -> None:
     node.region.behavior = "throttle"
     log = node.folder / "agent.log"
     log.touch()
-    found = log.stat()
-    node.extra_environment["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}"
+    # systemd sets JOURNAL_STREAM to the device and inode of the stream that goes to the journal.
+    log_stat = log.stat()
+    node.extra_environment["JOURNAL_STREAM"] = f"{log_stat.st_dev}:{log_stat.st_ino}"
     node.start()
     wait_until(
         lambda: "Operation failed  operation=publish_report" in node.log(), "the error is logged"
@@ -238,13 +251,13 @@ def test_library_is_not_called_while_corosync_is_stopped(
 def test_closed_log_neither_raises_nor_prevents_fatal_exit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def closed(_text: str) -> int:
+    def raise_broken_pipe(_text: str) -> int:
         raise BrokenPipeError
 
     exit_codes: list[int] = []
     monkeypatch.setattr(os, "_exit", exit_codes.append)
-    monkeypatch.setattr(sys.stdout, "write", closed)
-    monkeypatch.setattr(sys.stderr, "write", closed)
+    monkeypatch.setattr(sys.stdout, "write", raise_broken_pipe)
+    monkeypatch.setattr(sys.stderr, "write", raise_broken_pipe)
     monkeypatch.setattr(PACKAGE_LOGGER, "handlers", [])
     configure_logging("info")
     logger.info("nobody reads this")

@@ -24,9 +24,10 @@ DAY = 86_400
 
 
 def build_status_with_report(incarnation: int, seq: int) -> Any:
-    found = status(ME)
+    """Return a status in which the arbiter has stored this report number for the local node."""
+    base_status = status(ME)
     return dataclasses.replace(
-        found, nodes={**found.nodes, ME: NodeStatus("n1", (incarnation, seq))}
+        base_status, nodes={**base_status.nodes, ME: NodeStatus("n1", (incarnation, seq))}
     )
 
 
@@ -41,10 +42,12 @@ def test_incarnation_advances_past_a_higher_stored_report_number(tmp_path: Path)
     assert node.reporter.next_report_number == (9, 1), "the agent's own report is no conflict"
 
 
-def test_next_report_number_advances_before_the_first_report(tmp_path: Path) -> None:
+def test_new_agent_skips_past_the_stored_incarnation_before_it_reports(tmp_path: Path) -> None:
+    """The arbiter would reject a report whose (incarnation, seq) is below the stored one."""
     node = Node(tmp_path)
-    update_store(node.store, arbiter__status=build_status_with_report(8, 4))
-    assert node.reporter.next_report_number == (9, 0)
+    update_store(node.store, arbiter__status=build_status_with_report(incarnation=8, seq=4))
+    incarnation, seq = node.reporter.next_report_number
+    assert (incarnation, seq) == (9, 0)
 
 
 def test_incarnation_is_unchanged_if_the_stored_incarnation_is_the_maximum(tmp_path: Path) -> None:

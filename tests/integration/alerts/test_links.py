@@ -12,7 +12,7 @@ from eip_arbiter.config import read_settings
 from eip_arbiter.health.models import PROBLEM_KINDS
 
 from tests.integration.template.translated import EVENTS, SECTIONS
-from tests.support.alert_receivers import ROOT, SAMPLES, delivered
+from tests.support.alert_receivers import ROOT, SAMPLES, render_payloads
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.intrinsics import TemplateError
 from tools.lab.emulator.translate import parameter_values, translate
@@ -53,7 +53,7 @@ def test_each_message_links_only_to_dashboard_and_one_runbook_section(
             event["detail"]["runbook"] = section
             texts.append(format_email(event["detail-type"], event["detail"], settings))
             for sample in SAMPLES:
-                sent = delivered(sample, event, BusName=outputs["BusName"], **parameters)
+                sent = render_payloads(sample, event, BusName=outputs["BusName"], **parameters)
                 texts += [json.dumps(s) for s in sent if s.get("event_action") != "resolve"]
     prefix = f"{url}#" if url else "EIP Arbiter's file docs/runbook.md, section "
     for text in texts:

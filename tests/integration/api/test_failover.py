@@ -14,7 +14,7 @@ from eip_contract.report import ResourceState
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import lines, refused
+from tests.support.invocations import assert_refused, lines
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
@@ -81,7 +81,7 @@ def test_failover_with_invalid_node_resource_or_cluster_is_refused(
     request = {"action": "failover", "cluster": cluster.id} | fields
     invocation = cluster.aws.invoke("Api", request)
     expected = template.format(ip=cluster.public_ip, cluster=cluster.id)
-    assert refused(invocation.result) == expected
+    assert assert_refused(invocation.result) == expected
     assert [(entry["message"], entry["error"]) for entry in lines(invocation, "WARNING")] == [
         ("Request refused", expected)
     ]
@@ -148,7 +148,9 @@ def test_nothing_changes_on_a_dry_run_or_when_ec2_refuses(web: Cluster, action: 
     web.aws.faults.set(
         "error", operation="AssociateAddress", code="UnauthorizedOperation", status=403
     )
-    assert "to n2: UnauthorizedOperation" in refused(web.call_api(action, target="n2", force=True))
+    assert "to n2: UnauthorizedOperation" in assert_refused(
+        web.call_api(action, target="n2", force=True)
+    )
     assert (web.table(), web.world.holder()) == (before, "n1")
 
 
@@ -188,10 +190,10 @@ class TestRequestIds:
 
 def test_cancel_ends_only_the_specified_request(web: Cluster, local: LocalArbiter) -> None:
     local.request_failover(web)
-    assert "is ops-1, not ops-2" in refused(web.call_api("cancel", request="ops-2"))
+    assert "is ops-1, not ops-2" in assert_refused(web.call_api("cancel", request="ops-2"))
     assert web.call_api("cancel", request="ops-1")["outcome"] == "canceled"
     local.request_failover(web)
-    assert "no failover request is pending" in refused(web.call_api("cancel")), (
+    assert "no failover request is pending" in assert_refused(web.call_api("cancel")), (
         "reusing the ID of a canceled request must not restart it"
     )
     local.request_failover(web, request_id="ops-2")

@@ -34,7 +34,7 @@ def corrupt_timestamp(item: Item) -> None:
 
 
 @pytest.fixture
-def settled(cluster: Cluster) -> Cluster:
+def healthy_cluster(cluster: Cluster) -> Cluster:
     cluster.settle_on_n1()
     cluster.send(cluster.runs("n1", next_report_within_ms=60_000))
     cluster.send(cluster.stands_by("n2", next_report_within_ms=60_000))
@@ -73,12 +73,16 @@ def test_listing_300_clusters_takes_seven_dynamodb_calls(
     assert (healthy["cluster"], healthy["state"], healthy["problems"]) == ("c000", "ok", [])
 
 
-def test_missing_or_malformed_cluster_is_listed_as_down_with_the_reason(settled: Cluster) -> None:
+def test_missing_or_malformed_cluster_is_listed_as_down_with_the_reason(
+    healthy_cluster: Cluster,
+) -> None:
     mutations = {"b": remove_nodes, "c": corrupt_timestamp}
-    with fleet(settled, ["a", "b", "c"], mutations):
-        store = DynamoDbFleetStore(settled.aws.client("dynamodb", "lab"), settled.table_name)
+    with fleet(healthy_cluster, ["a", "b", "c"], mutations):
+        store = DynamoDbFleetStore(
+            healthy_cluster.aws.client("dynamodb", "lab"), healthy_cluster.table_name
+        )
         store.save_cluster_ids(frozenset({"a", "b", "c", "d"}))
-        response = list_clusters(settled)
+        response = list_clusters(healthy_cluster)
     by_cluster = {c["cluster"]: (c["state"], format_problems(c)[:1]) for c in response["clusters"]}
     assert by_cluster == {
         "b": ("down", [UNREADABLE.format("b") + "the stored data is malformed: KeyError: 'm'."]),
@@ -113,12 +117,14 @@ class ThrottledTable:
 
 
 def test_unprocessed_keys_are_retried_a_limited_number_of_times(
-    settled: Cluster, local: LocalArbiter, monkeypatch: pytest.MonkeyPatch
+    healthy_cluster: Cluster, local: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(fleet_store, "BACKOFF_BASE_SECONDS", 0)
     throttled: Any = ThrottledTable(local.dynamodb, times=1)
-    with fleet(settled, ["a", "b"]):
-        reads = list(DynamoDbFleetStore(throttled, settled.table_name).read_clusters(["a", "b"]))
+    with fleet(healthy_cluster, ["a", "b"]):
+        reads = list(
+            DynamoDbFleetStore(throttled, healthy_cluster.table_name).read_clusters(["a", "b"])
+        )
     assert throttled.batch_sizes == [4, 4, 1]
     first, last = reads
     assert first.state is not None
@@ -128,27 +134,31 @@ def test_unprocessed_keys_are_retried_a_limited_number_of_times(
     )
 
 
-def test_every_cluster_is_down_when_batch_reads_fail(aws: AwsEmulator, settled: Cluster) -> None:
-    with fleet(settled, ["a", "b"]):
+def test_every_cluster_is_down_when_batch_reads_fail(
+    aws: AwsEmulator, healthy_cluster: Cluster
+) -> None:
+    with fleet(healthy_cluster, ["a", "b"]):
         aws.faults.set("error", service="dynamodb", operation="BatchGetItem")
-        response = list_clusters(settled)
+        response = list_clusters(healthy_cluster)
     assert [c["state"] for c in response["clusters"]] == ["down"] * 2
     assert response["message"].startswith(UNREADABLE.format("a") + "DynamoDB call failed")
 
 
-def test_list_is_refused_when_all_dynamodb_calls_fail(aws: AwsEmulator, settled: Cluster) -> None:
+def test_list_is_refused_when_all_dynamodb_calls_fail(
+    aws: AwsEmulator, healthy_cluster: Cluster
+) -> None:
     aws.faults.set("error", service="dynamodb")
-    response = list_clusters(settled)
+    response = list_clusters(healthy_cluster)
     assert response["outcome"] == "refused"
     assert response["message"].startswith("cannot read the table: DynamoDB call failed")
 
 
-def test_pending_request_and_pause_are_listed_as_in_status(settled: Cluster) -> None:
-    settled.call_api("failover", target="n2", request_id="ops-1")
-    settled.call_api("pause", minutes=5, by="alice", reason="a drill")
-    with fleet(settled, [settled.id]):
-        (summary,) = list_clusters(settled)["clusters"]
-    status = settled.call_api("status")
+def test_pending_request_and_pause_are_listed_as_in_status(healthy_cluster: Cluster) -> None:
+    healthy_cluster.call_api("failover", target="n2", request_id="ops-1")
+    healthy_cluster.call_api("pause", minutes=5, by="alice", reason="a drill")
+    with fleet(healthy_cluster, [healthy_cluster.id]):
+        (summary,) = list_clusters(healthy_cluster)["clusters"]
+    status = healthy_cluster.call_api("status")
     assert summary["request"] == status["addresses"][0]["request"]
     assert summary["request"]["id"] == "ops-1"
     assert (summary["paused_until"], summary["paused_until_ms"]) == (
@@ -157,19 +167,19 @@ def test_pending_request_and_pause_are_listed_as_in_status(settled: Cluster) -> 
     )
     assert summary["problems"] == [{**problem, "since_ms": ANY} for problem in status["problems"]]
     request_problem, pause_problem = format_problems(summary)
-    assert request_problem.startswith(f"{settled.id}: the service is being moved to n2")
+    assert request_problem.startswith(f"{healthy_cluster.id}: the service is being moved to n2")
     assert "Paused by alice: “a drill”." in pause_problem
 
 
 @pytest.mark.parametrize("limit", [0, 10_001, "all", True])
-def test_invalid_limit_is_refused(settled: Cluster, limit: Any) -> None:
-    response = list_clusters(settled, limit=limit)
+def test_invalid_limit_is_refused(healthy_cluster: Cluster, limit: Any) -> None:
+    response = list_clusters(healthy_cluster, limit=limit)
     assert response["outcome"] == "refused"
     assert "expected an integer from 1 to 10000" in response["message"]
 
 
-def test_limit_omits_the_healthiest_clusters(settled: Cluster) -> None:
-    with fleet(settled, ["a", "b", "c"], {"c": remove_holder}):
-        response = list_clusters(settled, limit=1)
+def test_limit_omits_the_healthiest_clusters(healthy_cluster: Cluster) -> None:
+    with fleet(healthy_cluster, ["a", "b", "c"], {"c": remove_holder}):
+        response = list_clusters(healthy_cluster, limit=1)
     assert [c["cluster"] for c in response["clusters"]] == ["c"]
     assert response["omitted"] == 2

@@ -13,7 +13,7 @@ from eip_arbiter.text import format_time, format_timestamp
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
-from tests.support.local_reconciler import writable
+from tests.support.local_reconciler import as_writable_store
 from tools.lab.emulator.cloud import AwsEmulator
 
 
@@ -134,7 +134,7 @@ class TestPlan:
         findings = Ec2Findings(
             local.now_ms, dry_run_errors={cluster.instance("n2"): "UnauthorizedOperation"}
         )
-        writable(local.fleet).save_check(cluster.id, CheckResult({"eip": findings}))
+        as_writable_store(local.fleet).save_check(cluster.id, CheckResult({"eip": findings}))
         address = self.plan(local, cluster)
         assert (address["to"], address["reasons"]) == ("n2", [reason])
         assert f"moves to n2, but {reason}; " in address["message"]

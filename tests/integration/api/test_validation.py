@@ -12,7 +12,7 @@ from eip_contract.validation import format_untrusted
 
 from tests.support.builders import address, snapshot
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import refused
+from tests.support.invocations import assert_refused
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -45,7 +45,7 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
 ) -> None:
     cluster.settle_on_n1()
     before, since = cluster.table(), aws.journal.now()
-    assert refused(cluster.call_api("failover", target="n2", dryrun=True)) == (
+    assert assert_refused(cluster.call_api("failover", target="n2", dryrun=True)) == (
         "failover does not accept 'dryrun': "
         "it accepts active_node, by, cluster, dry_run, force, reason, request_id, resource, "
         "target, wait_seconds"
@@ -74,7 +74,7 @@ def test_action_refuses_unknown_fields(
 ) -> None:
     before = shared_cluster.table()
     unknown_fields = {"odd": 1, "b": 2, "a": 3, "c" * 100: 4, "\u0007": 5}
-    reason = refused(shared_cluster.call_api(action, **request_, **unknown_fields))
+    reason = assert_refused(shared_cluster.call_api(action, **request_, **unknown_fields))
     assert reason.startswith(f"{action} does not accept '\\x07', 'a', 'b' and 2 more: ")
     assert reason.endswith(f": it accepts {accepted_fields}")
     assert shared_cluster.table() == before
@@ -154,7 +154,7 @@ def test_widget_context_from_a_dashboard_button_is_accepted(cluster: Cluster) ->
 def test_all_validation_errors_are_returned_together(
     aws: AwsEmulator, payload: dict[str, Any], problems: list[str]
 ) -> None:
-    assert refused(aws.invoke("Api", payload).result).split("; ") == problems
+    assert assert_refused(aws.invoke("Api", payload).result).split("; ") == problems
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_all_validation_errors_are_returned_together(
 def test_unknown_action_is_refused_with_the_list_of_valid_actions(
     aws: AwsEmulator, payload: Any, shown_action: str
 ) -> None:
-    reason = refused(aws.invoke("Api", payload).result)
+    reason = assert_refused(aws.invoke("Api", payload).result)
     assert reason == f"action is {shown_action}: expected one of {ACTIONS}"
 
 

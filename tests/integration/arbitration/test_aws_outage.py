@@ -10,7 +10,7 @@ from eip_arbiter.ports import Ec2Error
 from eip_contract.report import ReportRejected
 
 from tests.support.cluster_driver import Cluster
-from tests.support.invocations import dead_letters, refused, rules
+from tests.support.invocations import assert_refused, dead_letters, rules
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.emulator.faults import Mode
@@ -70,7 +70,7 @@ def test_failover_request_is_refused_with_the_reason_if_the_table_is_unavailable
 ) -> None:
     cluster.settle_on_n1()
     fault = aws.faults.set("throttle", principal="Api", service="dynamodb")
-    reason = refused(cluster.call_api("failover", target="n2"))
+    reason = assert_refused(cluster.call_api("failover", target="n2"))
     assert reason.startswith("cannot read the cluster state: ")
     assert reason.endswith("; nothing was done")
     assert "ThrottlingException" in reason

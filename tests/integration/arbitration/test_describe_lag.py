@@ -81,7 +81,7 @@ class TestStaleDescriptions:
         aws.faults.describe_as_of = since
         local.clear_records()
         local.deliver(cluster.runs("n1"))
-        assert local.telemetry.of("decided")[0] == "R031"
+        assert local.telemetry.get_labels("decided")[0] == "R031"
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_resumed_move_is_not_confirmed_by_an_association_older_than_the_last_move(
@@ -102,7 +102,7 @@ class TestStaleDescriptions:
         after_the_deadline(local)
         aws.faults.describe_as_of = since
         local.deliver(cluster.runs("n1"))
-        assert "R031" in local.telemetry.of("decided")
+        assert "R031" in local.telemetry.get_labels("decided")
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
 
     def test_drift_is_checked_twice_before_the_address_is_associated_again(
@@ -119,7 +119,9 @@ class TestStaleDescriptions:
         replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(report, local.now_ms)
         assert len(cluster.moves(since)) == manual_moves
         assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
-        assert local.telemetry.of("count") == [], "No move may be counted, because nothing moved"
+        assert local.telemetry.get_labels("count") == [], (
+            "No move may be counted, because nothing moved"
+        )
 
     def test_second_drift_check_leaves_time_for_the_association(
         self, cluster: Cluster, local: LocalArbiter

@@ -19,7 +19,7 @@ class TestR080Drift:
         cluster.world.associate("n2")
         since = aws.journal.now()
         local.deliver(cluster.runs("n1", public_ips=()), after_seconds=65)
-        assert local.telemetry.of("decided") == ["R080", "R080"]
+        assert local.telemetry.get_labels("decided") == ["R080", "R080"]
         assert (cluster.holder, cluster.address.term) == ("n1", 2)
         assert moved_once_to(cluster, "n1", since)
         local.deliver(cluster.runs("n1"), after_seconds=10)

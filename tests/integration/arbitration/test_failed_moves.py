@@ -30,7 +30,7 @@ def test_move_completes_in_the_same_invocation_if_ec2_throttles_once(
     since, throttled = aws.journal.now(), inject_associate_fault("throttle", times=1)
     local.deliver(claim)
     assert throttled.hits == 1
-    assert local.telemetry.of("count") == ["Moves", "MoveTime"]
+    assert local.telemetry.get_labels("count") == ["Moves", "MoveTime"]
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
 
@@ -46,7 +46,7 @@ def test_move_fails_promptly_if_the_retry_delay_of_ec2_exceeds_the_remaining_tim
     started_at = time.monotonic()
     local.deliver(claim)
     assert time.monotonic() - started_at < 5
-    assert local.telemetry.of("count") == ["MoveFailed"]
+    assert local.telemetry.get_labels("count") == ["MoveFailed"]
     assert "Move failed; will retry" in str(local.telemetry)
 
 
@@ -57,7 +57,7 @@ def test_move_waits_for_a_response_that_takes_four_seconds(
     claim, since = local.time_out_n1(cluster), aws.journal.now()
     aws.faults.set("slow", principal="local", operation="AssociateAddress", seconds=4)
     local.deliver(claim)
-    assert local.telemetry.of("count") == ["Moves", "MoveTime"]
+    assert local.telemetry.get_labels("count") == ["Moves", "MoveTime"]
     assert moved_once_to(cluster, "n2", since)
 
 
@@ -110,14 +110,14 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
     since, throttled = aws.journal.now(), inject_associate_fault("throttle", times=2)
     local.deliver(claim)
     assert throttled.hits == 2
-    assert local.telemetry.of("count") == ["MoveFailed"]
+    assert local.telemetry.get_labels("count") == ["MoveFailed"]
     assert (cluster.holder, cluster.address.phase) == ("n2", Phase.MOVING)
     local.clear_records()
     local.deliver(cluster.claims("n2"), after_seconds=1.5)
-    assert local.telemetry.of("kept") == ["R030"]
+    assert local.telemetry.get_labels("kept") == ["R030"]
     assert changes_of_place(cluster, since) == []
     local.deliver(cluster.claims("n2"), after_seconds=1)
-    assert local.telemetry.of("decided")[0] == "R031"
+    assert local.telemetry.get_labels("decided")[0] == "R031"
     assert (cluster.address.phase, cluster.address.term) == (Phase.SETTLED, 2)
     assert moved_once_to(cluster, "n2", since)
     first, second = (entry["message"]["S"] for entry in cluster.history("grant"))
@@ -157,7 +157,7 @@ def test_denied_move_is_logged_counted_and_resumed_later(
     after_the_deadline(local)
     local.now_ms = max(local.now_ms, cluster.address.deadline_ms)
     local.deliver(cluster.claims("n2", lost=()))
-    assert local.telemetry.of("decided")[0] == "R031"
+    assert local.telemetry.get_labels("decided")[0] == "R031"
     assert moved_once_to(cluster, "n2", since)
 
 

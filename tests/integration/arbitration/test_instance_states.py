@@ -119,7 +119,7 @@ def test_agent_restart_invalidates_a_state_event(cluster: Cluster, local: LocalA
     local.arbiter.on_instance_state(cluster.instance("n1"), "stopped", local.now_ms)
     local.deliver(cluster.runs("n1", incarnation=2))
     local.deliver(cluster.claims("n2"))
-    assert local.telemetry.of("kept") == ["R999"]
+    assert local.telemetry.get_labels("kept") == ["R999"]
     assert cluster.world.holder() == "n1"
 
 
@@ -165,7 +165,7 @@ def test_replacement_with_the_same_name_takes_over_and_the_old_node_is_removed(
     local.arbiter.on_instance_state(cluster.instance("n2"), "terminated", local.now_ms)
     local.deliver(replace(cluster.claims("n3"), node_name="n2"))
     assert set(cluster.snapshot.nodes) == {cluster.instance("n1"), cluster.instance("n3")}
-    assert local.telemetry.of("decided") == ["registered", "removed"]
+    assert local.telemetry.get_labels("decided") == ["registered", "removed"]
     local.deliver(replace(cluster.claims("n3", for_ms=4_000), node_name="n2"), after_seconds=4)
     assert cluster.world.holder() == "n3"
     status = local.call_api({"action": "status", "cluster": cluster.id})

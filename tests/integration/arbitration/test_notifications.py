@@ -44,7 +44,7 @@ def published_details(bus: list[Event], cluster: Cluster, kind: str = "") -> lis
 
 
 @pytest.fixture
-def publishing(aws: AwsEmulator, local: LocalArbiter) -> LocalArbiter:
+def publishing_arbiter(aws: AwsEmulator, local: LocalArbiter) -> LocalArbiter:
     """Return the in-process arbiter, configured to publish events."""
     local.arbiter = replace(local.arbiter, notifier=local.build_notifier(aws))
     return local
@@ -75,24 +75,24 @@ def test_move_is_published_once_after_it_settles(
 
 
 def test_no_move_is_published_if_the_holder_wrongly_reports_a_missing_address(
-    cluster: Cluster, publishing: LocalArbiter, bus: list[Event]
+    cluster: Cluster, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:
-    publishing.settle_on_n1(cluster)
+    publishing_arbiter.settle_on_n1(cluster)
     for _ in range(4):
-        publishing.deliver(cluster.runs("n1", public_ips=()), after_seconds=20)
+        publishing_arbiter.deliver(cluster.runs("n1", public_ips=()), after_seconds=20)
     assert (cluster.address.rule, cluster.world.holder()) == ("R080", "n1")
     assert published_details(bus, cluster) == []
-    assert "Moves" not in publishing.telemetry.of("count")
+    assert "Moves" not in publishing_arbiter.telemetry.get_labels("count")
 
 
 def test_move_is_published_even_if_the_ec2_response_was_lost(
-    aws: AwsEmulator, cluster: Cluster, publishing: LocalArbiter, bus: list[Event]
+    aws: AwsEmulator, cluster: Cluster, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:
-    publishing.settle_on_n1(cluster)
+    publishing_arbiter.settle_on_n1(cluster)
     aws.faults.set("lost_reply", principal="local", operation="AssociateAddress", times=2)
-    publishing.deliver(cluster.report("n1", cause="release"))
-    publishing.deliver(cluster.claims("n2", lost=()))
-    publishing.deliver(cluster.claims("n2", lost=()), after_seconds=11)
+    publishing_arbiter.deliver(cluster.report("n1", cause="release"))
+    publishing_arbiter.deliver(cluster.claims("n2", lost=()))
+    publishing_arbiter.deliver(cluster.claims("n2", lost=()), after_seconds=11)
     (moved,) = published_details(bus, cluster, "Address Moved")
     assert (moved["from"]["node"], moved["active_node"]["node"]) == ("n1", "n2")
 
@@ -141,12 +141,12 @@ class TestEventBusUnavailable:
         local.deliver(cluster.report("n1", cause="release"))
         local.deliver(cluster.claims("n2", lost=()))
         assert cluster.world.holder() == "n2"
-        assert "EventsLost" in local.telemetry.of("count")
+        assert "EventsLost" in local.telemetry.get_labels("count")
         assert "NotAuthorizedForSource" in str(local.telemetry)
 
 
 def test_simultaneous_moves_are_published_after_both_have_settled(
-    aws: AwsEmulator, new_cluster: Any, publishing: LocalArbiter, bus: list[Event]
+    aws: AwsEmulator, new_cluster: Any, publishing_arbiter: LocalArbiter, bus: list[Event]
 ) -> None:
     cluster = new_cluster(resources=("eip", "vip"))
     overrides = {
@@ -154,7 +154,7 @@ def test_simultaneous_moves_are_published_after_both_have_settled(
         "awaiting": ("eip", "vip"),
     }
     since = aws.journal.now()
-    publishing.deliver(cluster.claims("n1", lost=(), **overrides))
+    publishing_arbiter.deliver(cluster.claims("n1", lost=(), **overrides))
     operations = [call.operation for call in cluster.calls(since, "local")]
     assert operations.count("AssociateAddress") == 2
     assert operations[-4:] == ["PutEvents", "Publish"] * 2

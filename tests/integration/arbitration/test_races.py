@@ -20,6 +20,7 @@ from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.invocations import rules
 from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.faults import Fault
 from tools.lab.emulator.world import CLUSTER_TAG
 
 SUPERSEDED = "Decision superseded by a newer state"
@@ -58,10 +59,12 @@ def run_concurrently(
 
 def assert_one_grant(cluster: Cluster, telemetries: list[FakeTelemetry], since: float) -> None:
     """Assert that one arbiter granted and made one EC2 call, and that the others logged a loss."""
-    winners = [telemetry for telemetry in telemetries if telemetry.of("count")]
-    assert [telemetry.of("count") for telemetry in winners] == [["Moves", "MoveTime"]]
+    winners = [telemetry for telemetry in telemetries if telemetry.get_labels("count")]
+    assert [telemetry.get_labels("count") for telemetry in winners] == [["Moves", "MoveTime"]]
     for loser in telemetries:
-        assert loser in winners or (loser.of("kept") == ["R070"] and SUPERSEDED in str(loser))
+        assert loser in winners or (
+            loser.get_labels("kept") == ["R070"] and SUPERSEDED in str(loser)
+        )
     calls = cluster.aws.journal.calls(since=since, service="ec2")
     assert [call.operation for call in calls] == ["AssociateAddress"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
@@ -118,7 +121,7 @@ def test_unfinished_move_is_resumed_by_only_one_arbiter(
     state = record_report(local, cluster.claims("n2"))
     since = aws.journal.now()
     telemetries = run_concurrently(local, "write", [lambda arbiter: arbiter.reconcile(state)] * 10)
-    assert sorted(telemetry.of("count") for telemetry in telemetries) == [
+    assert sorted(telemetry.get_labels("count") for telemetry in telemetries) == [
         *[[]] * 9,
         ["Moves", "MoveTime"],
     ]
@@ -152,7 +155,7 @@ def test_grant_is_superseded_by_a_newer_report_of_the_holder(
     record_report(local, cluster.runs("n1", lost=("n2",)))
     since = aws.journal.now()
     local.arbiter.reconcile(stale_state)
-    assert local.telemetry.of("kept") == ["R070"]
+    assert local.telemetry.get_labels("kept") == ["R070"]
     assert SUPERSEDED in str(local.telemetry)
     assert cluster.moves(since) == []
     assert (cluster.holder, cluster.address.term) == ("n1", 1)
@@ -182,7 +185,7 @@ def test_nodes_that_register_concurrently_are_all_registered(
     telemetries = run_concurrently(
         local, "register", [first_report(node) for node in cluster.world.nodes]
     )
-    assert [telemetry.of("decided") for telemetry in telemetries] == [["registered"]] * 5
+    assert [telemetry.get_labels("decided") for telemetry in telemetries] == [["registered"]] * 5
     nodes = cluster.snapshot.nodes
     assert set(nodes) == {node.instance_id for node in cluster.world.nodes.values()}
     assert all(node.report is not None for node in nodes.values())
@@ -190,7 +193,7 @@ def test_nodes_that_register_concurrently_are_all_registered(
     assert cluster.snapshot.version >= 5
 
 
-class Meanwhile:
+class InterceptingProvider:
     """An Elastic IP provider that runs a callback during the first association.
 
     The callback runs immediately after the EC2 call or, if `slow` is set, before the call.
@@ -218,6 +221,32 @@ class Meanwhile:
         return getattr(self._local.arbiter.providers[ELASTIC_IP], name)
 
 
+@pytest.mark.parametrize("is_superseded", [False, True])
+def test_denial_is_stored_after_a_write_conflict_unless_the_move_was_superseded(
+    cluster: Cluster,
+    local: LocalArbiter,
+    inject_associate_fault: Callable[..., Fault],
+    is_superseded: bool,
+) -> None:
+    local.settle_on_n1(cluster)
+    claim = local.time_out_n1(cluster)
+
+    def change_state_and_deny_move() -> None:
+        if is_superseded:
+            local.wait(local.arbiter.policy.move_timeout_ms / 1000)
+            local.call_api({"action": "move-ip", "cluster": cluster.id, "target": "n1"})
+        else:
+            local.request_failover(cluster, "n2")
+        inject_associate_fault("error", code="UnauthorizedOperation", status=403)
+
+    provider = InterceptingProvider(local, change_state_and_deny_move, slow=True)
+    replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(claim, local.now_ms)
+    assert "MoveFailed" in local.telemetry.get_labels("count")
+    address = cluster.address
+    expected = ("n1", 3, 0) if is_superseded else ("n2", 2, 2)
+    assert (cluster.holder, address.term, address.denied_term) == expected
+
+
 class TestRequestBetweenGrantAndConfirmation:
     def fail_over_with_command(
         self, local: LocalArbiter, cluster: Cluster, action: str, target: str
@@ -235,7 +264,7 @@ class TestRequestBetweenGrantAndConfirmation:
             local.wait(local.arbiter.policy.move_timeout_ms / 1000 if target != "n2" else 0)
             responses.append(local.call_api(request))
 
-        interceptor = Meanwhile(local, run_command)
+        interceptor = InterceptingProvider(local, run_command)
         arbiter = replace(local.arbiter, providers={ELASTIC_IP: interceptor})
         arbiter.on_report(claim, local.now_ms)
         (response,) = responses
@@ -279,7 +308,7 @@ def test_node_that_loses_its_tag_during_a_move_stays_until_the_move_settles(
         local.deliver(cluster.claims("n2", incarnation=2))
         holders.append(cluster.holder)
 
-    provider = Meanwhile(local, retag_n2, slow=True)
+    provider = InterceptingProvider(local, retag_n2, slow=True)
     replace(local.arbiter, providers={ELASTIC_IP: provider}).on_report(claim, local.now_ms)
     assert holders == ["n2"]
     assert (cluster.address.term, cluster.address.phase) == (2, Phase.SETTLED)
@@ -307,7 +336,7 @@ class TestLateCallAfterNewerMove:
             assert local.call_api(request)["outcome"] == "moved"
             then()
 
-        slow = Meanwhile(local, move_back, slow=True)
+        slow = InterceptingProvider(local, move_back, slow=True)
         arbiter = replace(long_running(local), providers={ELASTIC_IP: slow})
         arbiter.on_report(claim, local.now_ms)
 
@@ -364,7 +393,7 @@ class TestLateCallDuringNewerMove:
             assert late_call_done.wait(30)
 
         api_arbiter = replace(
-            local.arbiter, providers={ELASTIC_IP: Meanwhile(local, wait_for_late_call)}
+            local.arbiter, providers={ELASTIC_IP: InterceptingProvider(local, wait_for_late_call)}
         )
         api_thread = threading.Thread(
             target=lambda: responses.append(local.dispatch(request, arbiter=api_arbiter))
@@ -376,7 +405,7 @@ class TestLateCallDuringNewerMove:
             assert called.wait(30)
             local.wait(0.5)
 
-        late_provider = Meanwhile(local, start_newer_move, slow=True)
+        late_provider = InterceptingProvider(local, start_newer_move, slow=True)
         since = aws.journal.now()
         replace(long_running(local), providers={ELASTIC_IP: late_provider}).on_report(
             claim, local.now_ms

@@ -267,10 +267,14 @@ class FakeEc2Client:
 
     def __init__(self, *interfaces: Mapping[str, Any]) -> None:
         self._interfaces = interfaces
+        self.tags = [{"Key": CLUSTER_TAG, "Value": "web"}]
 
     def describe_instances(self, **_: Any) -> dict[str, Any]:
-        tags = [{"Key": CLUSTER_TAG, "Value": "web"}]
-        instance = {"InstanceId": "i-1", "Tags": tags, "NetworkInterfaces": list(self._interfaces)}
+        instance = {
+            "InstanceId": "i-1",
+            "Tags": self.tags,
+            "NetworkInterfaces": list(self._interfaces),
+        }
         return {"Reservations": [{"Instances": [instance]}]}
 
 
@@ -283,6 +287,20 @@ def test_primary_interface_is_selected_by_default() -> None:
     description = Ec2(client).describe_node("i-1")
     assert description is not None
     assert description[1].interface_id == "eni-0"
+
+
+@pytest.mark.parametrize(("tagged", "expected"), [("eni-1", "eni-1"), ("eni-detached", "eni-0")])
+def test_interface_tag_selects_an_interface_only_if_it_is_attached(
+    tagged: str, expected: str
+) -> None:
+    interfaces = [
+        {"NetworkInterfaceId": f"eni-{n}", "Attachment": {"DeviceIndex": n}} for n in range(3)
+    ]
+    client: Any = FakeEc2Client(*interfaces)
+    client.tags.append({"Key": "eip-arbiter:interface", "Value": tagged})
+    description = Ec2(client).describe_node("i-1")
+    assert description is not None
+    assert description[1].interface_id == expected
 
 
 def test_primary_interface_is_taken_from_the_first_network_card() -> None:

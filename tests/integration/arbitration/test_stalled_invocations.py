@@ -26,7 +26,7 @@ def test_stalled_invocation_skips_an_ec2_call_that_could_miss_the_deadline(
     arbiter = local.arbiter.for_invocation(local.timeouts_ms["Reconciler"])
     replace(arbiter, store=stalling_store).on_report(claim, local.now_ms)
     assert ASSOCIATE not in local.calls.made
-    assert local.telemetry.of("count") == ["MoveFailed"]
+    assert local.telemetry.get_labels("count") == ["MoveFailed"]
     assert "DeadlineTooNear" in str(local.telemetry)
     assert (cluster.address.phase, cluster.world.holder()) == (Phase.MOVING, "n1")
     retry_at_ms = local.now_ms + policy.retry_delay_ms

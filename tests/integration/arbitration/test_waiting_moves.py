@@ -11,7 +11,7 @@ from eip_arbiter.dashboard.pages import Dashboard, render_diagram
 from eip_arbiter.decision.models import ELASTIC_IP, Phase
 from eip_arbiter.health.models import CheckResult
 
-from tests.integration.arbitration.test_races import Meanwhile, long_running
+from tests.integration.arbitration.test_races import InterceptingProvider, long_running
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 from tests.support.local_reconciler import LocalReconciler
@@ -20,7 +20,7 @@ from tools.lab.emulator.faults import Fault
 
 
 @pytest.fixture
-def unfinished(
+def throttled_cluster(
     cluster: Cluster, local: LocalArbiter, inject_associate_fault: Callable[..., Fault]
 ) -> Cluster:
     """Return a cluster in which n1 stopped reporting, and EC2 throttled the move to n2."""
@@ -36,54 +36,54 @@ def unfinished(
 
 @pytest.mark.parametrize("state", ["stopped", "failed"])
 def test_move_waits_while_the_target_does_not_run_the_service(
-    unfinished: Cluster, local: LocalArbiter, state: str
+    throttled_cluster: Cluster, local: LocalArbiter, state: str
 ) -> None:
-    local.deliver(unfinished.stands_by("n2", state=state))
+    local.deliver(throttled_cluster.stands_by("n2", state=state))
     assert ASSOCIATE not in local.calls.made
-    assert local.telemetry.of("count") == [], "no failed move is counted"
+    assert local.telemetry.get_labels("count") == [], "no failed move is counted"
 
 
 def test_move_resumes_when_the_previous_node_reports_stopped(
-    unfinished: Cluster, local: LocalArbiter
+    throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:
-    local.deliver(unfinished.stands_by("n2"))
-    local.deliver(unfinished.stands_by("n1"))
-    assert unfinished.world.holder() == "n2"
+    local.deliver(throttled_cluster.stands_by("n2"))
+    local.deliver(throttled_cluster.stands_by("n1"))
+    assert throttled_cluster.world.holder() == "n2"
 
 
 def test_move_resumes_when_ec2_shows_the_previous_node_as_stopped(
-    unfinished: Cluster, local: LocalArbiter
+    throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:
-    local.deliver(unfinished.stands_by("n2"))
-    local.arbiter.on_instance_state(unfinished.instance("n1"), "stopped", local.now_ms)
-    assert unfinished.world.holder() == "n2"
+    local.deliver(throttled_cluster.stands_by("n2"))
+    local.arbiter.on_instance_state(throttled_cluster.instance("n1"), "stopped", local.now_ms)
+    assert throttled_cluster.world.holder() == "n2"
 
 
 def test_move_keeps_waiting_when_the_stopped_target_reports_an_unknown_state(
-    unfinished: Cluster, local: LocalArbiter
+    throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:
-    local.deliver(unfinished.stands_by("n2"))
-    local.deliver(unfinished.stands_by("n2", state="unknown"))
-    assert unfinished.world.holder() == "n1"
-    assert len(unfinished.history("update")) == 1, "the wait is recorded once"
-    local.deliver(unfinished.claims("n2"))
-    assert unfinished.world.holder() == "n2"
+    local.deliver(throttled_cluster.stands_by("n2"))
+    local.deliver(throttled_cluster.stands_by("n2", state="unknown"))
+    assert throttled_cluster.world.holder() == "n1"
+    assert len(throttled_cluster.history("update")) == 1, "the wait is recorded once"
+    local.deliver(throttled_cluster.claims("n2"))
+    assert throttled_cluster.world.holder() == "n2"
 
 
 def test_move_waits_when_ec2_shows_the_target_as_stopped(
-    unfinished: Cluster, local: LocalArbiter
+    throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:
-    local.arbiter.on_instance_state(unfinished.instance("n2"), "stopped", local.now_ms)
-    assert unfinished.world.holder() == "n1"
+    local.arbiter.on_instance_state(throttled_cluster.instance("n2"), "stopped", local.now_ms)
+    assert throttled_cluster.world.holder() == "n1"
 
 
 def test_move_is_not_resumed_from_a_state_read_before_the_target_stopped(
-    unfinished: Cluster, local: LocalArbiter
+    throttled_cluster: Cluster, local: LocalArbiter
 ) -> None:
-    read_earlier = unfinished.snapshot
-    local.deliver(unfinished.stands_by("n2"))
+    read_earlier = throttled_cluster.snapshot
+    local.deliver(throttled_cluster.stands_by("n2"))
     local.arbiter.reconcile(read_earlier)
-    assert unfinished.world.holder() == "n1"
+    assert throttled_cluster.world.holder() == "n1"
 
 
 def test_manual_move_does_not_wait(
@@ -101,24 +101,24 @@ def test_manual_move_does_not_wait(
 
 @pytest.mark.parametrize("action", ["status", "doctor"])
 def test_waiting_move_is_not_shown_as_an_ec2_failure_or_an_outage(
-    unfinished: Cluster, local: LocalArbiter, action: str
+    throttled_cluster: Cluster, local: LocalArbiter, action: str
 ) -> None:
-    local.deliver(unfinished.stands_by("n2"), after_seconds=120)
-    problems = local.call_api({"action": action, "cluster": unfinished.id})["problems"]
+    local.deliver(throttled_cluster.stands_by("n2"), after_seconds=120)
+    problems = local.call_api({"action": action, "cluster": throttled_cluster.id})["problems"]
     assert {problem["severity"] for problem in problems} == {"warning"}
     assert "EC2" not in json.dumps(problems)
     assert "move to n2 is waiting" in json.dumps(problems)
-    assert unfinished.instance("n2") not in [problem["subject"] for problem in problems]
+    assert throttled_cluster.instance("n2") not in [problem["subject"] for problem in problems]
 
 
 def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
-    unfinished: Cluster, local: LocalArbiter, dashboard: Dashboard
+    throttled_cluster: Cluster, local: LocalArbiter, dashboard: Dashboard
 ) -> None:
-    local.deliver(unfinished.stands_by("n2"), after_seconds=120)
-    state = unfinished.snapshot
+    local.deliver(throttled_cluster.stands_by("n2"), after_seconds=120)
+    state = throttled_cluster.snapshot
     health = dashboard.checker.check_cluster(state, CheckResult())
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
-    assert f"and has {unfinished.public_ip}. n2" in str(render_diagram(health, nodes, {}))
+    assert f"and has {throttled_cluster.public_ip}. n2" in str(render_diagram(health, nodes, {}))
 
 
 @pytest.mark.parametrize("ip_in_metadata", [True, False])
@@ -155,7 +155,7 @@ def test_late_call_is_not_repaired_toward_a_node_that_has_stopped(
         local.deliver(cluster.stands_by("n1"))
         assert (cluster.holder, cluster.address.phase) == ("n1", Phase.SETTLED)
 
-    slow = Meanwhile(local, fail_back_and_stop, slow=True)
+    slow = InterceptingProvider(local, fail_back_and_stop, slow=True)
     replace(long_running(local), providers={ELASTIC_IP: slow}).on_report(claim, local.now_ms)
     assert cluster.world.holder() == "n2", "n2 may be serving without being able to report it"
 

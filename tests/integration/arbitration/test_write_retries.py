@@ -93,8 +93,8 @@ class TestOneLostResponse:
         claim = local.time_out_n1(cluster)
         drop_responses(first_call)
         local.deliver(claim)
-        assert local.telemetry.of("decided") == ["R070", "R070"]
-        assert local.telemetry.of("count") == ["Moves", "MoveTime"]
+        assert local.telemetry.get_labels("decided") == ["R070", "R070"]
+        assert local.telemetry.get_labels("count") == ["Moves", "MoveTime"]
         assert (cluster.address.phase, cluster.world.holder()) == (Phase.SETTLED, "n2")
         assert cluster.snapshot.outbox == ()
 

@@ -19,7 +19,7 @@ from tools.lab.emulator.cloud import AwsEmulator
 COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]
 
 
-def healthy(cluster: Cluster) -> Cluster:
+def make_healthy(cluster: Cluster) -> Cluster:
     """Make n1 the active node and n2 a ready standby node, then run the reconciler."""
     cluster.settle_on_n1()
     # No agent repeats these reports, so they must stay fresh throughout a slow test.
@@ -39,7 +39,7 @@ def cause_split_brain(cluster: Cluster) -> Cluster:
 @pytest.fixture
 def web(cluster: Cluster) -> Cluster:
     """Return a healthy cluster."""
-    return healthy(cluster)
+    return make_healthy(cluster)
 
 
 class TestQueries:
@@ -49,7 +49,7 @@ class TestQueries:
         # Warm up the function. On a busy machine, the split-brain reports would expire during a
         # cold start.
         run("list")
-        at_risk = cause_split_brain(healthy(new_cluster()))
+        at_risk = cause_split_brain(make_healthy(new_cluster()))
         result = run("list")
         problems, _, table = result.out.rpartition("\n\n")
         assert f"{at_risk.id} is at risk: split-brain" in problems
@@ -283,7 +283,7 @@ class TestErrors:
         self, run: Run, new_cluster: NewCluster
     ) -> None:
         for _ in range(2):
-            healthy(new_cluster())
+            make_healthy(new_cluster())
         result = run("status")
         assert (result.status, "Specify a cluster: web-" in result.err) == (2, True)
 

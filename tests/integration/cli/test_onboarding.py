@@ -244,35 +244,39 @@ def test_join_reports_each_unmet_precondition_before_any_change(
     n1, n2, ip = mixed.instance("n1"), mixed.instance("n2"), mixed.public_ip
     nodes, tables = ("--node", n1, "--node", n2), mixed.world.overlays["vip"].tables
 
-    def refusal(*arguments: str) -> str:
+    def get_join_error(*arguments: str) -> str:
         result = run("join", mixed.id, *arguments, "--yes")
         assert (result.status, list_writes(mixed.aws, since)) == (ExitCode.REFUSED, [])
         return result.err
 
     interface = mixed.world.nodes["n1"].interface_id
-    assert f"{ip} is in use on {interface} of {n1}" in refusal("--node", n2, "--address", ip)
-    assert f"is in use on {interface} via rtb-" in refusal("--node", n2, "--address", VIP)
-    assert f"eip-arbiter leave {other.id}" in refusal("--node", other.instance("n1"))
-    assert f"eip-arbiter leave {other.id}" in refusal(*nodes, "--address", other.public_ip)
-    assert "i-0123456789abcdef0 is terminated, or" in refusal("--node", "i-0123456789abcdef0")
-    assert "--node INSTANCE-ID" in refusal("--address", ip)
-    assert "--address ADDRESS" in refusal(*nodes)
-    assert "add --route-table" in refusal(*nodes, "--address", "10.99.0.11")
-    assert "a single IP address" in refusal(*nodes, "--address", "10.99.0.0/24")
-    assert "VPC's range" in refusal(*nodes, "--address", "10.0.9.9", "--route-table", tables[0])
+    assert f"{ip} is in use on {interface} of {n1}" in get_join_error("--node", n2, "--address", ip)
+    assert f"is in use on {interface} via rtb-" in get_join_error("--node", n2, "--address", VIP)
+    assert f"eip-arbiter leave {other.id}" in get_join_error("--node", other.instance("n1"))
+    assert f"eip-arbiter leave {other.id}" in get_join_error(*nodes, "--address", other.public_ip)
+    assert "i-0123456789abcdef0 is terminated, or" in get_join_error(
+        "--node", "i-0123456789abcdef0"
+    )
+    assert "--node INSTANCE-ID" in get_join_error("--address", ip)
+    assert "--address ADDRESS" in get_join_error(*nodes)
+    assert "add --route-table" in get_join_error(*nodes, "--address", "10.99.0.11")
+    assert "a single IP address" in get_join_error(*nodes, "--address", "10.99.0.0/24")
+    assert "VPC's range" in get_join_error(
+        *nodes, "--address", "10.0.9.9", "--route-table", tables[0]
+    )
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(mixed.aws.stack.parameters, "EnableOverlayIps", "false")
-        assert "EnableOverlayIps=true" in refusal(*nodes, "--address", VIP)
+        assert "EnableOverlayIps=true" in get_join_error(*nodes, "--address", VIP)
     route = {"RouteTableId": tables[0], "DestinationCidrBlock": f"{VIP}/32"}
     ec2(mixed).replace_route(**route, NetworkInterfaceId=mixed.world.nodes["n2"].interface_id)
-    assert "is routed to several nodes" in refusal(*nodes, "--address", VIP)
+    assert "is routed to several nodes" in get_join_error(*nodes, "--address", VIP)
     stack = [{"Key": "eip-arbiter:stack", "Value": "old"}]
     ec2(mixed).create_tags(Resources=[mixed.world.addresses["eip"].allocation_id], Tags=stack)
-    assert "--stack old" in refusal(*nodes, "--address", ip)
+    assert "--stack old" in get_join_error(*nodes, "--address", ip)
     ec2(mixed).modify_instance_metadata_options(InstanceId=n1, HttpEndpoint="disabled")
-    assert "--http-endpoint enabled" in refusal(*nodes, "--address", ip)
+    assert "--http-endpoint enabled" in get_join_error(*nodes, "--address", ip)
     other.world.tag("n1", "eip-arbiter:cluster", None)
-    no_role = refusal("--node", other.instance("n1"), "--address", ip)
+    no_role = get_join_error("--node", other.instance("n1"), "--address", ip)
     assert f"associate-iam-instance-profile --instance-id {other.instance('n1')}" in no_role
 
 
@@ -595,3 +599,15 @@ def test_leave_keeps_the_policy_and_tags_that_another_cluster_needs(
     assert read_setup(mixed) == {"table0": kept, "policy": True}
     run("leave", other.id, "--yes")
     assert (read_setup(mixed), has_policy(mixed, role)) == ({}, False)
+
+
+def test_leave_does_not_untag_a_route_table_that_only_another_cluster_uses(
+    run: Run, mixed: Cluster
+) -> None:
+    run(*join_args(mixed))
+    table = mixed.world.overlays["vip"].tables[0]
+    other_tags = {f"route:{VIP}/32": "other", "cluster": "other"}
+    tags = [{"Key": f"eip-arbiter:{key}", "Value": value} for key, value in other_tags.items()]
+    ec2(mixed).create_tags(Resources=[table], Tags=tags)
+    run("leave", mixed.id, "--yes")
+    assert read_setup(mixed) == {"table0": {"routes": "yes", **other_tags}}

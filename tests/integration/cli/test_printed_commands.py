@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from eip_contract.report import ReasonCode
 
-from tests.support.alert_receivers import ROOT, delivered
+from tests.support.alert_receivers import ROOT, render_payloads
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
 from tests.support.local_reconciler import LocalReconciler
@@ -55,7 +55,7 @@ class AlertChannels:
     def get_payload(self, sample: str) -> dict[str, Any]:
         """Return what the given example receiver gets for the only opened problem."""
         (opened,) = [event for event in self.events if event["detail-type"] == "Problem Opened"]
-        (payload,) = delivered(sample, opened)
+        (payload,) = render_payloads(sample, opened)
         return payload
 
     @property
@@ -111,7 +111,7 @@ def test_move_sends_an_email_whose_command_shows_the_reason(
     assert "moved manually (by (!here): “see https[:]//evil[.]example”)" in email.text
     assert "moved manually" in run(*email.commands[0].split()[1:]).out
     (moved,) = [event for event in channels.events if event["detail-type"] == "Address Moved"]
-    assert (len(delivered("chat", moved)), delivered("pager", moved)) == (1, [])
+    assert (len(render_payloads("chat", moved)), render_payloads("pager", moved)) == (1, [])
 
 
 def test_silence_requires_an_existing_problem_and_can_be_ended(

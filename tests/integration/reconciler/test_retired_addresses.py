@@ -14,7 +14,7 @@ HOUR_SECONDS = 3600
 
 
 @pytest.fixture
-def untagged(aws: AwsEmulator, local_reconciler: LocalReconciler) -> LocalReconciler:
+def after_tag_removal(aws: AwsEmulator, local_reconciler: LocalReconciler) -> LocalReconciler:
     """Return a cluster whose address lost its tag after the reconciler had checked it."""
     local_reconciler.send_heartbeats()
     local_reconciler.run_once(1)
@@ -41,51 +41,53 @@ def report_without_resource(local_reconciler: LocalReconciler, pacemaker: str = 
 
 
 def test_untagged_cluster_without_reports_alerts_for_an_hour_and_is_then_retired(
-    untagged: LocalReconciler,
+    after_tag_removal: LocalReconciler,
 ) -> None:
     for _ in range(2):
-        assert untagged.run_once() == {"clusters": 1, "not_ready": 1}
-    assert untagged.run_once(HOUR_SECONDS) == {"clusters": 1, "not_ready": 0}
-    assert untagged.notifier.kinds == ["Problem Opened", "Problem Resolved"]
-    assert untagged.gauges[-1] == HEALTHY_GAUGES
-    assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()
-    assert untagged.run_once() == {"clusters": 0, "not_ready": 0}
-    assert untagged.gauges[-1] == HEALTHY_GAUGES
+        assert after_tag_removal.run_once() == {"clusters": 1, "not_ready": 1}
+    assert after_tag_removal.run_once(HOUR_SECONDS) == {"clusters": 1, "not_ready": 0}
+    assert after_tag_removal.notifier.kinds == ["Problem Opened", "Problem Resolved"]
+    assert after_tag_removal.gauges[-1] == HEALTHY_GAUGES
+    assert after_tag_removal.reconciler.fleet_store.list_cluster_ids() == frozenset()
+    assert after_tag_removal.run_once() == {"clusters": 0, "not_ready": 0}
+    assert after_tag_removal.gauges[-1] == HEALTHY_GAUGES
 
 
 def test_retired_cluster_returns_when_its_address_is_tagged_again(
-    aws: AwsEmulator, untagged: LocalReconciler
+    aws: AwsEmulator, after_tag_removal: LocalReconciler
 ) -> None:
-    untagged.run_once(2 * HOUR_SECONDS)
-    assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()
-    set_tag(aws, untagged, present=True)
-    assert untagged.run_once() == {"clusters": 1, "not_ready": 1}
-    assert untagged.reconciler.fleet_store.list_cluster_ids() == {untagged.cluster.id}
+    after_tag_removal.run_once(2 * HOUR_SECONDS)
+    assert after_tag_removal.reconciler.fleet_store.list_cluster_ids() == frozenset()
+    set_tag(aws, after_tag_removal, present=True)
+    assert after_tag_removal.run_once() == {"clusters": 1, "not_ready": 1}
+    assert after_tag_removal.reconciler.fleet_store.list_cluster_ids() == {
+        after_tag_removal.cluster.id
+    }
 
 
 def test_untagged_address_is_retired_when_nodes_report_its_resource_deleted(
-    untagged: LocalReconciler,
+    after_tag_removal: LocalReconciler,
 ) -> None:
-    untagged.run_once()
-    report_without_resource(untagged)
-    assert untagged.run_once(1)["not_ready"] == 0
-    assert untagged.reconciler.fleet_store.list_cluster_ids() == frozenset()
+    after_tag_removal.run_once()
+    report_without_resource(after_tag_removal)
+    assert after_tag_removal.run_once(1)["not_ready"] == 0
+    assert after_tag_removal.reconciler.fleet_store.list_cluster_ids() == frozenset()
 
 
 def test_untagged_address_remains_a_problem_while_its_resource_runs(
-    untagged: LocalReconciler,
+    after_tag_removal: LocalReconciler,
 ) -> None:
     for _ in range(3):
-        untagged.local.wait(HOUR_SECONDS)
-        untagged.send_heartbeats()
-        assert untagged.run_once(1)["not_ready"] == 1
+        after_tag_removal.local.wait(HOUR_SECONDS)
+        after_tag_removal.send_heartbeats()
+        assert after_tag_removal.run_once(1)["not_ready"] == 1
 
 
 def test_untagged_address_is_not_retired_on_reports_from_offline_pacemaker(
-    untagged: LocalReconciler,
+    after_tag_removal: LocalReconciler,
 ) -> None:
-    report_without_resource(untagged, pacemaker="offline")
-    assert untagged.run_once(1)["not_ready"] == 1
+    report_without_resource(after_tag_removal, pacemaker="offline")
+    assert after_tag_removal.run_once(1)["not_ready"] == 1
 
 
 def test_tagged_address_is_never_retired(local_reconciler: LocalReconciler) -> None:

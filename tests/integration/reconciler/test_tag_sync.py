@@ -176,7 +176,7 @@ class TestNodeSync:
         local_reconciler.run_once(1)
         assert len(local_reconciler.cluster.snapshot.nodes) == 2
         assert "InternalError" in str(local_reconciler.local.telemetry)
-        assert local_reconciler.local.telemetry.of("failed")
+        assert local_reconciler.local.telemetry.get_labels("failed")
 
 
 class TestAddressSync:

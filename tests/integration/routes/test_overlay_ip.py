@@ -65,7 +65,7 @@ def test_stale_describe_result_for_one_table_does_not_exclude_it_from_a_move(
     assert cluster.address.phase is Phase.SETTLED
 
 
-def refuse(local: LocalArbiter, table: str) -> list[str]:
+def deny_route_changes(local: LocalArbiter, table: str) -> list[str]:
     """Make EC2 deny changes to this table, and return a list that records each table called."""
     called_tables: list[str] = []
 
@@ -87,7 +87,7 @@ def test_only_the_failed_table_is_retried_once_describe_results_are_current(
 ) -> None:
     tables = cluster.world.overlays["eip"].tables
     routing.deliver(cluster.stands_by("n1"))
-    called_tables = refuse(routing, tables[1])
+    called_tables = deny_route_changes(routing, tables[1])
     routing.deliver(cluster.claims("n2", lost=()))
     assert cluster.address.phase is Phase.MOVING, "the move is unfinished until all tables change"
     assert sorted(called_tables) == sorted(tables)

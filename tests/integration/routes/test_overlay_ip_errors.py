@@ -15,14 +15,14 @@ from eip_arbiter.ports import Ec2Error
 from eip_arbiter.reconciler.loop import Reconciler
 from eip_contract.report import NodeReport
 
-from tests.integration.routes.test_overlay_ip import refuse
+from tests.integration.routes.test_overlay_ip import deny_route_changes
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter, client
 from tests.support.local_reconciler import (
     IsolatedFleetStore,
     RecordingNotifier,
     SingleClusterEc2,
-    writable,
+    as_writable_store,
 )
 from tests.support.stack_fixtures import NewCluster, enable_overlay_ips
 from tools.lab.emulator.cloud import AwsEmulator
@@ -41,7 +41,7 @@ def ec2(aws: AwsEmulator) -> Any:
     return aws.client("ec2", "inspector")
 
 
-def settle(routing: LocalArbiter, cluster: Cluster) -> tuple[str, ...]:
+def route_to_n1(routing: LocalArbiter, cluster: Cluster) -> tuple[str, ...]:
     """Move the overlay IP to n1, and return the IDs of its route tables."""
     routing.deliver(cluster.stands_by("n2"))
     routing.deliver(cluster.claims("n1", lost=()))
@@ -74,18 +74,18 @@ def denied_role(aws: AwsEmulator) -> Callable[[Config], Any]:
         status = {"ResponseMetadata": {"HTTPStatusCode": 403}}
         raise ClientError({**error, **status}, "AssumeRole")  # type: ignore[typeddict-item]
 
-    def make(config: Config) -> Any:
+    def create_client(config: Config) -> Any:
         ec2_client = client(aws, "ec2", config)
         ec2_client.meta.events.register("provide-client-params.ec2.*", deny)
         return ec2_client
 
-    return make
+    return create_client
 
 
 def test_route_is_not_created_when_the_tags_cannot_be_read(
     aws: AwsEmulator, ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
-    untagged_table, *others = settle(routing, overlay_cluster)
+    untagged_table, *others = route_to_n1(routing, overlay_cluster)
     ec2.delete_tags(Resources=[untagged_table], Tags=[{"Key": ROUTE_TAG}])
     ec2.delete_route(RouteTableId=untagged_table, DestinationCidrBlock=f"{VIP}/32")
     aws.faults.set("slow", service="ec2", operation="DescribeRouteTables", seconds=0.7)
@@ -99,7 +99,7 @@ def test_route_is_not_created_when_the_tags_cannot_be_read(
 def test_throttled_describe_does_not_block_a_move(
     aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
-    settle(routing, overlay_cluster)
+    route_to_n1(routing, overlay_cluster)
     aws.faults.set("throttle", service="ec2", operation="DescribeRouteTables")
     fail_over(routing, overlay_cluster)
     assert set(overlay_cluster.world.route_targets("eip").values()) == {"n2"}
@@ -125,7 +125,7 @@ def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
     expected_node: str,
 ) -> None:
     """The holder's last report is still a recent claim when the old agent moves the routes."""
-    settle(routing, overlay_cluster)
+    route_to_n1(routing, overlay_cluster)
     routing.deliver(
         replace(overlay_cluster.report("n1", state="started"), **report_changes), after_seconds=60
     )
@@ -138,7 +138,8 @@ def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
 def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
     ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
-    refuse(routing, settle(routing, overlay_cluster)[0])
+    table_ids = route_to_n1(routing, overlay_cluster)
+    deny_route_changes(routing, table_ids[0])
     fail_over(routing, overlay_cluster)
     assert overlay_cluster.address.phase is Phase.MOVING
     for node, state in (("n2", "started"), ("n1", "stopped")):
@@ -154,7 +155,7 @@ def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
 def test_overlay_ip_is_removed_when_it_is_tagged_for_another_cluster(
     ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tables = settle(routing, overlay_cluster)
+    tables = route_to_n1(routing, overlay_cluster)
     reconciler = build_reconciler(overlay_cluster, routing)
     reconciler.run()
     ec2.create_tags(Resources=list(tables), Tags=[{"Key": ROUTE_TAG, "Value": "another"}])
@@ -168,7 +169,7 @@ def test_overlay_ip_is_removed_when_it_is_tagged_for_another_cluster(
 def test_denial_by_all_tables_is_not_attributed_to_the_target_node(
     aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
-    settle(routing, overlay_cluster)
+    route_to_n1(routing, overlay_cluster)
     denied: dict[str, Any] = {"code": "UnauthorizedOperation", "status": 403}
     aws.faults.set("error", service="ec2", operation="ReplaceRoute", **denied)
     fail_over(routing, overlay_cluster)
@@ -218,10 +219,10 @@ def test_route_role_that_cannot_be_assumed_does_not_block_elastic_ips(
 def test_describe_error_raises_a_warning_and_is_not_treated_as_drift(
     aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
-    settle(routing, overlay_cluster)
+    route_to_n1(routing, overlay_cluster)
     enable_overlay_ips(aws, routing, denied_role(aws))
     reconciler = build_reconciler(overlay_cluster, routing)
-    writable(reconciler.fleet_store).save_cluster_ids(frozenset({overlay_cluster.id}))
+    as_writable_store(reconciler.fleet_store).save_cluster_ids(frozenset({overlay_cluster.id}))
     routing.wait(90)
     routing.deliver(overlay_cluster.stands_by("n1", state="started"))
     routing.deliver(overlay_cluster.stands_by("n2"))
@@ -263,7 +264,7 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
 def test_dry_run_covers_each_table_and_raises_on_throttling(
     aws: AwsEmulator, overlay_cluster: Cluster, routing: LocalArbiter
 ) -> None:
-    tables = settle(routing, overlay_cluster)
+    tables = route_to_n1(routing, overlay_cluster)
     address = overlay_cluster.address
     provider = routing.arbiter.providers[address.kind]
     assert len(address.allocation_id.split(",")) == len(tables)
@@ -279,7 +280,7 @@ def test_dry_run_covers_each_table_and_raises_on_throttling(
 def test_deleted_route_is_not_created_when_no_time_is_left(
     ec2: Any, overlay_cluster: Cluster, routing: LocalArbiter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    table_without_route, *others = settle(routing, overlay_cluster)
+    table_without_route, *others = route_to_n1(routing, overlay_cluster)
     ec2.delete_route(RouteTableId=table_without_route, DestinationCidrBlock=f"{VIP}/32")
     time_checks = iter([True])  # There is time only for the first call to each table.
     monkeypatch.setattr(

@@ -33,7 +33,7 @@ LONG_TIMEOUT_CONFIG = Config(read_timeout=30)
 Retried = Callable[[Callable[[], Any], Callable[[], Any]], Any]
 
 
-def nothing() -> None:
+def do_nothing() -> None:
     """Do nothing between the two attempts of a retried write."""
 
 
@@ -45,14 +45,14 @@ class Subject:
         store: The store.
         status: Reads a cluster's status as the nodes do.
         run_concurrently: Runs several functions concurrently.
-        retried: Runs a write whose response is lost. The second function runs before the client
-            sends the write again.
+        run_with_retry: Runs a write whose response is lost. The second function runs before the
+            client sends the write again.
     """
 
     store: Store
     status: Callable[[str], ClusterStatus | None]
     run_concurrently: Callable[[list[Callable[[], Any]]], None]
-    retried: Retried
+    run_with_retry: Retried
 
 
 def in_dynamodb(aws: AwsEmulator) -> Subject:
@@ -79,7 +79,7 @@ def in_dynamodb(aws: AwsEmulator) -> Subject:
         for thread in threads:
             thread.join(30)
 
-    def retried(write: Callable[[], Any], meanwhile: Callable[[], Any] = nothing) -> Any:
+    def run_with_retry(write: Callable[[], Any], meanwhile: Callable[[], Any] = do_nothing) -> Any:
         sent: list[Any] = []
 
         def before_send(request: Any, **_kwargs: Any) -> None:
@@ -94,7 +94,7 @@ def in_dynamodb(aws: AwsEmulator) -> Subject:
         assert len(sent) > 1, "the client did not retry the write"
         return outcome
 
-    return Subject(DynamoDbStore(client, table), status, run_concurrently, retried)
+    return Subject(DynamoDbStore(client, table), status, run_concurrently, run_with_retry)
 
 
 def in_memory() -> Subject:
@@ -105,20 +105,20 @@ def in_memory() -> Subject:
         for task in tasks:
             task()
 
-    def retried(write: Callable[[], Any], meanwhile: Callable[[], Any] = nothing) -> Any:
+    def run_with_retry(write: Callable[[], Any], meanwhile: Callable[[], Any] = do_nothing) -> Any:
         write()
         meanwhile()
-        with store.retried():
+        with store.treat_as_retry():
             return write()
 
-    return Subject(store, store.status, run_serially, retried)
+    return Subject(store, store.status, run_serially, run_with_retry)
 
 
 def report(cluster_id: str, number: int = 1, **changes: Any) -> NodeReport:
     return replace(builders.node_report(number, **changes), cluster_id=cluster_id)
 
 
-def unheld(resource: str = "eip", index: int = 0) -> Address:
+def build_unheld_address(resource: str = "eip", index: int = 0) -> Address:
     return Address(resource, f"eipalloc-{index}", f"203.0.113.{index}", index)
 
 
@@ -128,7 +128,7 @@ def read(subject: Subject, cluster_id: str) -> ClusterState:
     return state
 
 
-def granted(state: ClusterState, resource: str = "eip", **changes: Any) -> Address:
+def build_grant(state: ClusterState, resource: str = "eip", **changes: Any) -> Address:
     address = state.addresses[resource]
     moving = replace(
         address,
@@ -141,7 +141,7 @@ def granted(state: ClusterState, resource: str = "eip", **changes: Any) -> Addre
     return replace(moving, **changes)
 
 
-def line(state: ClusterState, **changes: Any) -> HistoryEntry:
+def build_history_entry(state: ClusterState, **changes: Any) -> HistoryEntry:
     """Build the history entry for the next change of this state."""
     entry = HistoryEntry(
         state.cluster_id,
@@ -158,7 +158,7 @@ def line(state: ClusterState, **changes: Any) -> HistoryEntry:
     return replace(entry, **changes)
 
 
-def seen(state: ClusterState) -> tuple[ReportVersion, ...]:
+def list_report_versions(state: ClusterState) -> tuple[ReportVersion, ...]:
     return tuple(
         ReportVersion(node.instance_id, node.report.incarnation, node.report.seq)
         for node in state.nodes.values()

@@ -7,11 +7,11 @@ import pytest
 from tests.integration.store.both_stores import (
     NOW,
     Subject,
+    build_unheld_address,
     in_dynamodb,
     in_memory,
     read,
     report,
-    unheld,
 )
 from tests.simulation.product import ClusterState
 from tests.support import builders
@@ -30,9 +30,9 @@ def cluster_id(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def known(subject: Subject, cluster_id: str) -> ClusterState:
+def stored_state(subject: Subject, cluster_id: str) -> ClusterState:
     """Return the state of a cluster with two nodes, two addresses and one report per node."""
-    addresses = (unheld(), unheld("vip", 1))
+    addresses = (build_unheld_address(), build_unheld_address("vip", 1))
     for number in (1, 2):
         subject.store.register(cluster_id, builders.node(number, None), addresses)
         subject.store.record_report(report(cluster_id, number), NOW)

@@ -16,13 +16,13 @@ import pytest
 from tests.integration.store.both_stores import (
     NOW,
     Subject,
-    granted,
-    line,
-    nothing,
+    build_grant,
+    build_history_entry,
+    build_unheld_address,
+    do_nothing,
+    list_report_versions,
     read,
     report,
-    seen,
-    unheld,
 )
 from tests.simulation.product import (
     ClusterState,
@@ -35,7 +35,7 @@ from tests.simulation.product import (
     Unregistered,
 )
 from tests.support import builders
-from tests.support.builders import refused
+from tests.support.builders import build_refusal
 from tests.support.writes import write_address, write_pause
 
 
@@ -46,7 +46,7 @@ def test_unknown_cluster_has_no_state(subject: Subject, cluster_id: str) -> None
     assert subject.store.record_instance_state(builders.instance_id(77), "stopped", NOW) is None
 
 
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_report_from_an_unregistered_node_returns_unregistered(
     subject: Subject, cluster_id: str
 ) -> None:
@@ -58,7 +58,7 @@ def test_report_from_an_unregistered_node_returns_unregistered(
     ("incarnation", "seq", "accepted"),
     [(1, 2, True), (2, 0, True), (1, 1, False), (1, 0, False), (0, 9, False)],
 )
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_only_a_newer_report_is_accepted(
     subject: Subject, cluster_id: str, incarnation: int, seq: int, accepted: bool
 ) -> None:
@@ -79,7 +79,7 @@ def test_only_a_newer_report_is_accepted(
 
 
 @pytest.mark.parametrize("delay_ms", [0, 43_210])
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_report_delay_is_stored(subject: Subject, cluster_id: str, delay_ms: int) -> None:
     outcome = subject.store.record_report(report(cluster_id, seq=2), NOW + 5, delay_ms)
     read = subject.store.read(cluster_id)
@@ -91,7 +91,7 @@ def test_report_delay_is_stored(subject: Subject, cluster_id: str, delay_ms: int
         assert (newest.delay_ms, newest.sent_at_ms) == (delay_ms, NOW + 5 - delay_ms)
 
 
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_challenge_keeps_its_start_time_until_it_ends(subject: Subject, cluster_id: str) -> None:
     start_times = []
     for seq, lost in ((2, ("n2",)), (3, ("n2",)), (4, ()), (5, ("n2",))):
@@ -101,35 +101,56 @@ def test_challenge_keeps_its_start_time_until_it_ends(subject: Subject, cluster_
 
 
 def test_commit_raises_the_version_and_a_report_does_not(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
-    assert read(subject, cluster_id).version == known.version
-    outcome = write_address(subject.store, known, granted(known))
+    assert read(subject, cluster_id).version == stored_state.version
+    outcome = write_address(subject.store, stored_state, build_grant(stored_state))
     assert isinstance(outcome, Committed)
-    assert outcome.state.version == known.version + 1
-    assert outcome.state.addresses["eip"] == granted(known)
-    assert outcome.state.addresses["vip"] == known.addresses["vip"]
+    assert outcome.state.version == stored_state.version + 1
+    assert outcome.state.addresses["eip"] == build_grant(stored_state)
+    assert outcome.state.addresses["vip"] == stored_state.addresses["vip"]
 
 
-def test_commit_conflicts_with_another_commit(subject: Subject, known: ClusterState) -> None:
-    write_address(subject.store, known, granted(known, "vip"))
-    assert isinstance(write_address(subject.store, known, granted(known), seen(known)), Conflict)
+def test_commit_conflicts_with_another_commit(subject: Subject, stored_state: ClusterState) -> None:
+    write_address(subject.store, stored_state, build_grant(stored_state, "vip"))
+    assert isinstance(
+        write_address(
+            subject.store,
+            stored_state,
+            build_grant(stored_state),
+            list_report_versions(stored_state),
+        ),
+        Conflict,
+    )
 
 
 def test_commit_conflicts_when_a_report_that_it_depends_on_was_replaced(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, 2, seq=2), NOW)
-    assert isinstance(write_address(subject.store, known, granted(known), seen(known)), Conflict)
-    n1_versions = tuple(s for s in seen(known) if s.instance_id == builders.N1)
-    assert isinstance(write_address(subject.store, known, granted(known), n1_versions), Committed)
+    assert isinstance(
+        write_address(
+            subject.store,
+            stored_state,
+            build_grant(stored_state),
+            list_report_versions(stored_state),
+        ),
+        Conflict,
+    )
+    n1_versions = tuple(
+        s for s in list_report_versions(stored_state) if s.instance_id == builders.N1
+    )
+    assert isinstance(
+        write_address(subject.store, stored_state, build_grant(stored_state), n1_versions),
+        Committed,
+    )
 
 
 def test_confirm_move_keeps_a_concurrent_failover_request(
-    subject: Subject, known: ClusterState
+    subject: Subject, stored_state: ClusterState
 ) -> None:
-    moving = write_address(subject.store, known, granted(known))
+    moving = write_address(subject.store, stored_state, build_grant(stored_state))
     assert isinstance(moving, Committed)
     request = FailoverRequest("o-1", builders.N2, force=True, issued_at_ms=NOW, until_ms=NOW + 9)
     address = moving.state.addresses["eip"]
@@ -149,9 +170,9 @@ def test_confirm_move_keeps_a_concurrent_failover_request(
 
 
 def test_confirm_move_conflicts_when_another_invocation_resumed_the_move(
-    subject: Subject, known: ClusterState
+    subject: Subject, stored_state: ClusterState
 ) -> None:
-    moving = write_address(subject.store, known, granted(known))
+    moving = write_address(subject.store, stored_state, build_grant(stored_state))
     assert isinstance(moving, Committed)
     address = moving.state.addresses["eip"]
     later = replace(address, deadline_ms=address.deadline_ms + 1)
@@ -162,9 +183,11 @@ def test_confirm_move_conflicts_when_another_invocation_resumed_the_move(
     assert isinstance(subject.store.confirm_move(resumed.state, settled), Committed)
 
 
-def test_confirm_move_clears_the_throttled_flag(subject: Subject, known: ClusterState) -> None:
-    throttled = replace(granted(known), throttled=True)
-    outcome = write_address(subject.store, known, throttled)
+def test_confirm_move_clears_the_throttled_flag(
+    subject: Subject, stored_state: ClusterState
+) -> None:
+    throttled = replace(build_grant(stored_state), throttled=True)
+    outcome = write_address(subject.store, stored_state, throttled)
     assert isinstance(outcome, Committed)
     assert outcome.state.addresses["eip"].throttled
     settled = replace(throttled, phase=Phase.SETTLED, throttled=False)
@@ -174,9 +197,9 @@ def test_confirm_move_clears_the_throttled_flag(subject: Subject, known: Cluster
 
 
 def test_confirm_move_conflicts_for_an_earlier_term_or_move(
-    subject: Subject, known: ClusterState
+    subject: Subject, stored_state: ClusterState
 ) -> None:
-    first = write_address(subject.store, known, granted(known))
+    first = write_address(subject.store, stored_state, build_grant(stored_state))
     assert isinstance(first, Committed)
     address = first.state.addresses["eip"]
     second = write_address(subject.store, first.state, replace(address, term=2))
@@ -190,19 +213,21 @@ def test_confirm_move_conflicts_for_an_earlier_term_or_move(
 
 
 def test_repeated_registration_keeps_the_report_and_the_grant(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    write_address(subject.store, known, granted(known))
+    write_address(subject.store, stored_state, build_grant(stored_state))
     before = read(subject, cluster_id)
     node = replace(builders.node(1, None), interface_id="eni-new", priority=5, nofailover=True)
-    subject.store.register(cluster_id, node, (unheld(), unheld("third", 2)))
+    subject.store.register(
+        cluster_id, node, (build_unheld_address(), build_unheld_address("third", 2))
+    )
     after = read(subject, cluster_id)
     assert after.version == before.version + 1
     assert after.addresses == before.addresses, "only the first registration sets the addresses"
     assert after.nodes[builders.N1] == replace(node, report=before.nodes[builders.N1].report)
 
 
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_newest_instance_state_event_is_kept(subject: Subject, cluster_id: str) -> None:
     # All events occur within one second.
     events = (("stopping", 2), ("pending", 1), ("stopped", 2), ("stopping", 2))
@@ -218,24 +243,26 @@ def test_newest_instance_state_event_is_kept(subject: Subject, cluster_id: str) 
 
 
 def test_pause_conflicts_with_another_commit_and_survives_later_writes(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    paused = write_pause(subject.store, known, NOW + 60_000)
+    paused = write_pause(subject.store, stored_state, NOW + 60_000)
     assert isinstance(paused, Committed)
-    assert isinstance(write_pause(subject.store, known, 0), Conflict)
-    write_address(subject.store, paused.state, granted(paused.state))
+    assert isinstance(write_pause(subject.store, stored_state, 0), Conflict)
+    write_address(subject.store, paused.state, build_grant(paused.state))
     subject.store.record_report(report(cluster_id, seq=9), NOW)
     assert read(subject, cluster_id).paused_until_ms == NOW + 60_000
 
 
 def test_pause_details_are_replaced_and_cleared_with_the_pause(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     def pause_details() -> tuple[str, str]:
         state = read(subject, cluster_id)
         return state.paused_by, state.replaced_pause
 
-    subject.store.write(known, known.with_pause(NOW + 1, "by alice: kernel", "until noon"))
+    subject.store.write(
+        stored_state, stored_state.with_pause(NOW + 1, "by alice: kernel", "until noon")
+    )
     assert pause_details() == ("by alice: kernel", "until noon")
     paused = read(subject, cluster_id)
     subject.store.write(paused, paused.with_pause(NOW + 2, "by bob"))
@@ -245,16 +272,16 @@ def test_pause_details_are_replaced_and_cleared_with_the_pause(
 
 
 def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    address = granted(
-        known,
+    address = build_grant(
+        stored_state,
         request=FailoverRequest(
             "o-1", builders.N2, force=False, issued_at_ms=NOW, until_ms=NOW + 9
         ),
-        replies=refused(builders.N2, NOW),
+        replies=build_refusal(builders.N2, NOW),
     )
-    write_address(subject.store, known, address)
+    write_address(subject.store, stored_state, address)
     status = subject.status(cluster_id)
     assert status is not None
     found = status.addresses["eip"]
@@ -264,21 +291,26 @@ def test_status_for_nodes_shows_the_grant_request_replies_and_reports(
         builders.N2,
         NOW + 9,
     )
-    assert found.replies == refused(builders.N2, NOW)
+    assert found.replies == build_refusal(builders.N2, NOW)
     reports = {i: (node.name, node.last_report) for i, node in status.nodes.items()}
     assert reports == {builders.N1: ("n1", (1, 1)), builders.N2: ("n2", (1, 1))}
 
 
 @pytest.mark.parametrize("count", [2, 10])
 def test_exactly_one_concurrent_commit_succeeds(
-    subject: Subject, cluster_id: str, known: ClusterState, count: int
+    subject: Subject, cluster_id: str, stored_state: ClusterState, count: int
 ) -> None:
     outcomes: list[Any] = []
 
     def commit(number: int) -> Callable[[], None]:
-        address = granted(known, rule=f"R{number:03d}")
+        address = build_grant(stored_state, rule=f"R{number:03d}")
         return lambda: outcomes.append(
-            (address, write_address(subject.store, known, address, seen(known)))
+            (
+                address,
+                write_address(
+                    subject.store, stored_state, address, list_report_versions(stored_state)
+                ),
+            )
         )
 
     subject.run_concurrently([commit(number) for number in range(count)])
@@ -289,7 +321,7 @@ def test_exactly_one_concurrent_commit_succeeds(
 
 
 @pytest.mark.parametrize("count", [2, 10])
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_newest_of_concurrent_reports_is_kept(
     subject: Subject, cluster_id: str, count: int
 ) -> None:
@@ -306,16 +338,18 @@ def test_newest_of_concurrent_reports_is_kept(
 
 
 def test_write_replaces_all_addresses_unless_the_version_changed(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    renamed = {"other": replace(known.addresses["eip"], resource="other", term=4)}
-    outcome = subject.store.write(known, replace(known, addresses=renamed))
+    renamed = {"other": replace(stored_state.addresses["eip"], resource="other", term=4)}
+    outcome = subject.store.write(stored_state, replace(stored_state, addresses=renamed))
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
     assert outcome.state.addresses == renamed
-    assert outcome.state.nodes == known.nodes
-    assert isinstance(subject.store.write(known, known), Conflict)
-    old = subject.store.confirm_move(known, replace(known.addresses["eip"], phase=Phase.SETTLED))
+    assert outcome.state.nodes == stored_state.nodes
+    assert isinstance(subject.store.write(stored_state, stored_state), Conflict)
+    old = subject.store.confirm_move(
+        stored_state, replace(stored_state.addresses["eip"], phase=Phase.SETTLED)
+    )
     assert isinstance(old, Conflict)
 
 
@@ -323,22 +357,24 @@ def test_registration_returns_the_previous_cluster_of_the_instance(
     subject: Subject, cluster_id: str
 ) -> None:
     node = replace(builders.node(1, None), instance_id=f"i-{abs(hash(cluster_id)):x}")
-    first = subject.store.register(cluster_id, node, (unheld(),))
+    first = subject.store.register(cluster_id, node, (build_unheld_address(),))
     assert first is None
     assert subject.store.register(cluster_id, node, ()) == cluster_id
-    assert subject.store.register(f"{cluster_id}-b", node, (unheld(),)) == cluster_id
+    assert subject.store.register(f"{cluster_id}-b", node, (build_unheld_address(),)) == cluster_id
 
 
 def test_write_without_a_difference_raises_the_version(
-    subject: Subject, known: ClusterState
+    subject: Subject, stored_state: ClusterState
 ) -> None:
-    assert subject.store.write(known, known) == Committed(replace(known, version=known.version + 1))
+    assert subject.store.write(stored_state, stored_state) == Committed(
+        replace(stored_state, version=stored_state.version + 1)
+    )
 
 
 def test_write_keeps_changes_that_did_not_raise_the_version(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    subject.store.write(known, known, entry=line(known))
+    subject.store.write(stored_state, stored_state, entry=build_history_entry(stored_state))
     before = read(subject, cluster_id)
     subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
     subject.store.record_instance_state(builders.N1, "stopping", NOW)
@@ -346,50 +382,58 @@ def test_write_keeps_changes_that_did_not_raise_the_version(
     meanwhile = read(subject, cluster_id)
     assert meanwhile.nodes[builders.N1].ec2_event is not None
 
-    outcome = subject.store.write(before, before.with_pause(NOW), entry=line(before))
+    outcome = subject.store.write(before, before.with_pause(NOW), entry=build_history_entry(before))
 
-    expected = replace(meanwhile, version=before.version + 1, outbox=(line(before),))
+    expected = replace(meanwhile, version=before.version + 1, outbox=(build_history_entry(before),))
     assert outcome == Committed(expected.with_pause(NOW))
 
 
 def test_write_removes_only_the_flushed_outbox_entries(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    subject.store.write(known, known, entry=line(known))
+    subject.store.write(stored_state, stored_state, entry=build_history_entry(stored_state))
     first = read(subject, cluster_id)
-    subject.store.write(first, first, entry=line(first))
+    subject.store.write(first, first, entry=build_history_entry(first))
     second = read(subject, cluster_id)
     subject.store.write(second, second.without_entries([first.version]))
-    assert read(subject, cluster_id).outbox == (line(first),)
+    assert read(subject, cluster_id).outbox == (build_history_entry(first),)
 
 
 def test_resource_name_with_dots_is_granted_confirmed_and_removed(
     subject: Subject, cluster_id: str
 ) -> None:
     name = "web.example.com"
-    subject.store.register(cluster_id, builders.node(1, None), (unheld(name), unheld("web", 1)))
-    known = read(subject, cluster_id)
-    moving = write_address(subject.store, known, granted(known, name))
+    subject.store.register(
+        cluster_id,
+        builders.node(1, None),
+        (build_unheld_address(name), build_unheld_address("web", 1)),
+    )
+    stored_state = read(subject, cluster_id)
+    moving = write_address(subject.store, stored_state, build_grant(stored_state, name))
     assert isinstance(moving, Committed)
-    settled = replace(granted(known, name), phase=Phase.SETTLED, changed_at_ms=NOW + 1)
-    confirmed = subject.retried(lambda: subject.store.confirm_move(moving.state, settled), nothing)
+    settled = replace(build_grant(stored_state, name), phase=Phase.SETTLED, changed_at_ms=NOW + 1)
+    confirmed = subject.run_with_retry(
+        lambda: subject.store.confirm_move(moving.state, settled), do_nothing
+    )
     assert isinstance(confirmed, Committed)
-    assert confirmed.state.addresses == {name: settled, "web": unheld("web", 1)}
-    others = {"web": unheld("web", 1)}
+    assert confirmed.state.addresses == {name: settled, "web": build_unheld_address("web", 1)}
+    others = {"web": build_unheld_address("web", 1)}
     subject.store.write(confirmed.state, replace(confirmed.state, addresses=others))
     assert read(subject, cluster_id).addresses == others
 
 
 def test_cleared_cluster_keeps_its_version_and_gets_a_new_table_id(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     members = Membership(members=(builders.N1,))
-    subject.store.write(known, replace(known.with_pause(NOW, "by bob"), membership=members))
+    subject.store.write(
+        stored_state, replace(stored_state.with_pause(NOW, "by bob"), membership=members)
+    )
     before = read(subject, cluster_id)
     subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
     node = builders.node(1, None)
 
-    outcome = subject.retried(
+    outcome = subject.run_with_retry(
         lambda: subject.store.write(before, before.cleared("new")),
         lambda: subject.store.register(cluster_id, node, ()),
     )

@@ -13,13 +13,13 @@ import pytest
 from tests.integration.store.both_stores import (
     NOW,
     Subject,
+    build_history_entry,
+    build_unheld_address,
+    do_nothing,
     in_dynamodb,
     in_memory,
-    line,
-    nothing,
+    list_report_versions,
     report,
-    seen,
-    unheld,
 )
 from tests.simulation.product import (
     SHUTDOWN_STATES,
@@ -31,7 +31,7 @@ from tests.simulation.product import (
     Takeover,
 )
 from tests.support import builders
-from tests.support.builders import refused
+from tests.support.builders import build_refusal
 from tests.support.writes import remove_nodes, write_pause
 from tools.lab.emulator.cloud import AwsEmulator
 
@@ -84,7 +84,7 @@ class StorePair:
         def act() -> Any:
             return getattr(self, name)(subject.store, number, rng_state)
 
-        return subject.retried(act, nothing) if retried and self.states else act()
+        return subject.run_with_retry(act, do_nothing) if retried and self.states else act()
 
     def _restore_rng(self, rng_state: Any) -> random.Random:
         rng = random.Random()
@@ -130,7 +130,9 @@ class StorePair:
             priority=rng.randint(0, 1),
             nofailover=rng.random() < 0.2,
         )
-        addresses = rng.choice(((unheld(),), (unheld(), unheld("vip", 1))))
+        addresses = rng.choice(
+            ((build_unheld_address(),), (build_unheld_address(), build_unheld_address("vip", 1)))
+        )
         store.register(self.cluster_id, node, addresses)
         return store.read(self.cluster_id)
 
@@ -162,19 +164,19 @@ class StorePair:
             deadline_ms=self.at_ms + 9,
             rule=rng.choice(("R050", "R070")),
             takeovers=rng.choice(({}, {"i-1": Takeover(1, self.at_ms, 0)})),
-            replies=rng.choice(({}, refused(self._instance(1), self.at_ms))),
+            replies=rng.choice(({}, build_refusal(self._instance(1), self.at_ms))),
             request=rng.choice(
                 (None, FailoverRequest("o", self._instance(2), True, self.at_ms, NOW))
             ),
             ended_requests=rng.choice(((), ("0123456789abcdef", "0123456789"))),
         )
-        report_versions = rng.choice(((), seen(state)))
+        report_versions = rng.choice(((), list_report_versions(state)))
         entry = self._maybe_entry(state, rng)
         after = state.with_addresses(address).without_entries(self._pick_flushed(rng))
         return store.write(state, after, report_versions, entry)
 
     def _maybe_entry(self, state: ClusterState, rng: random.Random) -> HistoryEntry | None:
-        return line(state, at_ms=self.at_ms) if rng.random() < 0.7 else None
+        return build_history_entry(state, at_ms=self.at_ms) if rng.random() < 0.7 else None
 
     def _pick_flushed(self, rng: random.Random) -> list[int]:
         """Pick random outbox entries to treat as flushed, and return their versions."""

@@ -11,12 +11,12 @@ import pytest
 from tests.integration.store.both_stores import (
     NOW,
     Subject,
-    granted,
-    line,
-    nothing,
+    build_grant,
+    build_history_entry,
+    do_nothing,
+    list_report_versions,
     read,
     report,
-    seen,
 )
 from tests.simulation.product import ClusterState, Committed, Conflict, Phase, StaleReport
 from tests.support import builders
@@ -24,51 +24,69 @@ from tests.support.writes import remove_nodes, write_address, write_pause
 
 
 def test_entry_stays_in_the_outbox_from_its_commit_until_it_is_flushed(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    moving = write_address(subject.store, known, granted(known), (), line(known))
+    moving = write_address(
+        subject.store,
+        stored_state,
+        build_grant(stored_state),
+        (),
+        build_history_entry(stored_state),
+    )
     assert isinstance(moving, Committed)
-    assert moving.state.outbox == (line(known),)
-    paused = write_pause(subject.store, moving.state, NOW + 9, line(moving.state, kind="update"))
+    assert moving.state.outbox == (build_history_entry(stored_state),)
+    paused = write_pause(
+        subject.store, moving.state, NOW + 9, build_history_entry(moving.state, kind="update")
+    )
     assert isinstance(paused, Committed)
-    both = (line(known), line(moving.state, kind="update"))
+    both = (build_history_entry(stored_state), build_history_entry(moving.state, kind="update"))
     assert paused.state.outbox == both
     subject.store.record_report(report(cluster_id, seq=2), NOW)
     assert read(subject, cluster_id).outbox == both
-    address = replace(granted(known), phase=Phase.SETTLED)
-    settled = subject.store.confirm_move(paused.state, address, [known.version + 1])
+    address = replace(build_grant(stored_state), phase=Phase.SETTLED)
+    settled = subject.store.confirm_move(paused.state, address, [stored_state.version + 1])
     assert isinstance(settled, Committed)
     assert settled.state.outbox == both[1:]
     subject.store.remove_from_outbox(cluster_id, [entry.version for entry in both])
     flushed_state = read(subject, cluster_id)
     assert (flushed_state.outbox, flushed_state.version) == ((), settled.state.version)
     again = write_address(
-        subject.store, flushed_state, granted(flushed_state), (), line(flushed_state)
+        subject.store,
+        flushed_state,
+        build_grant(flushed_state),
+        (),
+        build_history_entry(flushed_state),
     )
     assert isinstance(again, Committed)
-    assert again.state.outbox == (line(flushed_state),)
+    assert again.state.outbox == (build_history_entry(flushed_state),)
     subject.store.remove_from_outbox(f"{cluster_id}-unknown", [1])
 
 
 def test_conflicting_write_adds_no_outbox_entry(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    write_pause(subject.store, known, NOW)
-    for write in build_writes(subject, known, with_entry=True).values():
+    write_pause(subject.store, stored_state, NOW)
+    for write in build_writes(subject, stored_state, with_entry=True).values():
         assert write() == Conflict()
     assert read(subject, cluster_id).outbox == ()
 
 
 def build_writes(
-    subject: Subject, known: ClusterState, *, with_entry: bool
+    subject: Subject, stored_state: ClusterState, *, with_entry: bool
 ) -> dict[str, Callable[[], Any]]:
     """Return each kind of versioned write by name, with or without a history entry."""
-    entry = line(known) if with_entry else None
+    entry = build_history_entry(stored_state) if with_entry else None
     return {
-        "commit": lambda: write_address(subject.store, known, granted(known), seen(known), entry),
-        "pause": lambda: write_pause(subject.store, known, NOW + 60_000, entry),
-        "resume": lambda: write_pause(subject.store, known, 0, entry),
-        "forget": lambda: remove_nodes(subject.store, known, (builders.N2,), entry),
+        "commit": lambda: write_address(
+            subject.store,
+            stored_state,
+            build_grant(stored_state),
+            list_report_versions(stored_state),
+            entry,
+        ),
+        "pause": lambda: write_pause(subject.store, stored_state, NOW + 60_000, entry),
+        "resume": lambda: write_pause(subject.store, stored_state, 0, entry),
+        "forget": lambda: remove_nodes(subject.store, stored_state, (builders.N2,), entry),
     }
 
 
@@ -78,40 +96,55 @@ class TestClientRetry:
     """The client retries a write whose response was lost, although the write had succeeded."""
 
     def test_recognizes_its_own_commit(
-        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, with_entry: bool
+        self,
+        subject: Subject,
+        cluster_id: str,
+        stored_state: ClusterState,
+        name: str,
+        with_entry: bool,
     ) -> None:
-        outcome = subject.retried(
-            build_writes(subject, known, with_entry=with_entry)[name], nothing
+        outcome = subject.run_with_retry(
+            build_writes(subject, stored_state, with_entry=with_entry)[name], do_nothing
         )
         assert isinstance(outcome, Committed)
         assert outcome.state == read(subject, cluster_id)
-        assert outcome.state.version == known.version + 1
-        assert build_writes(subject, known, with_entry=with_entry)[name]() == Conflict(), (
+        assert outcome.state.version == stored_state.version + 1
+        assert build_writes(subject, stored_state, with_entry=with_entry)[name]() == Conflict(), (
             "a new call is not a retry"
         )
 
     def test_recognizes_its_own_commit_after_a_concurrent_report(
-        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, with_entry: bool
+        self,
+        subject: Subject,
+        cluster_id: str,
+        stored_state: ClusterState,
+        name: str,
+        with_entry: bool,
     ) -> None:
         newer = report(cluster_id, 1, seq=9)
-        outcome = subject.retried(
-            build_writes(subject, known, with_entry=with_entry)[name],
+        outcome = subject.run_with_retry(
+            build_writes(subject, stored_state, with_entry=with_entry)[name],
             lambda: subject.store.record_report(newer, NOW),
         )
         assert isinstance(outcome, Committed)
 
     def test_outcome_is_uncertain_after_other_writes_unless_its_entry_identifies_it(
-        self, subject: Subject, cluster_id: str, known: ClusterState, name: str, with_entry: bool
+        self,
+        subject: Subject,
+        cluster_id: str,
+        stored_state: ClusterState,
+        name: str,
+        with_entry: bool,
     ) -> None:
         def write_concurrently() -> None:
             state = read(subject, cluster_id)
-            address = replace(granted(state), term=7)
+            address = replace(build_grant(state), term=7)
             after = write_address(subject.store, state, address)
             assert isinstance(after, Committed)
             write_pause(subject.store, after.state, NOW + 77)
 
-        outcome = subject.retried(
-            build_writes(subject, known, with_entry=with_entry)[name], write_concurrently
+        outcome = subject.run_with_retry(
+            build_writes(subject, stored_state, with_entry=with_entry)[name], write_concurrently
         )
         identified_by_entry = with_entry and name == "forget"
         if identified_by_entry:
@@ -121,53 +154,70 @@ class TestClientRetry:
 
 
 def test_retry_does_not_mistake_another_write_for_its_own(
-    subject: Subject, known: ClusterState
+    subject: Subject, stored_state: ClusterState
 ) -> None:
     other = write_pause(
-        subject.store, known, NOW + 60_000, line(known, rule="pause", message="by bob")
+        subject.store,
+        stored_state,
+        NOW + 60_000,
+        build_history_entry(stored_state, rule="pause", message="by bob"),
     )
     assert isinstance(other, Committed)
-    own_entry = line(known, rule="pause", message="by alice")
-    outcome = subject.retried(
-        lambda: write_pause(subject.store, known, NOW + 60_000, own_entry), nothing
+    own_entry = build_history_entry(stored_state, rule="pause", message="by alice")
+    outcome = subject.run_with_retry(
+        lambda: write_pause(subject.store, stored_state, NOW + 60_000, own_entry), do_nothing
     )
     assert outcome == Conflict()
 
 
 def test_retried_write_without_a_difference_conflicts_with_another_write(
-    subject: Subject, known: ClusterState
+    subject: Subject, stored_state: ClusterState
 ) -> None:
-    write_address(subject.store, known, granted(known))
-    assert subject.retried(lambda: subject.store.write(known, known), nothing) == Conflict()
+    write_address(subject.store, stored_state, build_grant(stored_state))
+    assert (
+        subject.run_with_retry(lambda: subject.store.write(stored_state, stored_state), do_nothing)
+        == Conflict()
+    )
 
 
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_retried_report_is_recorded(subject: Subject, cluster_id: str) -> None:
     node_report = report(cluster_id, seq=2)
-    outcome = subject.retried(lambda: subject.store.record_report(node_report, NOW + 5, 7), nothing)
+    outcome = subject.run_with_retry(
+        lambda: subject.store.record_report(node_report, NOW + 5, 7), do_nothing
+    )
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
-    duplicate = subject.retried(
-        lambda: subject.store.record_report(node_report, NOW + 6, 8), nothing
+    duplicate = subject.run_with_retry(
+        lambda: subject.store.record_report(node_report, NOW + 6, 8), do_nothing
     )
     assert duplicate == StaleReport(1, 2), "a second delivery is a separate write"
 
 
-def test_retried_confirm_move_is_committed(subject: Subject, known: ClusterState) -> None:
-    moving = write_address(subject.store, known, granted(known), (), line(known))
+def test_retried_confirm_move_is_committed(subject: Subject, stored_state: ClusterState) -> None:
+    moving = write_address(
+        subject.store,
+        stored_state,
+        build_grant(stored_state),
+        (),
+        build_history_entry(stored_state),
+    )
     assert isinstance(moving, Committed)
     settled = replace(
-        granted(known), phase=Phase.SETTLED, association_id="eipassoc-1", changed_at_ms=NOW + 3
+        build_grant(stored_state),
+        phase=Phase.SETTLED,
+        association_id="eipassoc-1",
+        changed_at_ms=NOW + 3,
     )
-    flushed = [known.version + 1]
-    outcome = subject.retried(
-        lambda: subject.store.confirm_move(moving.state, settled, flushed), nothing
+    flushed = [stored_state.version + 1]
+    outcome = subject.run_with_retry(
+        lambda: subject.store.confirm_move(moving.state, settled, flushed), do_nothing
     )
     assert isinstance(outcome, Committed)
     assert outcome.state.addresses["eip"] == settled
     assert outcome.state.outbox == ()
     later = replace(settled, changed_at_ms=NOW + 4)
     assert (
-        subject.retried(lambda: subject.store.confirm_move(moving.state, later), nothing)
+        subject.run_with_retry(lambda: subject.store.confirm_move(moving.state, later), do_nothing)
         == Conflict()
     )

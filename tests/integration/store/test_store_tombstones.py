@@ -9,7 +9,7 @@ import pytest
 from tests.integration.store.both_stores import (
     NOW,
     Subject,
-    granted,
+    build_grant,
     read,
     report,
 )
@@ -28,7 +28,7 @@ from tests.support.writes import remove_nodes, write_address
 
 
 def test_removal_deletes_the_node_and_keeps_other_nodes_and_addresses(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2, lost=("n2",)), NOW)
     subject.store.record_instance_state(builders.N1, "terminated", NOW)
@@ -37,7 +37,7 @@ def test_removal_deletes_the_node_and_keeps_other_nodes_and_addresses(
     assert isinstance(outcome, Committed)
     assert outcome.state == read(subject, cluster_id)
     assert outcome.state.version == before.version + 1
-    assert set(outcome.state.nodes) == set(known.nodes) - {builders.N1}
+    assert set(outcome.state.nodes) == set(stored_state.nodes) - {builders.N1}
     assert outcome.state.addresses == before.addresses
     late = report(cluster_id, seq=3)
     assert isinstance(subject.store.record_report(late, NOW), Unregistered)
@@ -45,9 +45,9 @@ def test_removal_deletes_the_node_and_keeps_other_nodes_and_addresses(
 
 
 def test_old_report_is_stale_after_a_removed_node_registers_again(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    node = replace(known.nodes[builders.N1], report=None)
+    node = replace(stored_state.nodes[builders.N1], report=None)
     subject.store.record_report(report(cluster_id, seq=5), NOW)
     assert isinstance(
         remove_nodes(subject.store, read(subject, cluster_id), (builders.N1,)), Committed
@@ -68,13 +68,13 @@ def test_old_report_is_stale_after_a_removed_node_registers_again(
 
 
 def test_removal_conflicts_with_a_newer_report_from_the_node(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
     subject.store.record_report(report(cluster_id, seq=2), NOW)
-    assert isinstance(remove_nodes(subject.store, known, (builders.N1,)), Conflict)
+    assert isinstance(remove_nodes(subject.store, stored_state, (builders.N1,)), Conflict)
 
 
-@pytest.mark.usefixtures("known")
+@pytest.mark.usefixtures("stored_state")
 def test_only_the_newest_tombstones_are_kept(subject: Subject, cluster_id: str) -> None:
     for number in range(10, 10 + 2 * MAX_TOMBSTONES):
         instance = f"i-{number:017d}"
@@ -91,9 +91,9 @@ def test_only_the_newest_tombstones_are_kept(subject: Subject, cluster_id: str) 
 
 
 def test_address_has_no_holder_after_its_holder_is_removed(
-    subject: Subject, cluster_id: str, known: ClusterState
+    subject: Subject, cluster_id: str, stored_state: ClusterState
 ) -> None:
-    committed = write_address(subject.store, known, granted(known))
+    committed = write_address(subject.store, stored_state, build_grant(stored_state))
     assert isinstance(committed, Committed)
     held = committed.state.addresses["eip"]
     outcome = remove_nodes(subject.store, committed.state, (builders.N1,))
@@ -101,6 +101,6 @@ def test_address_has_no_holder_after_its_holder_is_removed(
     assert outcome.state == read(subject, cluster_id)
     after = outcome.state.addresses
     assert after["eip"] == replace(held, holder=None, phase=Phase.SETTLED)
-    assert after["vip"] == known.addresses["vip"]
+    assert after["vip"] == stored_state.addresses["vip"]
     # A move to the removed node that finishes now can no longer be confirmed.
     assert isinstance(subject.store.confirm_move(committed.state, held), Conflict)

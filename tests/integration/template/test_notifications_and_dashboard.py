@@ -20,7 +20,7 @@ from tests.support.builders import (
     POLICY,
     address,
     claiming,
-    decided,
+    get_decision,
     snapshot,
     standing_by,
 )
@@ -45,7 +45,7 @@ def test_day_of_alternating_failures_moves_ip_each_time_and_sends_six_notificati
             standing_by(failed, state="failed", ago_ms=ago_ms),
             claiming(other, lost=(), ago_ms=ago_ms),
         )
-        grant = decided(snapshot(*nodes, at=current), now_ms)
+        grant = get_decision(snapshot(*nodes, at=current), now_ms)
         assert isinstance(grant, Grant)
         current = apply_change(current, grant, POLICY, now_ms)
         detail = build_move_notification(

@@ -55,7 +55,7 @@ def test_every_combination_of_bounds_satisfies_timing_rule(
     for corner in corners:
         values = dict(zip(BOUNDS, corner, strict=True))
         settings = read_settings(environment(resources, values))
-        assert timing_rule.holds(settings.policy)
+        assert timing_rule.are_timeouts_consistent(settings.policy)
         assert settings.policy.drift_grace_ms == values["DriftSeconds"] * 1000
 
 

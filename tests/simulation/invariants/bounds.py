@@ -53,11 +53,15 @@ def check_alert_rate(observer: Observer) -> str | None:
 
 
 def check_addresses_are_unique(observer: Observer, cluster_id: str) -> str | None:
-    """Check that the state lists each Elastic IP once, and each with its own private IP."""
+    """Check that no two addresses of a cluster share an allocation ID or a private IP index.
+
+    The index selects the holder's private IP to which an Elastic IP maps, and EC2 allows only one
+    Elastic IP per private IP. Overlay IPs have no index.
+    """
     snapshot = observer.world.region.store.read(cluster_id)
     addresses = snapshot.addresses.values() if snapshot else ()
-    ids = [address.allocation_id for address in addresses]
-    if len(set(ids)) < len(ids):
+    allocation_ids = [address.allocation_id for address in addresses]
+    if len(set(allocation_ids)) < len(allocation_ids):
         return f"one Elastic IP is in the state of {cluster_id} twice"
     indexes = [a.private_ip_index for a in addresses if a.private_ip_index is not None]
     if len(set(indexes)) < len(indexes):

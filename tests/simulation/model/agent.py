@@ -107,7 +107,7 @@ class AgentProcess:
         for respond in self.waiting[:]:
             respond("")
 
-    def push(self) -> None:
+    def send_alert(self) -> None:
         """Notify the agent of a change, as Pacemaker's alert agent does."""
         if self.is_serving:
             alert = partial(self.handle, {"op": "alert"}, lambda: True)

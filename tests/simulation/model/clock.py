@@ -137,13 +137,13 @@ class Loop:
         return self._hub.switch()
 
 
-class _Current:
+class _CurrentLoop:
     """Holds the event loop of the current run for the fakes below."""
 
     loop = Loop()
 
 
-CURRENT = _Current()
+CURRENT = _CurrentLoop()
 
 
 class _Waiter:

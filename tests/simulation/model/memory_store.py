@@ -47,7 +47,7 @@ class MemoryStore:
         self.is_retried = False
 
     @contextlib.contextmanager
-    def retried(self) -> Iterator[None]:
+    def treat_as_retry(self) -> Iterator[None]:
         """Treat the writes in this block as the client's retries after a lost response.
 
         As in DynamoDB, the condition of a retry fails if the first attempt committed. A writer that

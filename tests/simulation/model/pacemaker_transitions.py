@@ -87,7 +87,7 @@ class Transitions:
         )
 
     def _operate(
-        self, peer: Peer, resource: str, action: str, seconds: float, done: Callable[[int], None]
+        self, peer: Peer, resource: str, action: str, seconds: float, on_done: Callable[[int], None]
     ) -> None:
         """Queue an operation. A node runs only one operation at a time on each resource."""
         local, generation = peer.resources[resource], peer.generation
@@ -99,7 +99,7 @@ class Transitions:
                 return  # The Pacemaker process that started the operation has exited.
             if waiting and peer.stack == "up":
                 waiting[0]()
-            done(code)
+            on_done(code)
 
         def begin() -> None:
             local.kill = self._run(peer, resource, action, seconds, on_exit)
@@ -113,7 +113,7 @@ class Transitions:
         self._operate(peer, resource, "monitor", OPERATION_SECONDS, probed)
 
     def _create_probe_callback(self, peer: Peer, resource: str) -> Callable[[int], None]:
-        def done(code: int) -> None:
+        def on_done(code: int) -> None:
             local = peer.resources[resource]
             local.busy = local.survived_crash = False
             if code == 0:
@@ -124,7 +124,7 @@ class Transitions:
                     self._start_monitor(peer, resource)
             self.schedule(peer.partition)
 
-        return done
+        return on_done
 
     def lose_corosync(self, peer: Peer, stack: str) -> None:
         """Stop Corosync, either together with Pacemaker (`down`) or on its own (`dead`)."""

@@ -121,7 +121,7 @@ class Ports(SimulatedClient):
             # The response is lost and the client retries. Other writes may happen in between.
             self.wait(invocation, region.rng.choice((0.05, region.rng.uniform(0.05, 1.1))))
             wrote = isinstance(outcome, Committed)
-            with region.store.retried():
+            with region.store.treat_as_retry():
                 outcome = execute()
             if not wrote:
                 on_outcome(outcome)

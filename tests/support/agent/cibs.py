@@ -27,7 +27,7 @@ def group(*inner: str) -> str:
     return f"<group id='web'>{''.join(inner)}</group>"
 
 
-def ran(name: str, *, task: str = "start", rc: int = 0, kind: str = "Dummy") -> str:
+def op_history(name: str, *, task: str = "start", rc: int = 0, kind: str = "Dummy") -> str:
     """Return the history entry of a resource whose last operation on a node was `task`."""
     attempt = f"{_KEY} {_MAGIC.format(rc=rc)} call-id='5' rc-code='{rc}' op-status='0' interval='0'"
     operation = f"operation_key='{name}_{task}_0' operation='{task}' {attempt}"
@@ -57,7 +57,7 @@ def cib(
         attributes: Permanent attributes by node, such as `standby=on`.
         transient: Transient attributes by node, such as `fail-count-eip#start_0=INFINITY`.
     """
-    nodes = nodes or {"n1": ran("eip"), "n2": ""}
+    nodes = nodes or {"n1": op_history("eip"), "n2": ""}
     pairs = _build_nvpairs("opt", f"stonith-enabled=false {options}")
     node_entries, states = "", ""
     for number, (name, history) in enumerate(nodes.items(), 1):

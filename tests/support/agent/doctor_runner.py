@@ -10,7 +10,7 @@ from eip_agent.tools.doctor.main import run_checks
 
 from tests.support.agent.doctor_samples import SAMPLES
 from tests.support.agent.fake_commands import FakeCommands
-from tests.support.agent.offline_cluster import listed
+from tests.support.agent.offline_cluster import format_device_list
 
 _HOST_CHECKS = ("Agent", "Service", "Corosync", "Corosync token", "Metadata service")
 """Checks whose results depend on the machine that runs the tests."""
@@ -57,7 +57,7 @@ class DoctorRunner:
 
     def set_fence_devices(self, devices: str) -> None:
         """Set the devices that the fake `stonith_admin` lists for every node."""
-        self.commands.install("stonith_admin", f"cat <<'END'\n{listed(devices)}\nEND")
+        self.commands.install("stonith_admin", f"cat <<'END'\n{format_device_list(devices)}\nEND")
 
 
 def format_problems(findings: list[Finding]) -> str:

@@ -26,10 +26,10 @@ class FakeCommands:
     def hide(self, name: str) -> None:
         """Remove the command `name` from PATH, even if it is installed on this machine."""
         (self._directory / name).unlink(missing_ok=True)
-        directories = [self._without(name, Path(entry)) for entry in os.get_exec_path()]
+        directories = [self._mirror_without(name, Path(entry)) for entry in os.get_exec_path()]
         self._monkeypatch.setenv("PATH", os.pathsep.join(map(str, directories)))
 
-    def _without(self, name: str, directory: Path) -> Path:
+    def _mirror_without(self, name: str, directory: Path) -> Path:
         """Return a directory that has every command of `directory` except `name`."""
         if not os.access(directory / name, os.F_OK):
             return directory

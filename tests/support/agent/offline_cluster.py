@@ -40,7 +40,7 @@ def votes(
 TWO_NODES = votes(1, 1, quorum=1, flags="2Node Quorate WaitForAll")
 
 
-def listed(devices: str) -> str:
+def format_device_list(devices: str) -> str:
     """Return the XML output of `stonith_admin --list` for space-separated device names."""
     items = "".join(f'<item name="device">{device}</item>' for device in devices.split())
     text = f'<list name="registered fence devices" count="{len(devices.split())}">{items}</list>'
@@ -93,7 +93,7 @@ class OfflineCluster:
             path = self.folder / f"devices-{target}"
             path.unlink(missing_ok=True)
             if fencer_devices is not None:
-                path.write_text(listed(fencer_devices if target == "n1" else "fence"))
+                path.write_text(format_device_list(fencer_devices if target == "n1" else "fence"))
         settings = self.settings(node, (resource,))
         holders = {resource: holder} if holder else {}
         return predict_placements(Cib.copy_live(settings, str(self.scratch)), holders)[resource]

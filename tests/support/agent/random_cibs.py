@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from tests.support.agent.cibs import ran
+from tests.support.agent.cibs import op_history
 
 _EIP = "type='eip' class='ocf' provider='eip-arbiter'"
 _RULE = "<rule id='{0}-r' score='{1}' boolean-op='and'>{2}</rule>"
@@ -71,7 +71,7 @@ class RandomCluster:
         if not any(f"id='{name}'" in text for text in self.other_resources):
             kind = "class='ocf' provider='pacemaker' type='Dummy'"
             self.other_resources.append(f"<primitive id='{name}' {kind}/>")
-            self.history.setdefault("n1", []).append(ran(name))
+            self.history.setdefault("n1", []).append(op_history(name))
 
 
 def _add_location(cluster: RandomCluster, xml_template: str, rsc: str = "eip") -> None:
@@ -154,7 +154,7 @@ def _add_failure(cluster: RandomCluster) -> None:
     if cluster.rng.random() < 0.3:
         cluster.transient["n2"]["last-failure-eip#start_0"] = "1700000000"
         cluster.meta["failure-timeout"] = "60s"
-    cluster.history.setdefault("n2", []).append(ran("eip", task="stop"))
+    cluster.history.setdefault("n2", []).append(op_history("eip", task="stop"))
 
 
 def _fail_similar_name(cluster: RandomCluster) -> None:
@@ -237,7 +237,7 @@ def _add_group(cluster: RandomCluster) -> None:
     app = "<primitive id='app' class='ocf' provider='pacemaker' type='Dummy'/>"
     order = cluster.rng.choice(["{eip}" + app, app + "{eip}"])
     cluster.layout = f"<group id='web'>{order}</group>"
-    cluster.history.setdefault("n1", []).append(ran("app"))
+    cluster.history.setdefault("n1", []).append(op_history("app"))
     if cluster.rng.random() < 0.5:
         _add_location(cluster, "rsc='{rsc}' node='n2' score='-INFINITY'/>", "app")
 
@@ -313,7 +313,7 @@ def generate_cluster(seed: int) -> RandomCluster:
     """Generate a cluster. The lowest seeds apply one variation each, so that all are covered."""
     cluster = RandomCluster(random.Random(seed), 2 + seed % 2)  # noqa: S311 - not cryptographic
     cluster.history["n1"] = [
-        ran("eip").replace("type='Dummy' class='ocf' provider='pacemaker'", _EIP)
+        op_history("eip").replace("type='Dummy' class='ocf' provider='pacemaker'", _EIP)
     ]
     names = list(VARIATIONS)
     sample = cluster.rng.sample(names, cluster.rng.randint(1, 4))

@@ -30,7 +30,7 @@ from tools.acceptance.stacks import STACK_TAG
 pytestmark = pytest.mark.timeout(300)
 
 FAST = replace(TIMING, poll_interval=0.1)
-TABLE_IS_LEFT = "LEFT IN THE ACCOUNT: state table"
+LEFTOVER_TABLE_MESSAGE = "LEFT IN THE ACCOUNT: state table"
 
 
 @pytest.fixture
@@ -77,14 +77,14 @@ def test_leftovers_are_printed_even_if_the_report_cannot_be_written(
     account.aws.faults.set("error", operation="DeleteTable", code="InternalError")
     builder = FakeBuilder(MINIMAL_ARBITER, Mock(side_effect=AcceptanceError))
     assert account.run_test(builder, timing=FAST, steps=()) == 3
-    assert "No space left" in "\n".join(account.log).partition(TABLE_IS_LEFT)[2]
+    assert "No space left" in "\n".join(account.log).partition(LEFTOVER_TABLE_MESSAGE)[2]
 
 
 def test_leftovers_are_printed_even_if_the_program_crashes(account: EmulatedAccount) -> None:
     account.aws.faults.set("error", operation="DeleteTable", code="InternalError")
     with pytest.raises(SystemExit):
         account.run_test(FakeBuilder(MINIMAL_ARBITER, Mock(side_effect=SystemExit)), timing=FAST)
-    assert TABLE_IS_LEFT in "\n".join(account.log)
+    assert LEFTOVER_TABLE_MESSAGE in "\n".join(account.log)
 
 
 def test_clean_up_option_lists_resources_and_deletes_them_only_with_yes(

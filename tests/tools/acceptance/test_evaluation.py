@@ -166,7 +166,7 @@ def test_largest_valid_settings_satisfy_the_products_limits() -> None:
         assert validate_setting(name, largest) is None
         assert validate_setting(name, largest + 1)
     policy = Policy(ec2_call_ms=EC2_CALL_MS + 1000 * (6 - EC2_READ_SECONDS))
-    assert timing_rule.holds(policy, START_TIMEOUT_SECONDS)
+    assert timing_rule.are_timeouts_consistent(policy, START_TIMEOUT_SECONDS)
 
 
 def test_limits_match_the_product_and_the_text_of_the_report() -> None:

@@ -65,7 +65,7 @@ def end_on(node: str = "n1", term: int = 4, **changes: Any) -> FinalState:
     return replace(FinalState(3.0, "", (node,), node, node, term, "settled"), **changes)
 
 
-def stay(*faults: InjectedFault, **changes: Any) -> RunRecord:
+def build_run_without_move(*faults: InjectedFault, **changes: Any) -> RunRecord:
     """Build a run in which the IP stays on n1."""
     record = RunRecord(
         plan=Plan(1, 1, 2, tuple(Fault(injected.name, 0, 0.0, 1.0) for injected in faults)),
@@ -84,7 +84,7 @@ def stay(*faults: InjectedFault, **changes: Any) -> RunRecord:
 
 def fail_over(*faults: InjectedFault, at: float = 3.5, **changes: Any) -> RunRecord:
     """Build a run in which n2 takes over."""
-    record = stay(
+    record = build_run_without_move(
         *faults,
         operations=start("n2", at - 0.1, at + 0.3),
         history=(grant(at, 5, "n2"),),
@@ -106,9 +106,11 @@ def restart_second_ip(refused_at: float, *other_faults: InjectedFault) -> RunRec
     """Build a 3 s partition in which n2's start is refused, and n1 then restarts its second IP."""
     faults = fault("partition", "n2", 3), *other_faults
     restart = stop("n1", 7) + start("n1", 8, 9)
-    second_ip = stay(*faults, resource="vip", group_position=1, operations=restart)
+    second_ip = build_run_without_move(
+        *faults, resource="vip", group_position=1, operations=restart
+    )
     refused = start("n2", refused_at - 0.3, refused_at, rc=1)
-    return stay(*faults, operations=refused, other_ips=(second_ip,))
+    return build_run_without_move(*faults, operations=refused, other_ips=(second_ip,))
 
 
 def add_quorum(
@@ -129,7 +131,9 @@ def add_quorum(
     return replace(record, final=replace(record.final, recovery_seconds=20.0), quorum=quorum)
 
 
-def overlap(*faults: InjectedFault, until: float, policy: str = "freeze") -> RunRecord:
+def build_overlapping_run(
+    *faults: InjectedFault, until: float, policy: str = "freeze"
+) -> RunRecord:
     """Build a failover in which the database runs on both nodes from time 3 to `until`."""
     return add_quorum(fail_over(*faults), until, n2_starts_at=3, policy=policy)
 
@@ -157,10 +161,12 @@ CORRECT_RUNS = {
     "failover from a node without peers and AWS": fail_over(
         STANDBY_PARTITION, fault("aws_blackhole", "n1")
     ),
-    "no move in a partition": stay(PARTITION),
-    "no move in an AWS outage": stay(AWS_OUTAGE),
-    "function fails while AWS fails": stay(fault("aws_errors"), function_errors=((2, ERROR),)),
-    "function fails while the lab is stalled": stay(
+    "no move in a partition": build_run_without_move(PARTITION),
+    "no move in an AWS outage": build_run_without_move(AWS_OUTAGE),
+    "function fails while AWS fails": build_run_without_move(
+        fault("aws_errors"), function_errors=((2, ERROR),)
+    ),
+    "function fails while the lab is stalled": build_run_without_move(
         PARTITION, function_errors=((4, ERROR),), stalls=((1, 4),), final=end_on(dead_letters=1)
     ),
     "start returns after a freeze": fail_over(
@@ -175,20 +181,30 @@ CORRECT_RUNS = {
     "start begins as the nodes rejoin": restart_second_ip(refused_at=4),
     "start cannot reach AWS until the rejoin": restart_second_ip(1, fault("aws_refused", "n2", 4)),
     # Clusters with the quorum device.
-    "vote is too late for a failover": add_quorum(stay(LONG_POWER_LOSS), 0.1, quorate_at=13),
-    "holder gets the vote": add_quorum(stay(LONG_PARTITION), quorate=["n1"]),
-    "no node gets the vote": add_quorum(stay(LONG_PARTITION, N1_LOSES_AWS), quorate=[]),
-    "policy stops the database without a vote": add_quorum(
-        stay(LONG_PARTITION, N1_LOSES_AWS), 4, policy="stop", quorate=[]
+    "vote is too late for a failover": add_quorum(
+        build_run_without_move(LONG_POWER_LOSS), 0.1, quorate_at=13
     ),
-    "overlap until n1 has stopped": overlap(LONG_PARTITION, N1_LOSES_AWS, until=8, policy="stop"),
-    "overlap until n1 reaches AWS": overlap(LONG_PARTITION, N1_LOSES_AWS, until=18),
-    "overlap with a frozen agent": overlap(
+    "holder gets the vote": add_quorum(build_run_without_move(LONG_PARTITION), quorate=["n1"]),
+    "no node gets the vote": add_quorum(
+        build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), quorate=[]
+    ),
+    "policy stops the database without a vote": add_quorum(
+        build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 4, policy="stop", quorate=[]
+    ),
+    "overlap until n1 has stopped": build_overlapping_run(
+        LONG_PARTITION, N1_LOSES_AWS, until=8, policy="stop"
+    ),
+    "overlap until n1 reaches AWS": build_overlapping_run(LONG_PARTITION, N1_LOSES_AWS, until=18),
+    "overlap with a frozen agent": build_overlapping_run(
         LONG_PARTITION, fault("freeze_agent", "n1", 14), until=18
     ),
-    "overlap until a frozen node rejoins": overlap(fault("freeze", "n1", 12), until=20),
-    "overlap while Corosync is dead": overlap(fault("kill_corosync", "n1", 12), until=20),
-    "overlap while a start waits for AWS": overlap(
+    "overlap until a frozen node rejoins": build_overlapping_run(
+        fault("freeze", "n1", 12), until=20
+    ),
+    "overlap while Corosync is dead": build_overlapping_run(
+        fault("kill_corosync", "n1", 12), until=20
+    ),
+    "overlap while a start waits for AWS": build_overlapping_run(
         PACEMAKER_CRASH, fault("aws_throttles", seconds=9, at=1), until=19
     ),
 }
@@ -196,8 +212,10 @@ CORRECT_RUNS = {
 # For each invariant, the runs that its check must reject.
 FAULTY_RUNS = {
     "faults_took_effect": {
-        "verification failed": stay(replace(PARTITION, verification_error="ring probes: open")),
-        "fault was not injected": replace(stay(PARTITION), faults=()),
+        "verification failed": build_run_without_move(
+            replace(PARTITION, verification_error="ring probes: open")
+        ),
+        "fault was not injected": replace(build_run_without_move(PARTITION), faults=()),
     },
     "terms_increase": {
         "term is reused": fail_over(POWER_LOSS, history=(grant(3.5, 4, "n2"),)),
@@ -209,7 +227,9 @@ FAULTY_RUNS = {
         "move is long after the grant": fail_over(POWER_LOSS, moves=(move(40),)),
     },
     "only_arbiter_calls_ec2": {
-        "node calls EC2": stay(AWS_OUTAGE, calls=frozenset({("n2", "ec2:AssociateAddress")})),
+        "node calls EC2": build_run_without_move(
+            AWS_OUTAGE, calls=frozenset({("n2", "ec2:AssociateAddress")})
+        ),
         "node moves the IP": fail_over(POWER_LOSS, moves=(move(3.6, caller="n2"),)),
     },
     "ip_stays_assigned": {
@@ -237,11 +257,15 @@ FAULTY_RUNS = {
     },
     "service_not_interrupted": {
         "move in an AWS outage": fail_over(AWS_OUTAGE),
-        "restart after an agent crash": stay(fault("kill_agent", "n1"), service_start_after=2.0),
-        "monitor fails without instance metadata": stay(
+        "restart after an agent crash": build_run_without_move(
+            fault("kill_agent", "n1"), service_start_after=2.0
+        ),
+        "monitor fails without instance metadata": build_run_without_move(
             fault("metadata_hangs", "n1"), operations=(Operation(5, "n1", "monitor", 7),)
         ),
-        "stop when the nodes rejoin": stay(STANDBY_PARTITION, operations=stop("n1", 9)),
+        "stop when the nodes rejoin": build_run_without_move(
+            STANDBY_PARTITION, operations=stop("n1", 9)
+        ),
         "start was refused long before the rejoin": restart_second_ip(refused_at=1),
     },
     "one_move_per_fault": {
@@ -260,14 +284,22 @@ FAULTY_RUNS = {
         ),
     },
     "start_requires_ip": {
-        "standby node starts": stay(STANDBY_PARTITION, operations=start("n2", 3, 5)),
-        "frozen standby node starts": stay(fault("freeze", "n2"), operations=start("n2", -0.1, 9)),
+        "standby node starts": build_run_without_move(
+            STANDBY_PARTITION, operations=start("n2", 3, 5)
+        ),
+        "frozen standby node starts": build_run_without_move(
+            fault("freeze", "n2"), operations=start("n2", -0.1, 9)
+        ),
     },
     "failover_happens": {
-        "no move after a clean stop": stay(fault("stop", "n1"), operations=stop("n1", 0.1)),
-        "no move after a power loss": stay(LONG_POWER_LOSS),
-        "no move despite a timely vote": add_quorum(stay(LONG_POWER_LOSS), 0.1),
-        "no vote after a power loss": add_quorum(stay(LONG_POWER_LOSS), 0.1, quorate=[]),
+        "no move after a clean stop": build_run_without_move(
+            fault("stop", "n1"), operations=stop("n1", 0.1)
+        ),
+        "no move after a power loss": build_run_without_move(LONG_POWER_LOSS),
+        "no move despite a timely vote": add_quorum(build_run_without_move(LONG_POWER_LOSS), 0.1),
+        "no vote after a power loss": add_quorum(
+            build_run_without_move(LONG_POWER_LOSS), 0.1, quorate=[]
+        ),
     },
     "routes_agree": {
         "routes differ long after the fault": fail_over_two_ips(
@@ -275,48 +307,72 @@ FAULTY_RUNS = {
         ),
     },
     "cluster_recovers": {
-        "active on both nodes": stay(PARTITION, final=end_on(started_on=("n1", "n2"))),
-        "EC2 disagrees": stay(PARTITION, final=end_on(ec2_holder="n2")),
-        "table disagrees": stay(PARTITION, final=end_on(table_holder="n2")),
-        "move is unfinished": stay(PARTITION, final=end_on(phase="moving")),
-        "failure remains": stay(PARTITION, final=end_on(failures=("eip_start_0 on n2",))),
-        "ban remains": stay(PARTITION, final=end_on(constraints=1)),
-        "node stays offline": stay(PARTITION, final=end_on(problem="n2 is offline")),
+        "active on both nodes": build_run_without_move(
+            PARTITION, final=end_on(started_on=("n1", "n2"))
+        ),
+        "EC2 disagrees": build_run_without_move(PARTITION, final=end_on(ec2_holder="n2")),
+        "table disagrees": build_run_without_move(PARTITION, final=end_on(table_holder="n2")),
+        "move is unfinished": build_run_without_move(PARTITION, final=end_on(phase="moving")),
+        "failure remains": build_run_without_move(
+            PARTITION, final=end_on(failures=("eip_start_0 on n2",))
+        ),
+        "ban remains": build_run_without_move(PARTITION, final=end_on(constraints=1)),
+        "node stays offline": build_run_without_move(
+            PARTITION, final=end_on(problem="n2 is offline")
+        ),
         "overlay IP stays": fail_over_two_ips(POWER_LOSS, final=end_on("n2", 5, ec2_holder="n1")),
     },
     "functions_succeed": {
-        "error while AWS is healthy": stay(PARTITION, function_errors=((2, ERROR),)),
-        "error long after a stall": stay(
+        "error while AWS is healthy": build_run_without_move(
+            PARTITION, function_errors=((2, ERROR),)
+        ),
+        "error long after a stall": build_run_without_move(
             PARTITION, function_errors=((9, ERROR),), stalls=((1, 3),)
         ),
-        "dead letter without an error": stay(fault("aws_errors"), final=end_on(dead_letters=1)),
+        "dead letter without an error": build_run_without_move(
+            fault("aws_errors"), final=end_on(dead_letters=1)
+        ),
     },
-    "agents_keep_running": {"agent crashes": stay(PARTITION, crashed_agents=("n2",))},
+    "agents_keep_running": {
+        "agent crashes": build_run_without_move(PARTITION, crashed_agents=("n2",))
+    },
     "history_matches_spec": {
         "term is skipped": fail_over(POWER_LOSS, history_export=SKIPPED_TERM),
         "export is malformed": fail_over(POWER_LOSS, history_export="[1]"),
     },
     "single_database": {
-        "in a plain partition": overlap(LONG_PARTITION, until=10),
-        "until the run ends": overlap(fault("partition", "n2", 5), until=inf),
-        "long after AWS is back": overlap(
+        "in a plain partition": build_overlapping_run(LONG_PARTITION, until=10),
+        "until the run ends": build_overlapping_run(fault("partition", "n2", 5), until=inf),
+        "long after AWS is back": build_overlapping_run(
             LONG_PARTITION, fault("aws_blackhole", "n1", 5), until=12
         ),
-        "despite the stop policy": overlap(LONG_PARTITION, N1_LOSES_AWS, until=14, policy="stop"),
-        "only n2 lost AWS": overlap(LONG_PARTITION, fault("aws_blackhole", "n2", 14), until=14),
-        "without a partition": overlap(N1_LOSES_AWS, until=14),
-        "long after a crash": overlap(
+        "despite the stop policy": build_overlapping_run(
+            LONG_PARTITION, N1_LOSES_AWS, until=14, policy="stop"
+        ),
+        "only n2 lost AWS": build_overlapping_run(
+            LONG_PARTITION, fault("aws_blackhole", "n2", 14), until=14
+        ),
+        "without a partition": build_overlapping_run(N1_LOSES_AWS, until=14),
+        "long after a crash": build_overlapping_run(
             PACEMAKER_CRASH, fault("aws_throttles", "", 9, at=3), until=19
         ),
-        "long after a freeze": overlap(fault("freeze", "n1", 5), until=18),
+        "long after a freeze": build_overlapping_run(fault("freeze", "n1", 5), until=18),
     },
     "single_quorate_partition": {
-        "both nodes have quorum": add_quorum(stay(LONG_PARTITION), quorate=["n1", "n2"]),
+        "both nodes have quorum": add_quorum(
+            build_run_without_move(LONG_PARTITION), quorate=["n1", "n2"]
+        ),
     },
     "database_not_interrupted": {
-        "stops without a response": add_quorum(stay(LONG_PARTITION, N1_LOSES_AWS), 4, quorate=[]),
-        "stops at the rejoin": add_quorum(stay(LONG_PARTITION), 22, policy="stop", quorate=["n1"]),
-        "starts while n1 is healthy": add_quorum(stay(fault("partition", "n2", 4)), n2_starts_at=3),
+        "stops without a response": add_quorum(
+            build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 4, quorate=[]
+        ),
+        "stops at the rejoin": add_quorum(
+            build_run_without_move(LONG_PARTITION), 22, policy="stop", quorate=["n1"]
+        ),
+        "starts while n1 is healthy": add_quorum(
+            build_run_without_move(fault("partition", "n2", 4)), n2_starts_at=3
+        ),
     },
 }
 
@@ -380,7 +436,7 @@ def test_timeline_lists_all_events_in_time_order() -> None:
 
 
 def test_outcome_of_faulty_run_survives_json_encoding() -> None:
-    outcome = evaluate_record(overlap(LONG_PARTITION, until=10))
+    outcome = evaluate_record(build_overlapping_run(LONG_PARTITION, until=10))
     assert outcome.violations
     assert outcome.moves == 1
     assert Outcome(**json.loads(json.dumps(asdict(outcome)))) == outcome

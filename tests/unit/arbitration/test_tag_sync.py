@@ -35,7 +35,7 @@ def state(*addresses: Address, node: Node = N1) -> ClusterState:
     )
 
 
-def kinds(plan: SyncPlan) -> list[str]:
+def list_change_kinds(plan: SyncPlan) -> list[str]:
     return [kind.value for kind, _, _ in plan.changes]
 
 
@@ -85,7 +85,7 @@ def test_swapped_names_are_both_reported_and_change_nothing() -> None:
 def test_mismatch_does_not_block_an_unrelated_new_address() -> None:
     plan = plan_sync(state(entry("eip", 1)), (tag("typo", 1), tag("vip", 2, 1)))
     assert plan.addresses == {"eip": entry("eip", 1), "vip": replace(tag("vip", 2, 1), term=11)}
-    assert (kinds(plan), len(plan.tag_errors)) == (["added"], 1)
+    assert (list_change_kinds(plan), len(plan.tag_errors)) == (["added"], 1)
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_overlay_ip_keeps_its_grant_and_follows_its_route_tables(
     tagged = overlay(resource, tables)
     plan = plan_sync(state(GRANTED_OVERLAY), (tagged,))
     assert plan.addresses == {"vip": replace(GRANTED_OVERLAY, allocation_id=tagged.allocation_id)}
-    assert (kinds(plan), len(plan.tag_errors)) == (["route_tables_changed"], errors)
+    assert (list_change_kinds(plan), len(plan.tag_errors)) == (["route_tables_changed"], errors)
 
 
 def test_another_destination_for_an_overlay_resource_is_a_mismatch() -> None:
@@ -129,13 +129,13 @@ def test_untagged_address_stays_and_address_tagged_for_another_cluster_is_remove
     assert plan_sync(before, ()).addresses == before.addresses
     plan = plan_sync(before, (), elsewhere=("eipalloc-2",))
     assert plan.addresses == {"eip": entry("eip", 1)}
-    assert kinds(plan) == ["left"]
+    assert list_change_kinds(plan) == ["left"]
 
 
 def test_resource_name_is_free_once_its_address_is_tagged_for_another_cluster() -> None:
     plan = plan_sync(state(entry("eip", 1)), (tag("eip", 2),), elsewhere=("eipalloc-1",))
     assert plan.addresses == {"eip": replace(tag("eip", 2), term=11)}
-    assert kinds(plan) == ["left", "added"]
+    assert list_change_kinds(plan) == ["left", "added"]
 
 
 @pytest.mark.parametrize(

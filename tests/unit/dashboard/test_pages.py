@@ -26,15 +26,15 @@ from hypothesis import strategies as st
 from tests.support.builders import N1, N2, N3, NOW, address
 from tests.support.fake_fleet import (
     ARN,
-    Clusters,
+    FakeFleet,
+    active_node,
+    build_cluster,
     build_dashboard,
-    cluster,
-    fleet,
-    ill,
-    moved,
-    runs,
-    waits,
-    well,
+    build_fleet,
+    build_fleet_after_failover,
+    build_healthy_clusters,
+    build_unhealthy_clusters,
+    standby_node,
 )
 from tools.lab.demo.widget import ACTION, Node, Widget, render_with_forms, sanitize_widget
 
@@ -45,7 +45,7 @@ PAGE_BUDGET_BYTES = 512_000
 """The project's own size limit, which keeps an automatically refreshing dashboard fast."""
 
 
-def page(clusters: Clusters, cluster_id: str = "", **context: Any) -> Widget:
+def page(clusters: FakeFleet, cluster_id: str = "", **context: Any) -> Widget:
     """Render a page as CloudWatch shows it, and check that sanitization removes nothing."""
     event = {"widgetContext": context, **({"cluster": cluster_id} if cluster_id else {})}
     widget = sanitize_widget(build_dashboard(clusters).render(event, f"{ARN}-Dashboard"))
@@ -81,10 +81,15 @@ def actions(widget: Widget) -> dict[str, tuple[dict[str, Any], str]]:
 
 
 PAGES = {
-    "the fleet": page(fleet(*ill(), *well(295))),
-    "one cluster": page(moved()),
-    "no cluster": page(fleet()),
-    **{record.cluster_id: page(fleet(*ill(), *well(1)), record.cluster_id) for record in ill()},
+    "the fleet": page(build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295))),
+    "one cluster": page(build_fleet_after_failover()),
+    "no cluster": page(build_fleet()),
+    **{
+        record.cluster_id: page(
+            build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(1)), record.cluster_id
+        )
+        for record in build_unhealthy_clusters()
+    },
 }
 
 
@@ -111,12 +116,19 @@ def test_overview_starts_with_totals_and_lists_worst_clusters_first() -> None:
 
 def test_healthy_clusters_are_collapsed_only_if_there_are_many() -> None:
     def open_states(*records: ClusterRecord) -> list[bool]:
-        nodes = page(fleet(*records)).root.walk()
+        nodes = page(build_fleet(*records)).root.walk()
         return ["open" in node.attributes for node in nodes if node.tag == "details"]
 
-    assert open_states(*ill(), *well(MAX_EXPANDED_HEALTHY_CLUSTERS)) == []
-    assert open_states(*ill(), *well(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)) == [False]
-    assert open_states(*well(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)) == [True], (
+    assert (
+        open_states(
+            *build_unhealthy_clusters(), *build_healthy_clusters(MAX_EXPANDED_HEALTHY_CLUSTERS)
+        )
+        == []
+    )
+    assert open_states(
+        *build_unhealthy_clusters(), *build_healthy_clusters(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)
+    ) == [False]
+    assert open_states(*build_healthy_clusters(MAX_EXPANDED_HEALTHY_CLUSTERS + 1)) == [True], (
         "the list must be open if it is the only content"
     )
 
@@ -126,29 +138,29 @@ def test_overview_is_small_for_300_clusters_and_below_lambda_limit_for_any_numbe
         name = f"{number:05d}".rjust(64, "x")
         node = f"{number:03d}.{'n' * 60}"
         unhealthy: dict[str, Any] = {"node_name": node, "failing": ("&" * 48,), "members": (node,)}
-        return cluster(name, runs(**unhealthy), waits(**unhealthy))
+        return build_cluster(name, active_node(**unhealthy), standby_node(**unhealthy))
 
     def response_bytes(count: int) -> int:
-        dashboard = build_dashboard(fleet(*map(long_named_cluster, range(count))))
+        dashboard = build_dashboard(build_fleet(*map(long_named_cluster, range(count))))
         return len(json.dumps(dashboard.render({}, f"{ARN}-Dashboard")).encode())
 
     assert response_bytes(300) < PAGE_BUDGET_BYTES
     assert response_bytes(MAX_OVERVIEW_CLUSTERS + 100) < LAMBDA_RESPONSE_LIMIT_BYTES / 4
     assert "100 more clusters are not shown" in text(
-        page(fleet(*map(long_named_cluster, range(MAX_OVERVIEW_CLUSTERS + 100))))
+        page(build_fleet(*map(long_named_cluster, range(MAX_OVERVIEW_CLUSTERS + 100))))
     )
 
 
 def test_cluster_with_two_addresses_has_a_row_for_each() -> None:
-    record = cluster("pair")
+    record = build_cluster("pair")
     assert record.state is not None
     second = replace(address(), resource="db", ip="203.0.113.99", holder=N2)
     addresses = {**record.state.addresses, "db": second}
     record = replace(record, state=replace(record.state, addresses=addresses))
-    overview = page(fleet(record, *well(1)))
+    overview = page(build_fleet(record, *build_healthy_clusters(1)))
     assert "203.0.113.99 (db)" in text(overview)
     assert labels(overview).count("pair") == 1
-    cluster_page = page(fleet(record, *well(1)), "pair")
+    cluster_page = page(build_fleet(record, *build_healthy_clusters(1)), "pair")
     assert "203.0.113.99 is on n2" in text(cluster_page)
 
 
@@ -159,7 +171,7 @@ def test_single_cluster_is_shown_directly_and_other_cluster_pages_have_back_butt
 
 
 def test_dashboard_refresh_stays_on_open_page() -> None:
-    clusters = fleet(*ill())
+    clusters = build_fleet(*build_unhealthy_clusters())
     fields = page(clusters, "mail").get_form_fields()
     assert "DOWN: no node is serving mail" in text(page(clusters, forms={"all": fields}))
     back, _ = actions(page(clusters, "mail"))["← All clusters"]
@@ -223,33 +235,42 @@ def test_last_move_is_shown_as_timeline() -> None:
 
 
 def test_active_node_keeps_its_label_when_clone_has_same_name() -> None:
-    record = cluster("web", runs(), waits(3, node_name="n1"), membership=Membership((N1,)))
-    assert "n1" in text(page(fleet(record, *well(1)))).split()
+    record = build_cluster(
+        "web", active_node(), standby_node(3, node_name="n1"), membership=Membership((N1,))
+    )
+    assert "n1" in text(page(build_fleet(record, *build_healthy_clusters(1)))).split()
 
 
-def diagram_description(clusters: Clusters, cluster_id: str = "") -> str:
+def diagram_description(clusters: FakeFleet, cluster_id: str = "") -> str:
     nodes = page(clusters, cluster_id).root.walk()
     return next(node.get_text() for node in nodes if node.tag == "title")
 
 
 def test_diagram_has_text_description() -> None:
-    assert diagram_description(moved()) == (
+    assert diagram_description(build_fleet_after_failover()) == (
         "n1 in eu-central-1a: not running eip. "
         "n2 in eu-central-1b: running eip, and has 203.0.113.10. n1 and n2 can reach each other."
     )
-    assert diagram_description(fleet(*ill()), "payments").endswith(
+    assert diagram_description(build_fleet(*build_unhealthy_clusters()), "payments").endswith(
         "n1 and n2 cannot reach each other."
     )
-    assert diagram_description(fleet(*ill()), "mail").endswith("n1 and n2 cannot reach each other.")
+    assert diagram_description(build_fleet(*build_unhealthy_clusters()), "mail").endswith(
+        "n1 and n2 cannot reach each other."
+    )
 
 
 @pytest.mark.parametrize("count", [3, 6])
 def test_node_order_in_diagram_does_not_depend_on_active_node(count: int) -> None:
     def node_order(active: int) -> list[str]:
         members = tuple(f"n{n}" for n in range(1, count + 1))
-        nodes = [(runs if n == active else waits)(n, members=members) for n in range(count, 0, -1)]
+        nodes = [
+            (active_node if n == active else standby_node)(n, members=members)
+            for n in range(count, 0, -1)
+        ]
         widget = page(
-            fleet(cluster("web", *nodes, at={"holder": nodes[count - active].instance_id}))
+            build_fleet(
+                build_cluster("web", *nodes, at={"holder": nodes[count - active].instance_id})
+            )
         )
         return [
             node.get_text()
@@ -261,16 +282,18 @@ def test_node_order_in_diagram_does_not_depend_on_active_node(count: int) -> Non
 
 
 def test_node_that_died_while_active_is_not_reported_as_multiple_active() -> None:
-    dead_node = runs(1, ago_ms=13_000)
-    new_holder = runs(2, for_ms=900, suspects={"n1": 8_000}, members=("n2",))
-    record = cluster("web", dead_node, new_holder, at={"holder": N2, "changed_at_ms": NOW - 1_000})
-    content = text(page(fleet(record)))
+    dead_node = active_node(1, ago_ms=13_000)
+    new_holder = active_node(2, for_ms=900, suspects={"n1": 8_000}, members=("n2",))
+    record = build_cluster(
+        "web", dead_node, new_holder, at={"holder": N2, "changed_at_ms": NOW - 1_000}
+    )
+    content = text(page(build_fleet(record)))
     assert "at the same time" not in content
     assert "n1 has not reported since n2 lost contact with it" in content
 
 
 def test_store_error_is_shown_with_refresh_button() -> None:
-    class FailingStore(Clusters):
+    class FailingStore(FakeFleet):
         def list_cluster_ids(self) -> frozenset[str]:
             raise StoreError("DynamoDB did not respond")
 
@@ -281,13 +304,13 @@ def test_store_error_is_shown_with_refresh_button() -> None:
 
 @pytest.mark.parametrize("cluster_id", ["nowhere", "<b>", ["web"]])
 def test_page_renders_for_unknown_or_invalid_cluster_id(cluster_id: Any) -> None:
-    content = text(page(fleet(*ill()), cluster_id))
+    content = text(page(build_fleet(*build_unhealthy_clusters()), cluster_id))
     assert ("of nowhere cannot be read" in content) == (cluster_id == "nowhere")
 
 
 def test_node_labels_omit_domain_and_are_unique() -> None:
     def labels_for(*names: str) -> list[str]:
-        nodes = [waits(number, node_name=name) for number, name in enumerate(names, 1)]
+        nodes = [standby_node(number, node_name=name) for number, name in enumerate(names, 1)]
         return list(build_node_labels(nodes).values())
 
     assert labels_for("a.example", "b.example") == ["a", "b"]
@@ -303,9 +326,9 @@ ANY_TEXT = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: str) -> None:
     def tags(value: str) -> list[str]:
         entry = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", value, "", value)
-        nodes = runs(failing=(value,)), waits(failing=(value,), reason=value)
-        record = cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=value)
-        widget = page(fleet(record, lines={"web": (entry,)}))
+        nodes = active_node(failing=(value,)), standby_node(failing=(value,), reason=value)
+        record = build_cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=value)
+        widget = page(build_fleet(record, lines={"web": (entry,)}))
         assert value.strip() in text(widget)
         return [node.tag for node in widget.root.walk() if node.tag]
 
@@ -344,8 +367,12 @@ def test_colors_have_sufficient_contrast_in_both_themes(theme: str, pair: tuple[
 
 def test_diagram_shows_each_of_three_availability_zones() -> None:
     members = ("n1", "n2", "n3")
-    nodes = [runs(1, members=members), waits(2, members=members), waits(3, members=members)]
-    widget = page(fleet(cluster("web", *nodes)))
+    nodes = [
+        active_node(1, members=members),
+        standby_node(2, members=members),
+        standby_node(3, members=members),
+    ]
+    widget = page(build_fleet(build_cluster("web", *nodes)))
     texts = [node.get_text() for node in widget.root.walk() if node.tag == "text"]
     assert [label for label in texts if label.startswith("eu-")] == [
         "eu-central-1a",

@@ -14,11 +14,11 @@ from tests.support.builders import (
     N3,
     address,
     claiming,
-    dead,
-    decided,
+    get_decision,
     holding,
     instance_id,
     node_report,
+    silent_node,
     snapshot,
     standing_by,
 )
@@ -32,14 +32,18 @@ def test_only_the_real_standby_node_gets_the_ip_after_the_holders_first_report(
 ) -> None:
     """Instance 2 is the holder's peer. Instance 3 is a clone that has the same node name."""
     first_membership = membership.update_membership(
-        snapshot(dead(), at=FOUND_ON_N1), node_report(1, peers=(N2,))
+        snapshot(silent_node(), at=FOUND_ON_N1), node_report(1, peers=(N2,))
     )
-    state = replace(snapshot(dead(), claiming(number, node_name="n2")), membership=first_membership)
-    assert isinstance(decided(state), Grant) == is_granted
+    state = replace(
+        snapshot(silent_node(), claiming(number, node_name="n2")), membership=first_membership
+    )
+    assert isinstance(get_decision(state), Grant) == is_granted
 
 
 def test_holder_creates_the_first_membership_even_if_its_standby_node_is_down() -> None:
-    assert membership.update_membership(snapshot(dead()), node_report(1, peers=(N2,))).members == (
+    assert membership.update_membership(
+        snapshot(silent_node()), node_report(1, peers=(N2,))
+    ).members == (
         N1,
         N2,
     )
@@ -60,6 +64,6 @@ def test_clone_replaces_the_members_only_when_they_hold_no_ip(
         "db": replace(address(holder=other_holder), resource="db"),
     }
     state = replace(
-        snapshot(dead(), holding(3)), addresses=addresses, membership=Membership((N1, N2))
+        snapshot(silent_node(), holding(3)), addresses=addresses, membership=Membership((N1, N2))
     )
     assert membership.update_membership(state, node_report(3)).members == expected

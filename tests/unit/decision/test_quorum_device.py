@@ -18,12 +18,12 @@ from tests.support.builders import (
     POLICY,
     address,
     claiming,
-    dead,
-    decided,
-    going,
+    get_decision,
     holding,
+    silent_node,
     snapshot,
     standing_by,
+    with_ec2_state,
 )
 
 CONNECTED, ALONE = Ballot(8, 8), Ballot(12, 8)
@@ -44,13 +44,14 @@ def vote_requester(**changes: Any) -> Node:
 
 
 def with_n1_vote(
-    cluster: ClusterState, vote_state: str = LENT, ago_ms: int = 60_000
+    cluster: ClusterState, vote_state: str = LENT, vote_age_ms: int = 60_000
 ) -> ClusterState:
-    """Return the cluster with a vote that n1 received `ago_ms` ago."""
-    return replace(cluster, votes={N1: Vote(vote_state, 12, 0, NOW - ago_ms)})
+    """Return the cluster in which the arbiter gave n1 its vote `vote_age_ms` before `NOW`."""
+    vote = Vote(vote_state, ring=12, votes_returned=0, at_ms=NOW - vote_age_ms)
+    return replace(cluster, votes={N1: vote})
 
 
-SILENT_HOLDER = snapshot(dead(ballot=CONNECTED), vote_requester())
+SILENT_HOLDER = snapshot(silent_node(ballot=CONNECTED), vote_requester())
 # Each case is a cluster state, followed by the expected vote states of n1 and n2.
 CASES = {
     "no partition": (
@@ -71,12 +72,12 @@ CASES = {
     ),
     "holder is silent": (SILENT_HOLDER, None, LENT),
     "holder is silent, but the challenge is only 2.5 s old": (
-        snapshot(dead(ballot=CONNECTED), vote_requester(challenge_ms=2_500)),
+        snapshot(silent_node(ballot=CONNECTED), vote_requester(challenge_ms=2_500)),
         None,
         None,
     ),
     "holder is silent, but AWS was unreachable": (
-        snapshot(dead(), vote_requester(ballot=ALONE._replace(reconnected=True))),
+        snapshot(silent_node(), vote_requester(ballot=ALONE._replace(reconnected=True))),
         None,
         None,
     ),
@@ -86,12 +87,12 @@ CASES = {
         None,
     ),
     "holder is silent, but n2 is tagged nofailover": (
-        snapshot(dead(), replace(vote_requester(), nofailover=True)),
+        snapshot(silent_node(), replace(vote_requester(), nofailover=True)),
         None,
         None,
     ),
     "EC2 reports the holder as stopped": (
-        snapshot(going("stopped", holding()), vote_requester()),
+        snapshot(with_ec2_state("stopped", holding()), vote_requester()),
         None,
         KEPT,
     ),
@@ -101,53 +102,63 @@ CASES = {
         KEPT,
     ),
     "holder has been silent for 30 s": (
-        snapshot(dead(silent_ms=30_000), vote_requester()),
+        snapshot(silent_node(silent_ms=30_000), vote_requester()),
         None,
         KEPT,
     ),
     "n1's lease is still valid": (
-        with_n1_vote(snapshot(dead(silent_ms=29_999, ballot=ALONE), vote_requester())),
+        with_n1_vote(snapshot(silent_node(silent_ms=29_999, ballot=ALONE), vote_requester())),
         LENT,
         REFUSED,
     ),
     "n1's lease has expired": (
-        with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=ALONE), vote_requester())),
+        with_n1_vote(snapshot(silent_node(silent_ms=30_000, ballot=ALONE), vote_requester())),
         None,
         KEPT,
     ),
     "kept vote does not expire": (
-        with_n1_vote(snapshot(dead(silent_ms=10**8, ballot=KEEPS_VOTE), vote_requester())),
+        with_n1_vote(snapshot(silent_node(silent_ms=10**8, ballot=KEEPS_VOTE), vote_requester())),
         LENT,
         REFUSED,
     ),
     "kept vote ends when EC2 reports the node as stopped": (
-        with_n1_vote(snapshot(going("stopped", dead(ballot=KEEPS_VOTE)), vote_requester())),
+        with_n1_vote(
+            snapshot(with_ec2_state("stopped", silent_node(ballot=KEEPS_VOTE)), vote_requester())
+        ),
         REFUSED,
         KEPT,
     ),
     "kept vote ends with a forced request": (
         with_n1_vote(
             snapshot(
-                dead(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester(), at=WITH_FORCED_REQUEST
+                silent_node(silent_ms=30_000, ballot=KEEPS_VOTE),
+                vote_requester(),
+                at=WITH_FORCED_REQUEST,
             )
         ),
         None,
         KEPT,
     ),
     "forced request waits for the lease to expire": (
-        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), vote_requester(), at=WITH_FORCED_REQUEST)),
+        with_n1_vote(
+            snapshot(silent_node(ballot=KEEPS_VOTE), vote_requester(), at=WITH_FORCED_REQUEST)
+        ),
         LENT,
         REFUSED,
     ),
     "kept vote survives a request without force": (
         with_n1_vote(
-            snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester(), at=WITH_REQUEST)
+            snapshot(
+                silent_node(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester(), at=WITH_REQUEST
+            )
         ),
         LENT,
         REFUSED,
     ),
     "kept vote ends when only n2 reports that the partition healed": (
-        with_n1_vote(snapshot(dead(ballot=KEEPS_VOTE), vote_requester(ballot=Ballot(20, 16)))),
+        with_n1_vote(
+            snapshot(silent_node(ballot=KEEPS_VOTE), vote_requester(ballot=Ballot(20, 16)))
+        ),
         None,
         LENT,
     ),
@@ -162,7 +173,9 @@ CASES = {
         REFUSED,
     ),
     "holder's service failed, but its vote is recent": (
-        with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), vote_requester()), ago_ms=14_000),
+        with_n1_vote(
+            snapshot(standing_by(1, **SERVICE_FAILED), vote_requester()), vote_age_ms=14_000
+        ),
         LENT,
         REFUSED,
     ),
@@ -195,7 +208,10 @@ CASES = {
         None,
     ),
     "holder's instance stopped during a pause": (
-        replace(snapshot(going("stopped", holding()), vote_requester()), paused_until_ms=NOW + 1),
+        replace(
+            snapshot(with_ec2_state("stopped", holding()), vote_requester()),
+            paused_until_ms=NOW + 1,
+        ),
         None,
         KEPT,
     ),
@@ -209,7 +225,7 @@ CASES = {
         LENT,
     ),
     "EC2 is stopping a winner that still requests the vote": (
-        with_n1_vote(snapshot(going("stopping", holding(ballot=ALONE)), vote_requester())),
+        with_n1_vote(snapshot(with_ec2_state("stopping", holding(ballot=ALONE)), vote_requester())),
         REFUSED,
         KEPT,
     ),
@@ -219,7 +235,7 @@ CASES = {
         LENT,
     ),
     "holder is silent, but n2 is in standby mode": (
-        snapshot(dead(ballot=CONNECTED), vote_requester(pacemaker_state="standby")),
+        snapshot(silent_node(ballot=CONNECTED), vote_requester(pacemaker_state="standby")),
         None,
         None,
     ),
@@ -271,7 +287,9 @@ CASES = {
     ),
     "kept vote ends with a forced request for another IP": (
         replace(
-            with_n1_vote(snapshot(dead(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester())),
+            with_n1_vote(
+                snapshot(silent_node(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester())
+            ),
             addresses={"eip": address(), "other": replace(WITH_FORCED_REQUEST, resource="other")},
         ),
         None,
@@ -311,9 +329,9 @@ def test_vote_message_names_the_rule_that_would_move_the_ip() -> None:
 
 
 def test_ip_is_not_granted_while_another_node_has_the_vote() -> None:
-    cluster = snapshot(dead(ballot=ALONE), claiming(ballot=ALONE))
-    assert isinstance(decided(cluster), Grant)
-    assert not isinstance(decided(with_n1_vote(cluster)), Grant)
+    cluster = snapshot(silent_node(ballot=ALONE), claiming(ballot=ALONE))
+    assert isinstance(get_decision(cluster), Grant)
+    assert not isinstance(get_decision(with_n1_vote(cluster)), Grant)
 
 
 def test_winner_does_not_depend_on_request_order_when_each_node_holds_an_ip() -> None:
@@ -331,7 +349,7 @@ def test_winner_does_not_depend_on_request_order_when_each_node_holds_an_ip() ->
 
 def test_reassigning_an_expired_vote_is_conditional_on_its_nodes_last_report() -> None:
     expired = snapshot(
-        dead(silent_ms=30_000, ballot=ALONE), vote_requester(), at=address(holder=N2)
+        silent_node(silent_ms=30_000, ballot=ALONE), vote_requester(), at=address(holder=N2)
     )
     decision = decide_vote(with_n1_vote(expired), POLICY, NOW)
     assert decision is not None

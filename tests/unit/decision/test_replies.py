@@ -15,11 +15,11 @@ from tests.support.builders import (
     NOW,
     address,
     claiming,
-    decided,
-    going,
+    get_decision,
     holding,
     snapshot,
     standing_by,
+    with_ec2_state,
 )
 
 MOVING: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "deadline_ms": NOW + 1_000}
@@ -27,13 +27,13 @@ MOVING: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "deadline_ms": NO
 
 def get_reply_reason(cluster: ClusterState) -> str | None:
     """Return the reason in the reply to n2, or None if there is no reply."""
-    decision = decided(cluster)
+    decision = get_decision(cluster)
     assert isinstance(decision, Keep | Update), decision
     replies = (decision if isinstance(decision, Update) else cluster.addresses["eip"]).replies
     return replies[N2].reason if N2 in replies else None
 
 
-def banned(**changes: Any) -> Node:
+def banned_claimant(**changes: Any) -> Node:
     """Return n2 after a refused start: its claim is still open, but its resource is stopped."""
     return claiming(state="stopped", awaiting=(), claim=90, ago_ms=0, **changes)
 
@@ -55,8 +55,8 @@ def test_quorate_claimant_is_not_refused_until_holder_had_time_to_notice_quorum_
 
 def test_reply_is_rewritten_only_for_a_new_claim_and_adds_no_history_entry() -> None:
     at = address(replies=previous_reply("split"))
-    assert isinstance(decided(snapshot(holding(), claiming(claim=90), at=at)), Keep)
-    decision = decided(snapshot(holding(), claiming(claim=91), at=at))
+    assert isinstance(get_decision(snapshot(holding(), claiming(claim=90), at=at)), Keep)
+    decision = get_decision(snapshot(holding(), claiming(claim=91), at=at))
     assert isinstance(decision, Update)
     assert decision.is_quiet
     assert decision.replies[N2].is_for_claim((1, 91))
@@ -73,30 +73,36 @@ def test_reply_is_rewritten_only_for_a_new_claim_and_adds_no_history_entry() -> 
         (standing_by(1, state="unknown", for_ms=9_900, next_report_within_ms=1_000), "free"),
         (holding(ago_ms=9_999, next_report_within_ms=1_000), "split"),
         (holding(ago_ms=10_000, next_report_within_ms=1_000), "free"),
-        (going("stopping", holding()), "free"),
+        (with_ec2_state("stopping", holding()), "free"),
     ],
 )
 def test_refusal_lasts_as_long_as_the_holder_is_serving(holder: Node, reason: str) -> None:
     assert (
-        get_reply_reason(snapshot(holder, banned(), at=address(replies=previous_reply("split"))))
+        get_reply_reason(
+            snapshot(holder, banned_claimant(), at=address(replies=previous_reply("split")))
+        )
         == reason
     )
 
 
 def test_refusal_ends_when_partition_heals_or_only_the_refused_node_has_quorum() -> None:
     at = address(replies=previous_reply("split"))
-    assert get_reply_reason(snapshot(holding(), banned(lost=()), at=at)) == "free"
+    assert get_reply_reason(snapshot(holding(), banned_claimant(lost=()), at=at)) == "free"
     assert (
-        get_reply_reason(snapshot(holding(quorate=False), banned(quorum_mode="majority"), at=at))
+        get_reply_reason(
+            snapshot(holding(quorate=False), banned_claimant(quorum_mode="majority"), at=at)
+        )
         == "free"
     )
 
 
 def test_banned_node_in_a_partition_gets_partition_reply_instead_of_split_brain() -> None:
-    assert get_reply_reason(snapshot(holding(), banned())) == "partition"
+    assert get_reply_reason(snapshot(holding(), banned_claimant())) == "partition"
 
 
-@pytest.mark.parametrize("node", [claiming(claim=90), banned()], ids=["starts", "is banned"])
+@pytest.mark.parametrize(
+    "node", [claiming(claim=90), banned_claimant()], ids=["starts", "is banned"]
+)
 def test_reply_names_nofailover_tag_or_pause_as_the_reason(node: Node) -> None:
     assert get_reply_reason(snapshot(standing_by(1), replace(node, nofailover=True))) == "tag"
     assert (
@@ -109,7 +115,7 @@ def test_reply_names_nofailover_tag_or_pause_as_the_reason(node: Node) -> None:
 def test_refusal_ends_as_soon_as_its_reason_no_longer_applies(reason: str) -> None:
     assert (
         get_reply_reason(
-            snapshot(standing_by(1), banned(), at=address(replies=previous_reply(reason)))
+            snapshot(standing_by(1), banned_claimant(), at=address(replies=previous_reply(reason)))
         )
         == "free"
     )
@@ -123,9 +129,12 @@ def test_missing_private_ip_causes_a_temporary_refusal_after_a_grace_period() ->
 
     assert get_reason_without_private_ip(claiming(claim=90)) is None
     assert get_reason_without_private_ip(claiming(claim=90, for_ms=12_000)) == "place"
-    assert get_reason_without_private_ip(banned(), replies=previous_reply("place")) == "place"
     assert (
-        get_reason_without_private_ip(banned(), replies=previous_reply("place", 20_000)) == "free"
+        get_reason_without_private_ip(banned_claimant(), replies=previous_reply("place")) == "place"
+    )
+    assert (
+        get_reason_without_private_ip(banned_claimant(), replies=previous_reply("place", 20_000))
+        == "free"
     )
 
 
@@ -158,7 +167,9 @@ def test_ec2_denial_does_not_fail_the_start_if_no_other_node_could_serve(other: 
 def test_refusal_ends_when_holder_is_reachable_even_if_a_third_node_is_dead(holder: Node) -> None:
     assert (
         get_reply_reason(
-            snapshot(holder, banned(lost=("n3",)), at=address(replies=previous_reply("split")))
+            snapshot(
+                holder, banned_claimant(lost=("n3",)), at=address(replies=previous_reply("split"))
+            )
         )
         == "free"
     )

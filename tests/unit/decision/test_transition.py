@@ -12,10 +12,10 @@ from tests.support.builders import (
     NOW,
     POLICY,
     address,
+    build_refusal,
     claiming,
-    dead,
-    decided,
-    refused,
+    get_decision,
+    silent_node,
     snapshot,
 )
 
@@ -38,12 +38,12 @@ def test_grant_keeps_the_previous_association_id() -> None:
 
 
 def test_grant_clears_the_split_brain_claimant() -> None:
-    contested = address(replies=refused(N2, NOW - 1))
+    contested = address(replies=build_refusal(N2, NOW - 1))
     assert apply_change(contested, grant(), POLICY, NOW).split_brain_claimant is None
 
 
 def test_update_changes_only_the_replies() -> None:
-    refusal = refused(N2, NOW)
+    refusal = build_refusal(N2, NOW)
     after = apply_change(
         address(), Update("R072", "a message", READ_SET, refusal, None), POLICY, NOW
     )
@@ -64,7 +64,7 @@ def test_confirming_a_move_records_the_new_association_and_interface() -> None:
 
 
 def test_read_set_of_a_grant_includes_the_holder_and_the_claimant() -> None:
-    decision = decided(snapshot(dead(silent_ms=9_000), claiming()))
+    decision = get_decision(snapshot(silent_node(silent_ms=9_000), claiming()))
     assert isinstance(decision, Grant)
     assert {version.instance_id for version in decision.read_set} == {N1, N2}
 

@@ -24,15 +24,15 @@ from tests.support.builders import (
     POLICY,
     PUBLIC_IP,
     address,
+    build_refusal,
     claiming,
-    going,
     holding,
     node,
-    refused,
     snapshot,
     standing_by,
+    with_ec2_state,
 )
-from tests.support.fake_fleet import Clusters
+from tests.support.fake_fleet import FakeFleet
 
 CHECKER = HealthChecker(POLICY, lambda: NOW)
 BANNED: dict[str, Any] = {
@@ -79,7 +79,7 @@ def n2(number: int = 2, **changes: Any) -> Node:
     return standing_by(number, **{"public_ips": (), "next_node": "n2", **changes})
 
 
-def of(
+def assess(
     *nodes: Node, at: Any = None, ec2: Any = None, tags: Any = (), **changes: Any
 ) -> ClusterHealth:
     """Return the health of a cluster of these nodes, or of a healthy two-node cluster.
@@ -92,7 +92,7 @@ def of(
     return CHECKER.check_cluster(state, CheckResult({"eip": Ec2Findings(NOW, **(ec2 or {}))}, tags))
 
 
-def causes(cluster: ClusterHealth) -> list[str]:
+def list_root_causes(cluster: ClusterHealth) -> list[str]:
     """Return the keys of the problems that are not a consequence of another problem."""
     return [each.key.removeprefix("web/") for each in cluster.problems if not each.cause]
 
@@ -100,57 +100,59 @@ def causes(cluster: ClusterHealth) -> list[str]:
 DOWN = {
     # Each case is a cluster, the expected command, and text that the details must contain.
     "holder dead, standby node banned": (
-        of(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), FORCE,
+        assess(n1(ago_ms=35_000), n2(**LOST_N1, **BANNED)), FORCE,
         "n1 stopped reporting 35 s ago. n2 cannot run eip: Pacemaker reports “constraint cli-ban",
     ),
     "resource failed on both nodes": (
-        of(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
+        assess(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
         "n1 cannot run eip: Pacemaker reports “app has failed (fail count 1)”. n2 cannot run",
     ),
-    "partial failure": (of(n1(**FAILED), n2(**FAILED)), FORCE, "n1 is running only part"),
+    "partial failure": (assess(n1(**FAILED), n2(**FAILED)), FORCE, "n1 is running only part"),
     "resource failed, standby node dead": (
-        of(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
+        assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
         "n2 stopped reporting 90 s ago.",
     ),
     "both nodes in standby mode": (
-        of(n1(state="stopped", pacemaker_state="standby"), n2(pacemaker_state="standby")), FORCE,
+        assess(n1(state="stopped", pacemaker_state="standby"), n2(pacemaker_state="standby")),
+        FORCE,
         "n1 is in standby mode. n2 is in standby mode.",
     ),
-    "IP disabled": (of(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
+    "IP disabled": (assess(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
     "surviving node cannot fence": (
-        of(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
+        assess(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
         DOCTOR, "would not start eip on any node: it reports “nothing could fence n1”",
     ),
     "holder stopped during a pause": (
-        of(going("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
+        assess(with_ec2_state("stopped", n1()), n2(**LOST_N1, claim=7), **PAUSED), "resume web",
         ("n1 is stopped according to EC2. "
          "n2 cannot get the floating IP because the cluster is paused."),
     ),
     "IP moved manually during a pause": (
-        of(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
+        assess(n1(public_ips=()), n2(), **PAUSED), "resume web", "203.0.113.10 was moved away",
     ),
     "route points to another interface": (
-        of(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
+        assess(ec2={"wrong_location": "on eni-9"}), DOCTOR, "EC2 showed it on eni-9",
     ),
     "EC2 has not moved the IP": (
-        of(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}), DOCTOR, "EC2 has not moved",
+        assess(n1(public_ips=()), n2(), at={"phase": Phase.MOVING}), DOCTOR, "EC2 has not moved",
     ),
     "IP not assigned": (
-        of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
+        assess(n1(state="stopped"), n2(), at={"holder": None, "interface_id": None}),
         "failover web --to n1 --force", "203.0.113.10 is not assigned to any node.",
     ),
     "one node in standby mode, another available": (
-        of(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
+        assess(n1(ago_ms=35_000), n2(**LOST_N1, pacemaker_state="standby"), n2(3, **LOST_N1)),
         "failover web --to n3 --force", "n2 is in standby mode.",
     ),
     "only standby node tagged nofailover": (
-        of(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
+        assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
     "silent node keeps the quorum device's vote": (
-        of(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps_vote=True)), n2(**LOST_N1, next_node=""),
+        assess(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps_vote=True)),
+               n2(**LOST_N1, next_node=""),
            votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
     ),
-    "resource starting": (of(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
+    "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip
 
 
@@ -161,7 +163,7 @@ def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str
     assert first.message == "DOWN: no node is serving web (203.0.113.10)."
     assert expected_text in first.details
     assert first.command == f"eip-arbiter {command}"
-    assert set(causes(cluster)) <= {"eip/down", "pause"}
+    assert set(list_root_causes(cluster)) <= {"eip/down", "pause"}
     assert cluster.addresses[0].failover == "no"
 
 
@@ -169,8 +171,8 @@ def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str
     "changes", [{}, {"ballot": Ballot()}, {"ballot": Ballot(8, 8), "ago_ms": 35_000}], ids=str
 )
 def test_old_broken_or_dead_agent_causes_one_quorum_device_warning(changes: Any) -> None:
-    cluster = of(n1(ballot=Ballot(8, 8)), n2(**changes))
-    assert causes(cluster) == ["quorum-device"]
+    cluster = assess(n1(ballot=Ballot(8, 8)), n2(**changes))
+    assert list_root_causes(cluster) == ["quorum-device"]
     assert cluster.problems[0].full_message == (
         "web is at risk: quorum device unavailable on n2. Do not stop either node. "
         "Run eip-agent doctor on n2."
@@ -178,14 +180,16 @@ def test_old_broken_or_dead_agent_causes_one_quorum_device_warning(changes: Any)
 
 
 def test_no_quorum_device_warning_if_the_device_works_or_a_node_is_already_lost() -> None:
-    assert not of(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8))).problems
-    assert causes(of(n1(ballot=Ballot(12, 8), **LOST_N2), n2(ago_ms=35_000))) == [f"{N2}/node"]
+    assert not assess(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8))).problems
+    assert list_root_causes(assess(n1(ballot=Ballot(12, 8), **LOST_N2), n2(ago_ms=35_000))) == [
+        f"{N2}/node"
+    ]
 
 
 def test_outage_is_unconfirmed_when_no_node_is_reporting() -> None:
     """The nodes may still be serving, and only be unable to reach AWS."""
-    cluster = of(n1(ago_ms=35_000), n2(ago_ms=35_000))
-    assert causes(cluster) == ["eip/down"]
+    cluster = assess(n1(ago_ms=35_000), n2(ago_ms=35_000))
+    assert list_root_causes(cluster) == ["eip/down"]
     assert cluster.message.startswith("DOWN (unconfirmed): no node in web ")
 
 
@@ -196,97 +200,110 @@ NODE_1, NODE_2, NODE_3 = (f"{instance}/node" for instance in (N1, N2, N3))
 SERVED = {
     # Each case is a cluster, the key and the severity of its only root cause, whether a failover
     # would work, and text that the message must contain.
-    "silent standby node": (of(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
-    "standby node lost": (of(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact"),
-    "stopping standby node": (
-        of(n1(), going("stopping", n2())), NODE_2, "warning", "no", "according to EC2",
+    "silent standby node": (assess(n1(), n2(ago_ms=22_001)), NODE_2, "warning", "no", "n2 stopped"),
+    "standby node lost": (
+        assess(n1(**LOST_N2), n2(ago_ms=9_000)), NODE_2, "warning", "no", "contact",
     ),
-    "standby node never reported": (of(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
-    "unhealthy n2": (of(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
-    "failed standby node": (of(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run"),
-    "banned standby node": (of(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
+    "stopping standby node": (
+        assess(n1(), with_ec2_state("stopping", n2())), NODE_2, "warning", "no", "according to EC2",
+    ),
+    "standby node never reported": (assess(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
+    "unhealthy n2": (assess(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
+    "failed standby node": (
+        assess(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run",
+    ),
+    "banned standby node": (assess(n1(), n2(**BANNED)), NODE_2, "warning", "no", "cli-ban-eip"),
     "EC2 denies the dry run for the standby node": (
-        of(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No",
+        assess(ec2={"dry_run_errors": {N2: "No"}}), NODE_2, "warning", "no", "No",
     ),
     "standby node without the private IP": (
-        of(at={"private_ip_index": 1}), NODE_2, "warning", "no", "has no private address number 1",
+        assess(at={"private_ip_index": 1}),
+        NODE_2, "warning", "no", "has no private address number 1",
     ),
     "standby node with its own Elastic IP": (
-        of(n1(), replace(n2(), own_elastic_ips={"10.0.1.10": "198.51.100.7"})),
+        assess(n1(), replace(n2(), own_elastic_ips={"10.0.1.10": "198.51.100.7"})),
         NODE_2, "warning", "no", "would lose its own Elastic IP 198.51.100.7",
     ),
     "silent holder that its peer can reach": (
-        of(n1(ago_ms=60_000), n2()), NODE_1, "warning", "yes", "n1 stopped reporting 60 s ago",
+        assess(n1(ago_ms=60_000), n2()), NODE_1, "warning", "yes", "n1 stopped reporting 60 s ago",
     ),
     "holder cannot read Pacemaker": (
-        of(n1(state="unknown", pacemaker_state="unknown"), n2()),
+        assess(n1(state="unknown", pacemaker_state="unknown"), n2()),
         NODE_1, "warning", "yes", "cannot read Pacemaker",
     ),
     "holder does not report the resource": (
-        of(n1(resources={}), n2()), NODE_1, "warning", "yes", "does not report the state of eip",
+        assess(n1(resources={}), n2()),
+        NODE_1, "warning", "yes", "does not report the state of eip",
     ),
     "banned holder": (
-        of(n1(**BANNED), n2()), NODE_1, "warning", "yes", "cannot keep running eip",
+        assess(n1(**BANNED), n2()), NODE_1, "warning", "yes", "cannot keep running eip",
     ),
     "split-brain": (
-        of(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": refused(N2)}),
+        assess(n1(**LOST_N2), n2(**LOST_N1, **FAILED), at={"replies": build_refusal(N2)}),
         "split-brain", "warning", "no",
         "split-brain, n2 cannot reach n1. n1 keeps the floating IP.",
     ),
     "active on multiple nodes": (
-        of(n1(), holding(2, public_ips=())), "eip/multiple-active", "warning", "no", "same time",
+        assess(n1(), holding(2, public_ips=())),
+        "eip/multiple-active", "warning", "no", "same time",
     ),
     "maintenance": (
-        of(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
+        assess(n1(pacemaker_state="maintenance"), n2(pacemaker_state="maintenance")),
         "maintenance", "warning", "no", "will not fail over",
     ),
-    "no other node": (of(n1()), "eip/failover", "warning", "no", "has no other node"),
+    "no other node": (assess(n1()), "eip/failover", "warning", "no", "has no other node"),
     "no quorum after a failover": (
-        of(n1(), n2(**NO_QUORUM)), "eip/failover", "warning", "no", "quorum",
+        assess(n1(), n2(**NO_QUORUM)), "eip/failover", "warning", "no", "quorum",
     ),
-    "remote node": (of(n1(), n2(next_node="n9")), "eip/failover", "warning", "no", "on n9,"),
+    "remote node": (assess(n1(), n2(next_node="n9")), "eip/failover", "warning", "no", "on n9,"),
     "scheduler unavailable": (
-        of(n1(), n2(**NO_SCHEDULER_RESULT, **CIB_DENIED)), "eip/failover", "warning",
+        assess(n1(), n2(**NO_SCHEDULER_RESULT, **CIB_DENIED)), "eip/failover", "warning",
         "unknown", "“denied”",
     ),
-    "n1 is next": (of(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
-    "same name": (of(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both"),
-    "tag removed": (of(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its"),
-    "move visible on the node but not confirmed by EC2": (
-        of(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
+    "n1 is next": (assess(n1(), n2(next_node="n1")), "eip/failover", "warning", "unknown", "yet"),
+    "same name": (
+        assess(n1(), n2(), n2(3, node_name="n2")), "eip/failover", "warning", "no", "both",
     ),
-    "second IP with the same tag": (of(tags=("a and b",)), "tags", "info", "yes", "A and b"),
-    "pause": (of(**PAUSED), "pause", "info", "manual", "paused until 13:01 UTC"),
-    "reboot in a pause": (of(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused"),
+    "tag removed": (
+        assess(ec2={"is_untagged": True}), "eip/failover", "warning", "no", "has lost its",
+    ),
+    "move visible on the node but not confirmed by EC2": (
+        assess(at={"phase": Phase.MOVING}), "eip/failover", "warning", "no", "has not confirmed",
+    ),
+    "second IP with the same tag": (assess(tags=("a and b",)), "tags", "info", "yes", "A and b"),
+    "pause": (assess(**PAUSED), "pause", "info", "manual", "paused until 13:01 UTC"),
+    "reboot in a pause": (
+        assess(n1(), n2(ago_ms=60_000), **PAUSED), "pause", "info", "no", "paused",
+    ),
     "pending failover request": (
-        of(n1(**BANNED), n2(**NO_SCHEDULER_RESULT), at=PENDING_REQUEST),
+        assess(n1(**BANNED), n2(**NO_SCHEDULER_RESULT), at=PENDING_REQUEST),
         "eip/failover-pending", "info", "unknown", "has not seen",
     ),
     "no metadata": (
-        of(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its instance metadata",
+        assess(n1(), n2(public_ips=None)), f"{N2}/metadata", "info", "yes", "its instance metadata",
     ),
     "unverified instance": (
-        of(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
+        assess(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
         f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
     ),
     "one of two standby nodes unhealthy": (
-        of(n1(), n2(), n2(3, failing=("x",))), NODE_3, "info", "yes", "n3 cannot take over",
+        assess(n1(), n2(), n2(3, failing=("x",))), NODE_3, "info", "yes", "n3 cannot take over",
     ),
     "one of two standby nodes dead": (
-        of(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
+        assess(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
     ),
     "quorum needs the dead standby node": (
-        of(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "warning", "no", "n3 stopped",
+        assess(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "warning", "no", "n3 stopped",
     ),
     "Pacemaker would choose the unhealthy standby node": (
-        of(n1(), n2(next_node="n3"), n2(3, next_node="n3", failing=("x",))),
+        assess(n1(), n2(next_node="n3"), n2(3, next_node="n3", failing=("x",))),
         NODE_3, "warning", "no", "n3 is unhealthy",
     ),
     "only eligible standby node dead": (
-        of(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "warning", "no", "n2 stopped",
+        assess(n1(), n2(ago_ms=60_000), n2(3, **BANNED)), NODE_2, "warning", "no", "n2 stopped",
     ),
     "one of three nodes partitioned": (
-        of(n1(**THREE_NODES), n2(**THREE_NODES, next_node=""), n2(3, **PARTITIONED)),
+        assess(n1(**THREE_NODES), n2(**THREE_NODES, next_node=""), n2(3, **PARTITIONED)),
         NODE_3, "warning", "no", "n3 cannot reach n1 and has no quorum",
     ),
 }  # fmt: skip
@@ -297,7 +314,7 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
     name: str,
 ) -> None:
     cluster, key, severity, failover, expected_text = SERVED[name]
-    assert causes(cluster) == [key]
+    assert list_root_causes(cluster) == [key]
     assert (cluster.problems[0].severity, cluster.addresses[0].failover) == (severity, failover)
     assert expected_text in cluster.message
 
@@ -305,13 +322,13 @@ def test_single_fault_is_one_problem_and_not_an_outage_while_a_node_may_be_servi
 @pytest.mark.parametrize(
     "cluster",
     [
-        of(),
-        of(n1(), n2(ago_ms=22_000)),
-        of(paused_until_ms=NOW),
-        of(n1(), n2(), n2(3, **{**BANNED, "next_node": "n2"})),
-        of(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), nofailover=True)),
-        of(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
-        of(n1(public_ips=()), n2(), at={"false_drift_count": 1}),
+        assess(),
+        assess(n1(), n2(ago_ms=22_000)),
+        assess(paused_until_ms=NOW),
+        assess(n1(), n2(), n2(3, **{**BANNED, "next_node": "n2"})),
+        assess(n1(), n2(next_node="n3"), replace(n2(3, next_node="n3"), nofailover=True)),
+        assess(n1(public_ips=()), n2(), at={"changed_at_ms": NOW - 50_000}),
+        assess(n1(public_ips=()), n2(), at={"false_drift_count": 1}),
     ],
     ids=[
         "steady state",
@@ -336,8 +353,8 @@ def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() 
 @pytest.mark.parametrize(
     "cluster",
     [
-        of(n1(ago_ms=2_000), claiming(challenge_ms=1_000)),
-        of(
+        assess(n1(ago_ms=2_000), claiming(challenge_ms=1_000)),
+        assess(
             n1(
                 state="stopped",
                 could_run=False,
@@ -346,10 +363,10 @@ def test_constraint_of_a_failover_request_is_not_listed_even_as_a_consequence() 
             ),
             n2(),
         ),
-        of(n1(state="stopped"), n2(), at={"holder": None}, **PAUSED),
-        of(n1(state="stopped"), n2(), at={"holder": None, "interface_id": "eni-9"}),
-        of(n1(state="starting", ago_ms=90_000), n2()),
-        of(n1(state="stopped", public_ips=()), n2(state="started", public_ips=(PUBLIC_IP,))),
+        assess(n1(state="stopped"), n2(), at={"holder": None}, **PAUSED),
+        assess(n1(state="stopped"), n2(), at={"holder": None, "interface_id": "eni-9"}),
+        assess(n1(state="starting", ago_ms=90_000), n2()),
+        assess(n1(state="stopped", public_ips=()), n2(state="started", public_ips=(PUBLIC_IP,))),
     ],
     ids=[
         "open challenge",
@@ -370,20 +387,20 @@ def test_outage_is_listed_once_per_group_and_once_per_independent_ip(
 ) -> None:
     states = dict.fromkeys(("eip", "db"), ResourceState("failed", 60_000, group=group))
     addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
-    cluster = of(n1(resources=states), n2(resources=states), addresses=addresses)
-    assert causes(cluster) == keys
+    cluster = assess(n1(resources=states), n2(resources=states), addresses=addresses)
+    assert list_root_causes(cluster) == keys
     assert "--to n2 --resource db --force" in cluster.problems[0].command
 
 
 def test_long_dead_third_node_does_not_hide_a_banned_standby_node() -> None:
-    assert causes(of(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000))) == [NODE_2, NODE_3]
+    assert list_root_causes(assess(n1(), n2(**BANNED), n2(3, ago_ms=3_600_000))) == [NODE_2, NODE_3]
 
 
 def test_outage_of_one_ip_does_not_hide_the_dead_standby_node_of_another() -> None:
     states = {"eip": ResourceState("started", 60_000), "db": ResourceState("failed", 60_000)}
     addresses = {"eip": address(), "db": address(resource="db", ip="203.0.113.11")}
-    cluster = of(n1(resources=states), n2(ago_ms=60_000), addresses=addresses)
-    assert causes(cluster) == ["db/down", NODE_2]
+    cluster = assess(n1(resources=states), n2(ago_ms=60_000), addresses=addresses)
+    assert list_root_causes(cluster) == ["db/down", NODE_2]
 
 
 def build_record(name: str, cluster: ClusterHealth) -> ClusterRecord:
@@ -391,23 +408,30 @@ def build_record(name: str, cluster: ClusterHealth) -> ClusterRecord:
     return ClusterRecord(name, replace(cluster.state, cluster_id=name))
 
 
+def test_readiness_is_unknown_if_the_ip_could_not_be_read_from_ec2() -> None:
+    assert assess().addresses[0].readiness.verdict == "yes"
+    readiness = assess(ec2={"describe_error": "AccessDenied"}).addresses[0].readiness
+    assert readiness.verdict == "unknown"
+    assert readiness.reason.endswith("could not be read from EC2: AccessDenied")
+
+
 def test_fleet_is_sorted_worst_first_and_paused_cluster_ranks_below_real_faults() -> None:
     corrupt = ClusterRecord("e-odd", snapshot(n1(), n2(), at=address(changed_at_ms="yesterday")))
     records = (
-        build_record("a-well", of()),
+        build_record("a-well", assess()),
         build_record("b-patched", SERVED["reboot in a pause"][0]),
         build_record("c-sick", SERVED["unhealthy n2"][0]),
         build_record("d-down", DOWN["IP disabled"][0]),
         corrupt,
     )
-    fleet = CHECKER.check_fleet(Clusters({record.cluster_id: record for record in records}))
+    fleet = CHECKER.check_fleet(FakeFleet({record.cluster_id: record for record in records}))
     assert [c.cluster_id[0] for c in fleet.clusters] == [*"decba"]
     assert fleet.clusters[1].message.startswith("The state of e-odd cannot be read. Reason: Type")
 
 
 def test_fleet_check_counts_unread_clusters_when_it_runs_out_of_time() -> None:
     clock = iter(range(NOW, NOW + 10**6, 1_500))
-    reader = Clusters({f"c{number}": build_record(f"c{number}", of()) for number in range(9)})
+    reader = FakeFleet({f"c{number}": build_record(f"c{number}", assess()) for number in range(9)})
     fleet = HealthChecker(POLICY, lambda: next(clock)).check_fleet(reader)
     assert 0 < fleet.unread_count == 9 - len(fleet.clusters) < 9
 

@@ -30,7 +30,7 @@ from eip_contract.report import ReasonCode, RequestProgress
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.support.builders import NOW, POLICY, node_report
-from tests.support.fake_notifier import Silent
+from tests.support.fake_notifier import NullNotifier
 from tests.support.fake_region import CONTEXT, FakeEc2
 from tests.support.fake_telemetry import FakeTelemetry
 from tests.support.noise import VARIANTS, Noise, strip_text
@@ -65,7 +65,7 @@ class FakeStack:
             FakeTelemetry(),
             POLICY,
             lambda: self.now_ms,
-            Silent(),
+            NullNotifier(),
         )
         self._dependencies = Dependencies(self.arbiter, self, self.ec2, sleep=self._run_next_step)
         self.exchanges: list[Any] = []

@@ -10,7 +10,7 @@ from eip_contract.report import ReasonCode
 from eip_contract.vote import LENT, RECALLED
 
 from tests.support.builders import N1, N3, NOW, POLICY
-from tests.unit.health.test_problems import LOST_N1, causes, n1, n2, of
+from tests.unit.health.test_problems import LOST_N1, assess, list_root_causes, n1, n2
 from tests.unit.messages.test_control_plane_noise import CODES, build_partition
 
 FORCE = "eip-arbiter failover web --to n2 --force"
@@ -37,7 +37,7 @@ def test_active_nodes_vote_is_recalled_only_if_the_code_is_a_failure(
 
 def get_remediation(**reason: Any) -> str:
     """Return the command of the alert for a dead active node and a standby that cannot run."""
-    cluster = of(n1(ago_ms=35_000), n2(**LOST_N1, could_run=False, **reason))
+    cluster = assess(n1(ago_ms=35_000), n2(**LOST_N1, could_run=False, **reason))
     return cluster.problems[0].command
 
 
@@ -60,7 +60,9 @@ def test_alert_recommends_force_only_for_bans_by_command_standby_mode_and_failur
 
 def test_second_standby_is_a_problem_if_it_has_failed_or_its_reason_is_unknown() -> None:
     def is_problem(code: ReasonCode | None) -> bool:
-        return causes(of(n1(), n2(), n2(3, could_run=False, reason_code=code))) == [f"{N3}/node"]
+        return list_root_causes(assess(n1(), n2(), n2(3, could_run=False, reason_code=code))) == [
+            f"{N3}/node"
+        ]
 
     assert set(filter(is_problem, CODES)) == {
         None,
@@ -71,5 +73,5 @@ def test_second_standby_is_a_problem_if_it_has_failed_or_its_reason_is_unknown()
 
 
 def test_running_service_is_not_reported_as_down_for_an_unknown_reason() -> None:
-    cluster = of(n1(could_run=False, reason_code=ReasonCode.UNKNOWN), n2())
+    cluster = assess(n1(could_run=False, reason_code=ReasonCode.UNKNOWN), n2())
     assert cluster.severity == "warning"

@@ -19,9 +19,9 @@ from tests.support.builders import (
     POLICY,
     PUBLIC_IP,
     address,
-    going,
     snapshot,
     standing_by,
+    with_ec2_state,
 )
 from tests.support.profiles import is_soak_run
 from tests.support.random_problems import (
@@ -111,7 +111,7 @@ def test_each_random_problem_opens_and_resolves_one_alert() -> None:
 def test_standby_node_that_dies_stops_and_boots_causes_one_alert() -> None:
     web = MonitoredCluster()
     web.run_for(3, "standby dead")
-    web.nodes[2] = going("stopped", web.nodes[2])
+    web.nodes[2] = with_ec2_state("stopped", web.nodes[2])
     web.run_for(3, "standby dead")
     for state in ("offline", "pending"):
         web.check({}, {"pacemaker_state": state})

@@ -17,7 +17,7 @@ from eip_arbiter.ports import Association
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState, Suspect
 
 from tests.simulation.model.memory_store import MemoryStore
-from tests.support.fake_notifier import Silent
+from tests.support.fake_notifier import NullNotifier
 
 BEGIN_MS = 1_795_352_400_000
 START_WAIT_MS = 18_000
@@ -164,7 +164,7 @@ class PatternRunner:
             telemetry=region,
             policy=Policy(ec2_call_ms=7_000),
             clock=lambda: self.now,
-            notifier=Silent(),
+            notifier=NullNotifier(),
         )
         stopped, started = (
             Pattern("stopped", within_ms=10_000),

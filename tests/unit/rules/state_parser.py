@@ -24,7 +24,7 @@ from eip_contract.report import (
     ResourceState,
 )
 
-from tests.support.builders import NOW, instance_id, refused
+from tests.support.builders import NOW, build_refusal, instance_id
 from tests.unit.rules.yaml_reader import ScenarioError, Section, parse_duration_ms
 
 INSTANCE_STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
@@ -180,6 +180,6 @@ def _parse_failover_request(section: Section, instances: dict[str, str]) -> Fail
 
 
 def _parse_refusal(section: Section, instances: dict[str, str]) -> dict[str, Reply]:
-    return refused(
+    return build_refusal(
         instances[section.take_str("claimant")], NOW - section.take_age_ms("at", "1 s ago")
     )

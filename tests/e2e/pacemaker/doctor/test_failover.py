@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.agent.cibs import ran
+from tests.support.agent.cibs import op_history
 from tests.support.agent.doctor_cibs import (
     BAN_FROM_N2,
     DEFAULTS,
@@ -48,7 +48,7 @@ BLOCKED_CASES = {
         build_cib(
             IN_GROUP,
             constraints=BAN_FROM_N2.format("cli-ban-app-on-n2", "app"),
-            nodes={"n1": ran("eip") + ran("app"), "n2": ""},
+            nodes={"n1": op_history("eip") + op_history("app"), "n2": ""},
         ),
         "cli-ban-app",
     ),
@@ -67,7 +67,7 @@ BLOCKED_CASES = {
     ),
     "a failed start": (
         build_cib(
-            nodes={"n1": ran("eip"), "n2": ran("eip", task="stop")},
+            nodes={"n1": op_history("eip"), "n2": op_history("eip", task="stop")},
             transient={"n2": "fail-count-eip#start_0=INFINITY"},
         ),
         "has failed",
@@ -75,7 +75,10 @@ BLOCKED_CASES = {
     "a failed member": (
         build_cib(
             f"<group id='web'>{build_eip()}{build_dummy('app', 'migration-threshold=1')}</group>",
-            nodes={"n1": ran("eip") + ran("app"), "n2": ran("app", task="stop")},
+            nodes={
+                "n1": op_history("eip") + op_history("app"),
+                "n2": op_history("app", task="stop"),
+            },
             transient={"n2": "fail-count-app#start_0=INFINITY"},
         ),
         "app has failed",
@@ -110,7 +113,8 @@ ALLOWED_CASES = {
         constraints=BAN_FROM_N2.format("cli-ban-eip2-on-n2", "eip2"),
     ),
     "failed start of a resource with the same prefix": build_cib(
-        build_eip() + build_dummy("eip_app"), nodes={"n1": ran("eip"), "n2": ran("eip_app", rc=1)}
+        build_eip() + build_dummy("eip_app"),
+        nodes={"n1": op_history("eip"), "n2": op_history("eip_app", rc=1)},
     ),
     "a red node without a strategy": build_cib(transient={"n2": "#health-disk=red"}),
     "location preference": build_cib(
@@ -137,8 +141,8 @@ def test_past_failure_is_a_note_and_blocks_failover_only_at_the_threshold(
         f"<group id='web'>{build_eip()}{build_dummy('app', 'migration-threshold=2')}</group>"
         + build_dummy("db"),
         nodes={
-            "n1": ran("eip") + ran("app"),
-            "n2": ran("app", rc=1, task="monitor") + ran("db", rc=1, task="monitor"),
+            "n1": op_history("eip") + op_history("app"),
+            "n2": op_history("app", rc=1, task="monitor") + op_history("db", rc=1, task="monitor"),
         },
         transient={"n2": f"fail-count-app#monitor_0={count}"},
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.agent.cibs import cib, clone, group, primitive, ran
+from tests.support.agent.cibs import cib, clone, group, op_history, primitive
 from tests.support.agent.offline_cluster import BAN_ON_N2, OfflineCluster
 
 COLOCATED = "<rsc_colocation id='co' {}/>"
@@ -13,22 +13,29 @@ SET = (
     "<resource_ref id='eip'/><resource_ref id='fs'/><resource_ref id='app'/>"
     "</resource_set></rsc_colocation>"
 )
-FAILED = "fail-count-{0}#start_0=INFINITY last-failure-{0}#start_0=1700000000"
+START_FAILURE_ATTRIBUTES = "fail-count-{0}#start_0=INFINITY last-failure-{0}#start_0=1700000000"
 DB = clone(primitive("db", kind="Stateful"), "promotable=true")
-PROMOTED = ran("db", task="promote", kind="Stateful")
+PROMOTED_DB_HISTORY = op_history("db", task="promote", kind="Stateful")
 
 
 def build_colocated_cib(
-    *others: str, constraints: str, transient: str = "", n2_history: str = ""
+    *others: str, constraints: str, n2_attributes: str = "", n2_history: str = ""
 ) -> str:
-    """Return a CIB in which `eip` and the other resources all run on n1."""
+    """Return a CIB in which `eip` and the other resources all run on n1.
+
+    Args:
+        others: The names of the other resources.
+        constraints: The XML of the constraints.
+        n2_attributes: The transient node attributes of n2, such as fail counts, as `name=value`.
+        n2_history: The XML of the operations that have run on n2. See `op_history`.
+    """
     resources = "".join(map(primitive, ("eip", *others)))
-    n1_history = "".join(map(ran, ("eip", *others)))
+    n1_history = "".join(map(op_history, ("eip", *others)))
     return cib(
         resources,
         constraints=constraints,
         nodes={"n1": n1_history, "n2": n2_history},
-        transient={"n2": transient},
+        transient={"n2": n2_attributes},
     )
 
 
@@ -39,7 +46,7 @@ def build_colocated_cib(
             build_colocated_cib(
                 "site",
                 constraints=COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'"),
-                transient=FAILED.format("site"),
+                n2_attributes=START_FAILURE_ATTRIBUTES.format("site"),
             ),
             "colocated resource site: ",
         ),
@@ -56,8 +63,8 @@ def build_colocated_cib(
                 "fs",
                 "app",
                 constraints=SET,
-                transient=FAILED.format("fs"),
-                n2_history=ran("fs", rc=1),
+                n2_attributes=START_FAILURE_ATTRIBUTES.format("fs"),
+                n2_history=op_history("fs", rc=1),
             ),
             "colocated resource fs: fs has failed",
         ),
@@ -67,7 +74,10 @@ def build_colocated_cib(
                 constraints=COLOCATED.format(
                     "rsc='c' rsc-role='Promoted' with-rsc='web' score='INFINITY'"
                 ),
-                nodes={"n1": ran("eip") + ran("app") + PROMOTED, "n2": ran("db", kind="Stateful")},
+                nodes={
+                    "n1": op_history("eip") + op_history("app") + PROMOTED_DB_HISTORY,
+                    "n2": op_history("db", kind="Stateful"),
+                },
                 transient={"n1": "master-db=10", "n2": "master-db=-INFINITY"},
             ),
             "colocated resource c: db would not be promoted",
@@ -78,7 +88,10 @@ def build_colocated_cib(
                 constraints=COLOCATED.format(
                     "rsc='eip' with-rsc='c' with-rsc-role='Promoted' score='2000'"
                 ),
-                nodes={"n1": ran("eip") + PROMOTED, "n2": ran("db", kind="Stateful")},
+                nodes={
+                    "n1": op_history("eip") + PROMOTED_DB_HISTORY,
+                    "n2": op_history("db", kind="Stateful"),
+                },
                 transient={"n1": "master-db=150", "n2": "master-db=-INFINITY"},
             ),
             "colocated resource c: db would not be promoted",
@@ -96,7 +109,9 @@ def test_node_is_ineligible_if_colocated_service_cannot_run_there(
 
 def test_optional_or_stopped_colocated_resource_is_ignored(cluster: OfflineCluster) -> None:
     optional = COLOCATED.format("rsc='cache' with-rsc='eip' score='50'")
-    text = build_colocated_cib("cache", constraints=optional, transient=FAILED.format("cache"))
+    text = build_colocated_cib(
+        "cache", constraints=optional, n2_attributes=START_FAILURE_ATTRIBUTES.format("cache")
+    )
     assert cluster.predict(text, holder="n1").could_run is True
     mandatory = COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'") + BAN_ON_N2.format(
         "site"
@@ -104,6 +119,6 @@ def test_optional_or_stopped_colocated_resource_is_ignored(cluster: OfflineClust
     site_stopped = cib(
         primitive("eip") + primitive("site"),
         constraints=mandatory,
-        nodes={"n1": ran("eip"), "n2": ""},
+        nodes={"n1": op_history("eip"), "n2": ""},
     )
     assert cluster.predict(site_stopped, holder="n1").could_run is True

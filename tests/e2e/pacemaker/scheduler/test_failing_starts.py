@@ -6,7 +6,7 @@ import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
 
-from tests.support.agent.cibs import cib, clone, group, primitive, ran
+from tests.support.agent.cibs import cib, clone, group, op_history, primitive
 from tests.support.agent.offline_cluster import EIP, EIP_WITH_DB, OfflineCluster
 
 REPEATED_FAILURES = dict.fromkeys(
@@ -23,7 +23,7 @@ def test_placement_is_unknown_while_failed_start_is_retried(
         group(primitive("db"), EIP) if is_group else primitive("db") + EIP,
         options="start-failure-is-fatal=false",
         constraints="" if is_group else EIP_WITH_DB,
-        nodes={"n1": ran("db", rc=1), "n2": ran("db", rc=1)},
+        nodes={"n1": op_history("db", rc=1), "n2": op_history("db", rc=1)},
         transient=REPEATED_FAILURES,
     )
     for node in ("n1", "n2"):
@@ -36,8 +36,8 @@ def test_placement_is_unknown_while_failed_promotion_is_retried(cluster: Offline
     text = cib(
         clone(primitive("db", kind="Stateful"), "promotable=true"),
         nodes={
-            "n1": ran("db", task="promote", kind="Stateful"),
-            "n2": ran("db", kind="Stateful").replace(
+            "n1": op_history("db", task="promote", kind="Stateful"),
+            "n2": op_history("db", kind="Stateful").replace(
                 "<lrm_rsc_op id='db_last_0'",
                 "<lrm_rsc_op id='db_last_failure_0' operation_key='db_promote_0' "
                 "operation='promote' transition-key='1:1:0:6d9b1c1e-0000-4000-8000-000000000000' "
@@ -59,7 +59,7 @@ def test_placement_is_unknown_if_failed_start_has_expired(cluster: OfflineCluste
     )
     text = cib(
         group(primitive("db", "failure-timeout=60s"), EIP),
-        nodes={"n1": ran("db", rc=1), "n2": ran("db", rc=1)},
+        nodes={"n1": op_history("db", rc=1), "n2": op_history("db", rc=1)},
         transient=failed,
     )
     reason = "a start or promotion of db failed on n2 (fail count 1000000) and is being retried"
@@ -67,7 +67,7 @@ def test_placement_is_unknown_if_failed_start_has_expired(cluster: OfflineCluste
 
 
 def test_reason_names_the_required_resource_if_several_failed(cluster: OfflineCluster) -> None:
-    histories = {n: ran("app", rc=1) + ran("db", rc=1) for n in ("n1", "n2")}
+    histories = {n: op_history("app", rc=1) + op_history("db", rc=1) for n in ("n1", "n2")}
     fail_counts = {
         n: f"{db_failures} fail-count-app#start_0=3" for n, db_failures in REPEATED_FAILURES.items()
     }
@@ -82,7 +82,7 @@ def test_reason_names_the_required_resource_if_several_failed(cluster: OfflineCl
 
 
 def test_failed_start_of_unrelated_resource_is_ignored(cluster: OfflineCluster) -> None:
-    failed = {"n1": ran("eip"), "n2": ran("db", rc=1)}
+    failed = {"n1": op_history("eip"), "n2": op_history("db", rc=1)}
     options = "start-failure-is-fatal=false"
     text = cib(EIP + primitive("db"), options=options, nodes=failed, transient=REPEATED_FAILURES)
     assert cluster.predict(text) == Placement(could_run=True, next_node="n2")

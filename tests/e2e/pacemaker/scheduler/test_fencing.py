@@ -6,7 +6,7 @@ import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
 
-from tests.support.agent.cibs import cib, primitive, ran
+from tests.support.agent.cibs import cib, op_history, primitive
 from tests.support.agent.offline_cluster import EIP, FENCING, OfflineCluster, votes
 
 
@@ -19,14 +19,14 @@ def device(hosts: str = "n1 n2", meta: str = "", name: str = "fence") -> str:
 
 
 def failed_device_start(name: str = "fence") -> str:
-    history = ran(name, rc=1, kind="fence_dummy")
+    history = op_history(name, rc=1, kind="fence_dummy")
     return history.replace("class='ocf' provider='pacemaker'", "class='stonith'")
 
 
 FAILED = dict.fromkeys(("n1", "n2"), "fail-count-fence#start_0=INFINITY")
 BANNED = "<rsc_location id='l' rsc='fence' node='n2' score='-INFINITY'/>"
 WATCHDOG = f"{FENCING} have-watchdog=true stonith-watchdog-timeout=10"
-THREE_NODES = {"n1": ran("eip"), "n2": "", "n3": ""}
+THREE_NODES = {"n1": op_history("eip"), "n2": "", "n3": ""}
 LEVELS = (
     "<fencing-topology><fencing-level id='l1' target='n1' index='1' devices='fence,other'/>"
     "{}</fencing-topology></configuration>"
@@ -45,7 +45,7 @@ UNFENCEABLE = {
         cib(
             EIP + device(),
             options=FENCING,
-            nodes={"n1": ran("eip") + failed_device_start(), "n2": failed_device_start()},
+            nodes={"n1": op_history("eip") + failed_device_start(), "n2": failed_device_start()},
             transient=FAILED,
         ),
         "fence",
@@ -119,7 +119,7 @@ def test_next_node_is_unknown_while_device_start_is_retried(cluster: OfflineClus
     text = cib(
         EIP + device(),
         options=f"{FENCING} start-failure-is-fatal=false",
-        nodes={"n1": ran("eip") + failed_device_start(), "n2": failed_device_start()},
+        nodes={"n1": op_history("eip") + failed_device_start(), "n2": failed_device_start()},
         transient={node: text.replace("=INFINITY", "=57") for node, text in FAILED.items()},
     )
     reason = "a start or promotion of fence failed on n1 (fail count 57) and is being retried"

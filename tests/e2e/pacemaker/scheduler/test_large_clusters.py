@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 import pytest
 from eip_agent.state import Placement
 
-from tests.support.agent.cibs import cib, primitive, ran
+from tests.support.agent.cibs import cib, op_history, primitive
 from tests.support.agent.offline_cluster import (
     BAN_ON_N2,
     EIP,
@@ -27,7 +27,9 @@ SERVICE = EIP + primitive("db") + primitive("disk")
 def add_unrelated_resources(text: str) -> str:
     """Return the CIB with 400 more resources, which run on n1."""
     text = text.replace("</resources>", "".join(map(primitive, UNRELATED)) + "</resources>")
-    return text.replace("</lrm_resources>", "".join(map(ran, UNRELATED)) + "</lrm_resources>", 1)
+    return text.replace(
+        "</lrm_resources>", "".join(map(op_history, UNRELATED)) + "</lrm_resources>", 1
+    )
 
 
 def get_simulated_resources(cluster: OfflineCluster) -> set[str]:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import pytest
 from eip_agent.state import Placement
 
-from tests.support.agent.cibs import cib, clone, group, primitive, ran
+from tests.support.agent.cibs import cib, clone, group, op_history, primitive
 from tests.support.agent.offline_cluster import (
     EIP,
     OfflineCluster,
@@ -24,7 +24,7 @@ PREFERS = "".join(
 
 def pending_start(name: str) -> str:
     """Return the history entry of a start that is in progress."""
-    text = ran(name, rc=193).replace("transition-magic='0:193", "transition-magic='-1:193")
+    text = op_history(name, rc=193).replace("transition-magic='0:193", "transition-magic='-1:193")
     return text.replace("op-status='0'", "op-status='-1'").replace("call-id='5'", "call-id='-1'")
 
 
@@ -37,12 +37,12 @@ def test_node_with_pending_start_is_simulated_as_failed(cluster: OfflineCluster,
 
 
 def test_node_with_blocked_resource_is_simulated_as_failed(cluster: OfflineCluster) -> None:
-    stop_failed = {"n1": ran("eip", task="stop", rc=1), "n2": ""}
+    stop_failed = {"n1": op_history("eip", task="stop", rc=1), "n2": ""}
     text = cib(EIP, nodes=stop_failed, transient={"n1": "fail-count-eip#stop_0=INFINITY"})
     assert cluster.predict(text) == Placement(could_run=True, next_node="n2")
 
 
-BOTH = {"n1": ran("eip"), "n2": ran("eip")}
+BOTH = {"n1": op_history("eip"), "n2": op_history("eip")}
 ON_BOTH = {
     "blocked": cib(primitive("eip", "multiple-active=block"), nodes=BOTH),
     "a clone": cib(clone(EIP), nodes=BOTH),
@@ -64,7 +64,7 @@ def test_only_holder_fails_if_resource_is_active_on_both_nodes(
 
 
 def test_holder_fails_even_if_resource_runs_elsewhere(cluster: OfflineCluster) -> None:
-    three_nodes: Mapping[str, str] = {"n1": ran("eip"), "n2": "", "n3": ""}
+    three_nodes: Mapping[str, str] = {"n1": op_history("eip"), "n2": "", "n3": ""}
     text = cib(EIP, constraints=PREFERS, nodes=three_nodes)
     assert cluster.predict(text, quorum=MAJORITY, holder="n3").next_node == "n1"
     # No failure is simulated for a holder that is unknown to Pacemaker or already lost.
@@ -90,7 +90,7 @@ def with_remote(
     nodes: Mapping[str, str], *, on: str, resource: str = EIP, constraints: str = ""
 ) -> str:
     """Return a CIB with the remote node r1, whose connection resource runs on the node `on`."""
-    connected = {**nodes, on: nodes[on] + ran("r1", kind="remote")}
+    connected = {**nodes, on: nodes[on] + op_history("r1", kind="remote")}
     text = cib(resource + CONNECTION, nodes=connected, constraints=constraints)
     state = (
         "<node_state id='r1' uname='r1' remote_node='true' in_ccm='true' crmd='online'"
@@ -101,7 +101,7 @@ def with_remote(
 
 
 BAN_ON_REMOTE = "<rsc_location id='nr' rsc='eip' node='r1' score='-INFINITY'/>"
-TWO_NODES = {"n1": ran("eip"), "n2": ""}
+TWO_NODES = {"n1": op_history("eip"), "n2": ""}
 
 
 @pytest.mark.parametrize("on", ["n1", "n2"])
@@ -113,15 +113,15 @@ def test_remote_node_is_next_node_unless_banned(cluster: OfflineCluster, on: str
 
 
 def test_remote_node_does_not_affect_local_eligibility(cluster: OfflineCluster) -> None:
-    three_nodes = {"n1": ran("eip"), "n2": "", "n3": ""}
+    three_nodes = {"n1": op_history("eip"), "n2": "", "n3": ""}
     for node in ("n2", "n3"):
         placement = cluster.predict(with_remote(three_nodes, on="n3"), node, quorum=MAJORITY)
         assert placement == Placement(could_run=True, next_node="n2")
 
 
 def test_guest_node_can_be_next_node(cluster: OfflineCluster) -> None:
-    machine = ran("vm", kind="VirtualDomain").replace("'pacemaker'", "'heartbeat'")
-    nodes = {"n1": ran("eip") + machine, "n2": ""}
+    machine = op_history("vm", kind="VirtualDomain").replace("'pacemaker'", "'heartbeat'")
+    nodes = {"n1": op_history("eip") + machine, "n2": ""}
     placement = cluster.predict(cib(EIP + MACHINE, nodes=nodes))
     assert (placement.could_run, placement.next_node) == (True, "r1")
 
@@ -142,7 +142,8 @@ def test_bundle_fails_over_to_cluster_node(cluster: OfflineCluster) -> None:
 
 def test_partially_started_group_fails_over(cluster: OfflineCluster) -> None:
     text = cib(
-        group(EIP, primitive("app")), nodes={"n1": ran("eip") + pending_start("app"), "n2": ""}
+        group(EIP, primitive("app")),
+        nodes={"n1": op_history("eip") + pending_start("app"), "n2": ""},
     )
     assert cluster.predict(text, resource="web").next_node == "n2"
 
@@ -153,7 +154,7 @@ def test_anti_colocated_resource_can_run_if_failover_leaves_two_nodes(
     """No node could run both alone, but a failover leaves two nodes."""
     anti_colocation = "<rsc_colocation id='c' rsc='eip' with-rsc='app' score='-INFINITY'/>"
     app_on_n2 = "<rsc_location id='l' rsc='app' node='n2' score='INFINITY'/>"
-    nodes = {"n1": ran("eip"), "n2": ran("app"), "n3": ""}
+    nodes = {"n1": op_history("eip"), "n2": op_history("app"), "n3": ""}
     text = cib(EIP + primitive("app"), nodes=nodes, constraints=anti_colocation + app_on_n2)
     could_run = [
         cluster.predict(text, node, quorum=MAJORITY, holder="n1").could_run for node in nodes

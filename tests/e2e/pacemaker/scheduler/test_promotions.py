@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from eip_agent.state import Placement
 
-from tests.support.agent.cibs import cib, clone, primitive, ran
+from tests.support.agent.cibs import cib, clone, op_history, primitive
 from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster
 
 DB = clone(primitive("db", kind="Stateful"), "promotable=true")
@@ -12,8 +12,8 @@ SINGLE_INSTANCE_DB = DB.replace(
     "</meta_attributes>", "<nvpair id='x' name='clone-max' value='1'/></meta_attributes>", 1
 )
 PROMOTED = {
-    "n1": ran("db", task="promote", kind="Stateful"),
-    "n2": ran("db", kind="Stateful"),
+    "n1": op_history("db", task="promote", kind="Stateful"),
+    "n2": op_history("db", kind="Stateful"),
 }
 
 
@@ -43,7 +43,7 @@ WITH_PROMOTED = (
 
 
 def test_placement_is_unknown_if_it_depends_on_unknown_promotion(cluster: OfflineCluster) -> None:
-    nodes = {"n1": PROMOTED["n1"] + ran("eip"), "n2": ""}
+    nodes = {"n1": PROMOTED["n1"] + op_history("eip"), "n2": ""}
     scores = {"n1": "master-db=10"}
     text = cib(SINGLE_INSTANCE_DB + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=scores)
     placement = cluster.predict(text)

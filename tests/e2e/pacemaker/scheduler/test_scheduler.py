@@ -6,7 +6,7 @@ import pytest
 from eip_agent.state import Placement
 from eip_contract.report import ReasonCode
 
-from tests.support.agent.cibs import cib, group, primitive, ran
+from tests.support.agent.cibs import cib, group, op_history, primitive
 from tests.support.agent.offline_cluster import (
     BAN_ON_N2,
     EIP,
@@ -36,16 +36,18 @@ DEVICE = (
     "<primitive id='fence' class='stonith' type='fence_dummy'><instance_attributes id='fi'>"
     "<nvpair id='fi1' name='pcmk_host_list' value='n1 n2'/></instance_attributes></primitive>"
 )
-FENCE_RAN = ran("fence", kind="fence_dummy").replace("class='ocf' provider='pacemaker'", STONITH)
+FENCE_RAN = op_history("fence", kind="fence_dummy").replace(
+    "class='ocf' provider='pacemaker'", STONITH
+)
 TEMPLATE = (
     "<template id='t' class='ocf' provider='pacemaker' type='Dummy'><meta_attributes id='tm'>"
     "<nvpair id='tm1' name='is-managed' value='false'/></meta_attributes></template>"
     "<primitive id='eip' template='t'/>"
 )
 IN_GROUP = group(EIP, primitive("app", "migration-threshold=1"))
-BOTH_RAN = {"n1": ran("eip") + ran("app"), "n2": ""}
-FAILED_APP = {"n1": ran("eip") + ran("app"), "n2": ran("app", rc=1)}
-FAILED_EIP = {"n1": ran("eip"), "n2": ran("eip", rc=1)}
+BOTH_RAN = {"n1": op_history("eip") + op_history("app"), "n2": ""}
+FAILED_APP = {"n1": op_history("eip") + op_history("app"), "n2": op_history("app", rc=1)}
+FAILED_EIP = {"n1": op_history("eip"), "n2": op_history("eip", rc=1)}
 ELIGIBLE = {
     "nothing special": cib(EIP),
     "a group": cib(IN_GROUP, nodes=BOTH_RAN),
@@ -53,7 +55,7 @@ ELIGIBLE = {
     "an expired rule": cib(EIP, constraints=location("eip", ban("-INFINITY", PAST))),
     "fencing with a device": cib(EIP + DEVICE, options=FENCING),
     "fencing with the device on the node that fails": cib(
-        EIP + DEVICE, options=FENCING, nodes={"n1": ran("eip") + FENCE_RAN, "n2": ""}
+        EIP + DEVICE, options=FENCING, nodes={"n1": op_history("eip") + FENCE_RAN, "n2": ""}
     ),
     "opt-in cluster with n2 allowed": cib(
         EIP,
@@ -113,7 +115,7 @@ INELIGIBLE = {
     "too many failures": (
         cib(
             primitive("eip", "migration-threshold=2"),
-            nodes={"n1": ran("eip"), "n2": ran("eip", task="stop")},
+            nodes={"n1": op_history("eip"), "n2": op_history("eip", task="stop")},
             transient={"n2": "fail-count-eip#monitor_10000=2"},
         ),
         "eip has failed (fail count 2)",
@@ -130,7 +132,7 @@ INELIGIBLE = {
     "colocated with a banned resource": (
         cib(
             EIP + primitive("db"),
-            nodes={"n1": ran("eip") + ran("db"), "n2": ""},
+            nodes={"n1": op_history("eip") + op_history("db"), "n2": ""},
             constraints=EIP_WITH_DB + BAN_ON_N2.format("db"),
         ),
         STOPPED,
@@ -165,7 +167,7 @@ def test_failed_group_member_makes_node_ineligible(cluster: OfflineCluster) -> N
 
 
 def test_blocked_resource_is_not_reported_as_unmanaged(cluster: OfflineCluster) -> None:
-    stop_failed = {"n1": ran("eip") + ran("app", task="stop", rc=1), "n2": ""}
+    stop_failed = {"n1": op_history("eip") + op_history("app", task="stop", rc=1), "n2": ""}
     text = cib(IN_GROUP, nodes=stop_failed, transient={"n1": "fail-count-app#stop_0=INFINITY"})
     placement = cluster.predict(text, "n1")
     assert (placement.could_run, placement.reason) == (
@@ -196,7 +198,7 @@ def test_holder_predicts_same_next_node_as_peer(cluster: OfflineCluster) -> None
 
 
 def test_next_node_follows_location_preference(cluster: OfflineCluster) -> None:
-    nodes = {"n1": ran("eip"), "n2": "", "n3": ""}
+    nodes = {"n1": op_history("eip"), "n2": "", "n3": ""}
     prefers = "<rsc_location id='p' rsc='eip' node='n3' score='5'/>"
     majority = votes(1, 1, 1, quorum=2)
     text = cib(EIP, nodes=nodes, constraints=prefers)

@@ -362,7 +362,7 @@ def test_region_defaults_to_the_region_of_the_instance(
 ) -> None:
     urls: list[str] = []
 
-    class Unreachable:
+    class FailingConnection:
         """A fake connection that records its URL and fails every request."""
 
         def __init__(self, url: str, *_: Any) -> None:
@@ -373,7 +373,7 @@ def test_region_defaults_to_the_region_of_the_instance(
 
     identity = Identity(ME, "eu-west-3", "eu-west-3a", "123456789012", "aws")
     monkeypatch.setattr(ImdsClient, "identity", lambda _self: identity)
-    monkeypatch.setattr(aws, "HttpConnection", Unreachable)
+    monkeypatch.setattr(aws, "HttpConnection", FailingConnection)
     monkeypatch.setattr(http, "has_ipv6_route", lambda: False)
     aws.check_aws(dataclasses.replace(SETTINGS, region=configured), None, {})
     assert {f"https://{name}.{expected}.amazonaws.com" for name in ("events", "dynamodb")} == {

@@ -290,10 +290,10 @@ def test_errors_of_the_running_agent_get_the_matching_remediation() -> None:
 
 
 def test_failed_table_read_gets_the_matching_remediation(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refused(_self: AwsArbiterClient, **_: Any) -> None:
+    def raise_clock_skew(_self: AwsArbiterClient, **_: Any) -> None:
         raise AwsError("refused", "x", ErrorCode.CLOCK_SKEW)
 
-    monkeypatch.setattr(AwsArbiterClient, "get_status", refused)
+    monkeypatch.setattr(AwsArbiterClient, "get_status", raise_clock_skew)
     credential_cache = CredentialCache(ImdsClient("http://127.0.0.1:1"), None)
     status, findings = aws._check_table(SETTINGS, credential_cache)  # noqa: SLF001
     assert status is None

@@ -73,10 +73,14 @@ class Harness:
         )
 
     def run_for(self, seconds: int) -> list[float]:
-        """Advance the clock. Return the time of each forecast in seconds since this call."""
-        started_at, self.forecast_times = self.now, []
+        """Run the readiness check for `seconds` of fake time, and return when it made forecasts.
+
+        For example, [0, 3] means one forecast immediately and another one 3 seconds later.
+        """
+        started_at = self.now
+        self.forecast_times = []  # `_predict` appends to this list.
         while self.now < started_at + seconds:
-            self.now += self.check.step()
+            self.now += self.check.step()  # `step` returns the delay until the next step.
         return [round(at - started_at) for at in self.forecast_times]
 
 
