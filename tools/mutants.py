@@ -31,9 +31,23 @@ def list_mutations() -> list[tuple[Any, int]]:
     classes = [plugins.get_operator(name) for name in sorted(plugins.operator_names())]
     mutations = []
     for operator in (each() for each in classes if not each.arguments()):
-        count = sum(1 for node in nodes for _ in operator.mutation_positions(node))
-        mutations += [(operator, occurrence) for occurrence in range(count)]
+        targets = [node for node in nodes for _ in operator.mutation_positions(node)]
+        mutations += [
+            (operator, occurrence)
+            for occurrence, node in enumerate(targets)
+            if not _is_in_annotation(node)
+        ]
     return mutations
+
+
+def _is_in_annotation(node: Any) -> bool:
+    """Return True if a parso node is in a type annotation, where no test can detect a change."""
+    while (parent := node.parent) is not None:
+        previous = node.get_previous_sibling()
+        if previous == "->" or (previous == ":" and parent.type in ("tfpdef", "annassign")):
+            return True
+        node = parent
+    return False
 
 
 def main() -> int:
