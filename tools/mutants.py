@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import difflib
 import random
+import signal
 import sys
 import tempfile
 from pathlib import Path
@@ -56,6 +57,8 @@ def main() -> int:
     parser.add_argument("--count", type=int, default=20, help="number of mutants (default: 20)")
     parser.add_argument("--seed", type=int, default=1, help="selects the mutants (default: 1)")
     arguments = parser.parse_args()
+    # `make soak` stops its last batch with SIGTERM. Exit normally, so that the copies are removed.
+    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     mutations = list_mutations()
     random.Random(arguments.seed).shuffle(mutations)  # noqa: S311 - not used for security
     selected = mutations[: arguments.count]
