@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
@@ -22,6 +23,8 @@ from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp, Dummy, EipArbite
 _MAX_OUTAGE_RUNS = 3
 """Outage scenarios are repeated less often, because each takes over a minute."""
 _FEW_ROUTE_TABLES, _MANY_ROUTE_TABLES = 3, 10
+_WARM_UP_SECONDS = 30
+"""Right after setup, the agent and its subprocesses use about ten times their idle CPU time."""
 _IDLE_SECONDS_PER_RUN = 120
 _LINK_FAILURES_PER_RUN = 10
 
@@ -100,6 +103,7 @@ def _measure_overlay_ip(recorder: Recorder) -> None:
 
 def _measure_agent(recorder: Recorder) -> None:
     with real_cluster(token_ms=1000) as environment, _install(environment, EipArbiter()) as context:
+        time.sleep(_WARM_UP_SECONDS)
         footprints = measure_footprint(environment, recorder.runs * _IDLE_SECONDS_PER_RUN)
         for footprint in footprints.values():
             recorder.add(context, "idle", asdict(footprint))
