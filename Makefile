@@ -8,7 +8,7 @@ SHIPPED := layers/contract/src layers/core/src node_agent/src cli/src
 HANDLERS := $(wildcard functions/*/handler.py) examples/probe/function/handler.py
 
 # The folder decides when a test runs. The fast tests need neither root nor Pacemaker.
-FAST_TESTS := tests/integration tests/simulation tests/unit
+FAST_TESTS := tests/simulation tests/integration tests/unit
 SLOW_TESTS := tests/e2e tests/tools
 JOBS ?= 4
 PYTEST := $(PY) -m pytest

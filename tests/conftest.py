@@ -20,7 +20,14 @@ pytest.register_assert_rewrite("tests.e2e.cluster.helpers", "tests.e2e.cluster.m
 runtime.start_process = ForkedProcess  # type: ignore[assignment]
 
 TESTS = Path(__file__).parent
-CPU_BOUND_FOLDERS = ("e2e/exhaustive", "e2e/packages", "simulation", "tools/spec", "unit")
+CPU_BOUND_FOLDERS = (
+    "e2e/exhaustive",
+    "e2e/packages",
+    "e2e/simulation",
+    "simulation",
+    "tools/spec",
+    "unit",
+)
 """Folders whose tests may run at a lower priority, because no real timeout depends on them."""
 
 

@@ -2,7 +2,7 @@
 
 A test has several cases if it takes a `seed` argument, or if it is marked with
 `@pytest.mark.variants(argument=[...])`. The first seed with the first variant runs in this folder.
-All other combinations run in tests/e2e/exhaustive/test_simulation_cases.py.
+All other combinations run in tests/e2e/simulation, which also has the longer scenarios.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ def get_case_arguments(test: Callable[..., None]) -> dict[str, Iterable[object]]
     return arguments
 
 
-def parametrize_cases(metafunc: pytest.Metafunc, *, exhaustive: bool) -> None:
-    """Parametrize a test with its first case, or with all other cases if `exhaustive` is set."""
+def parametrize_cases(metafunc: pytest.Metafunc, selection: slice) -> None:
+    """Parametrize a test with a selection of its cases."""
     if arguments := get_case_arguments(metafunc.function):
-        first, *others = itertools.product(*arguments.values())
-        metafunc.parametrize(list(arguments), others if exhaustive else [first])
+        cases = list(itertools.product(*arguments.values()))
+        metafunc.parametrize(list(arguments), cases[selection])

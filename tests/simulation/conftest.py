@@ -21,4 +21,4 @@ def _reduce_garbage_collection() -> Iterator[None]:
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Run only the first case of each scenario in this folder."""
-    parametrize_cases(metafunc, exhaustive=False)
+    parametrize_cases(metafunc, slice(1))

@@ -22,9 +22,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import boto3
-from botocore.loaders import JSONFileLoader
-
 _MAX_REQUEST_BYTES = 65_536
 
 
@@ -69,6 +66,10 @@ def _start_server() -> socket.socket:
 
 
 def _load_api_models() -> None:
+    # Only the server needs these slow imports.
+    import boto3  # noqa: PLC0415
+    from botocore.loaders import JSONFileLoader  # noqa: PLC0415
+
     loader: Any = JSONFileLoader
     loader.load_file = staticmethod(functools.cache(JSONFileLoader().load_file))
     session = boto3.Session("unused", "unused", region_name="us-east-1")

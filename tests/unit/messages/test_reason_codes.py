@@ -9,9 +9,9 @@ from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.report import ReasonCode
 from eip_contract.vote import LENT, RECALLED
 
+from tests.e2e.exhaustive.test_control_plane_noise import CODES, build_partition
 from tests.support.builders import N1, N3, NOW, POLICY
 from tests.unit.health.test_problems import LOST_N1, assess, list_root_causes, n1, n2
-from tests.unit.messages.test_control_plane_noise import CODES, build_partition
 
 FORCE = "eip-arbiter failover web --to n2 --force"
 

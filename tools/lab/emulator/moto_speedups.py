@@ -12,9 +12,12 @@ import functools
 import types
 from typing import Any
 
+from botocore import useragent
+from moto import backend_index
 from moto.core import responses
 from moto.core.serialize import BaseJSONSerializer, XFormedAttributePicker
 from moto.dynamodb.comparisons import ConditionExpressionParser
+from moto.dynamodb.models.dynamo_type import DynamoType
 from moto.dynamodb.parsing import expressions
 from moto.ec2.models.core import TaggedEC2Resource
 from moto.ec2.models.tags import TagBackend
@@ -29,6 +32,37 @@ def install() -> None:
     _cache_expressions(ConditionExpressionParser, expressions)
     _pass_attribute_values_through(BaseJSONSerializer)
     _look_up_tags_by_id(TaggedEC2Resource)
+    _skip_query_parsing_of_json(responses)
+    _convert_values_without_copying(DynamoType)
+    _cache_user_agent_parts(useragent)
+    # Moto tries the URL patterns of all its services in order, so put the busiest services first.
+    backend_index.backend_url_patterns.sort(key=lambda entry: entry[0] not in {"dynamodb", "ec2"})
+
+
+def _skip_query_parsing_of_json(module: Any) -> None:
+    """Do not try to parse a JSON request body as a query string."""
+    parse = module.parse_qsl
+    module.parse_qsl = lambda body, **options: (
+        [(body, "")] if body[0] == "{" else parse(body, **options)
+    )
+
+
+def _convert_values_without_copying(value_class: Any) -> None:
+    """Convert a DynamoDB map to JSON without first copying it at every level of nesting."""
+    original = value_class.to_regular_json
+
+    def to_regular_json(self: Any) -> Any:
+        if self.type == "M" and all(isinstance(each, value_class) for each in self.value.values()):
+            return {"M": {key: each.to_regular_json() for key, each in self.value.items()}}
+        return {self.type: self.value} if self.type in {"S", "N"} else original(self)
+
+    value_class.to_regular_json = to_regular_json
+
+
+def _cache_user_agent_parts(module: Any) -> None:
+    """Make botocore check each part of its User-Agent header once instead of for each call."""
+    sanitize = module.sanitize_user_agent_string_component
+    module.sanitize_user_agent_string_component = functools.cache(sanitize)
 
 
 def _cache_action_names(module: Any) -> None:

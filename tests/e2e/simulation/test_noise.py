@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
+from tests.e2e.exhaustive.test_control_plane_noise import assert_unchanged
 from tests.simulation.faults.schedules import Fault
 from tests.simulation.scripted_run import make_scripted_setup
 from tests.simulation.setups import make_setup
 from tests.simulation.world import run
 from tests.support.noise import VARIANTS, Noise
-from tests.unit.messages.test_control_plane_noise import assert_unchanged
 
 pytestmark = pytest.mark.timeout(900)
 SIMULATIONS = (

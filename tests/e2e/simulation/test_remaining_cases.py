@@ -5,10 +5,8 @@ from __future__ import annotations
 import importlib
 from collections.abc import Callable
 
-import pytest
-
 from tests import ROOT
-from tests.simulation.cases import get_case_arguments, parametrize_cases
+from tests.simulation.cases import get_case_arguments
 
 
 def find_scenarios() -> dict[str, Callable[..., None]]:
@@ -22,10 +20,6 @@ def find_scenarios() -> dict[str, Callable[..., None]]:
                 scenarios[name] = test
     assert scenarios
     return scenarios
-
-
-def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    parametrize_cases(metafunc, exhaustive=True)
 
 
 # pytest collects every test function in a module's namespace.
