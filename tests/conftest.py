@@ -35,6 +35,12 @@ def _is_in(path: Path, folders: tuple[str, ...]) -> bool:
     return any(path.is_relative_to(TESTS / folder) for folder in folders)
 
 
+def _is_mostly_waiting(item: pytest.Item) -> bool:
+    return bool(item.get_closest_marker("real_cluster")) or _is_in(
+        item.path, ("integration/agent",)
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Start a new process session for each worker.
 
@@ -75,15 +81,15 @@ def pytest_keyboard_interrupt() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Spread the files that run real clusters evenly among the other files.
+    """Spread the files that run real clusters or agents evenly among the other files.
 
-    A real cluster spends most of its time waiting, so other tests can use the CPUs meanwhile.
+    Those tests spend most of their time waiting, so other tests can use the CPUs meanwhile.
     """
     files = [list(tests) for _, tests in groupby(items, key=lambda item: item.path)]
-    clusters = [file for file in files if file[0].get_closest_marker("real_cluster")]
-    others = [file for file in files if not file[0].get_closest_marker("real_cluster")]
-    positions = [
-        (index / len(kind), file) for kind in (clusters, others) for index, file in enumerate(kind)
-    ]
+    waiting = [file for file in files if _is_mostly_waiting(file[0])]
+    others = [file for file in files if not _is_mostly_waiting(file[0])]
+    positions = [(index / len(others), file) for index, file in enumerate(others)]
+    # Start the last of them early, so that the run does not end with idle CPUs.
+    positions += [(0.6 * index / len(waiting), file) for index, file in enumerate(waiting)]
     positions.sort(key=lambda position: position[0])
     items[:] = [item for _, file in positions for item in file]
