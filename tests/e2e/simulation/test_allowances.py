@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import ROOT
 from tests.simulation.faults.schedules import Fault
 from tests.simulation.invariants import availability, liveness, service
 from tests.simulation.model.node import Node
@@ -19,7 +20,7 @@ from tests.simulation.summary import Summary
 from tests.simulation.world import run
 from tools.lab.limits import Allowance, AllowanceLedger
 
-HERE = Path(__file__).parent
+HERE = ROOT / "tests/simulation"
 PRODUCT = ("eip_", "tests.simulation.product")
 CHECK_MODULES = sorted(HERE.glob("invariants/[a-z]*.py"))
 

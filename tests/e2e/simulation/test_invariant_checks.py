@@ -10,12 +10,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 from eip_contract.report import NodeReport, ResourceState
 
+from tests import ROOT
 from tests.simulation.faults.schedules import Fault
 from tests.simulation.invariants import operators, queries
 from tests.simulation.model.ec2 import AssociationChange
@@ -410,7 +410,7 @@ def test_run_without_faulty_events_is_accepted() -> None:
 
 def test_every_check_has_a_faulty_example() -> None:
     """A check is a function named `check_NAME`, or a call that records a violation by name."""
-    paths = Path(__file__).with_name("invariants").glob("*.py")
+    paths = (ROOT / "tests/simulation/invariants").glob("*.py")
     source = "\n".join(path.read_text() for path in paths)
     functions = re.findall(r"^def check_(\w+)", source, re.MULTILINE)
     calls = re.findall(r"\.check\(\s*(?:\w+\.)?(?:check_)?(\w+)", source)
