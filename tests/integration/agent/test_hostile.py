@@ -95,7 +95,21 @@ def test_deeply_nested_json_is_rejected() -> None:
             parse_json_object(text)
 
 
-def test_slow_clients_do_not_block_other_clients(
+def test_slow_clients_do_not_block_other_clients(node: FakeNode) -> None:
+    node.start()
+    slow = [socket.socket(socket.AF_UNIX) for _ in range(100)]
+    try:
+        for connection in slow:
+            connection.connect(str(node.socket))
+            connection.send(b"{")
+        assert node.run_status_command()["outcome"] == "ok"
+        assert node.run_action("monitor").returncode == 7
+    finally:
+        for connection in slow:
+            connection.close()
+
+
+def test_server_evicts_a_slow_client_when_all_slots_are_taken(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # With these timeouts, only an eviction can free a slot, however slow the machine is.
