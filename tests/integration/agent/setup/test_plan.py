@@ -202,7 +202,7 @@ def test_existing_resource_is_colocated_only_when_service_is_specified() -> None
     )
     assert not make_planner(builder, {"eip": "n1", "app": "n1"}).plan_join().maintenance_commands
     plan = make_planner(builder, {"eip": "n1", "app": "n1"}, service="app").plan_join()
-    assert "colocation add app with eip" in format_commands(plan.maintenance_commands)
+    assert "colocation add eip with app" in format_commands(plan.maintenance_commands)
     with pytest.raises(SetupError, match="several nodes"):
         make_planner(builder, {"eip": "n1", "app": "n2"}, service="app").plan_join()
 
@@ -210,7 +210,7 @@ def test_existing_resource_is_colocated_only_when_service_is_specified() -> None
 def test_setup_after_interrupted_leave_colocates_resource_again() -> None:
     builder = make_builder(make_resource("app", "Dummy"), eip=ELASTIC_IP)
     plan = make_planner(builder, {"app": "n1"}, "9999 - eip").plan_join()
-    assert "colocation add app with eip" in format_commands(plan.maintenance_commands)
+    assert "colocation add eip with app" in format_commands(plan.maintenance_commands)
 
 
 def test_leave_changes_only_this_node_and_keeps_agent_while_resources_remain() -> None:

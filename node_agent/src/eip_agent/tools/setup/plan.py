@@ -65,6 +65,15 @@ _ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
 The value is Base64-encoded XML. It is stored in the CIB so that any node can restore it.
 """
 
+# Neither the arbiter's resource agent nor IPaddr2 supports live migration, which a resource could
+# otherwise inherit from its group or from the resource defaults.
+_ARBITER_META = {"multiple-active": "block", "allow-migrate": "false"}
+# Pacemaker adds up the stickiness of grouped and colocated resources. If an added resource
+# inherited the default stickiness, the sum could outweigh the operator's finite scores. A new IP
+# resource still needs 1, because with 0, load balancing moves the service to a node that returns.
+_NEW_RESOURCE_META = {**_ARBITER_META, "resource-stickiness": "1"}
+_LOCAL_META = {"allow-migrate": "false", "resource-stickiness": "0"}
+
 # The interval and the timeout of each operation.
 _ARBITER_OPERATIONS = {"start": ("0s", "60s"), "stop": ("0s", "20s"), "monitor": ("10s", "20s")}
 _STOCK_OPERATIONS = {"start": ("0s", "180s"), "stop": ("0s", "180s"), "monitor": ("60s", "120s")}
@@ -556,12 +565,17 @@ class CommandBuilder:
         for name in self.resources:
             primitive, local_id = self.find(name), _get_local_id(name)
             if primitive is None:
-                yield self._build("create_arbiter_resource", id=name)
+                meta = self._format_meta(_NEW_RESOURCE_META)
+                yield self._build("create_arbiter_resource", id=name, meta=meta)
             if self.needs_local_resource(name) and not self.exists(local_id):
                 parameters = self._build_local_parameters(name)
-                yield self._build("create_local_resource", id=local_id, parameters=parameters)
+                meta = self._format_meta(_LOCAL_META)
+                yield self._build(
+                    "create_local_resource", id=local_id, parameters=parameters, meta=meta
+                )
             if primitive is not None and self.get_type(name) in _STOCK_AGENTS:
                 yield _build_replace_command(_convert_to_arbiter_resource(primitive))
+        yield from self._allow_on_cluster_nodes()
         placement, groups = self._place_resources(service)
         yield from placement
         yield from self._set_stop_unexpected(groups)
@@ -597,6 +611,26 @@ class CommandBuilder:
         """Return True if a resource lacks the group or constraint that keeps it with `service`."""
         commands, _ = self._place_resources(service)
         return bool(commands)
+
+    def _format_meta(self, meta: Mapping[str, str]) -> list[str]:
+        """Return the `NAME=VALUE` meta attributes for a resource that setup creates."""
+        return [f"{key}={value}" for key, value in meta.items()]
+
+    def _allow_on_cluster_nodes(self) -> Iterator[Command]:
+        """Yield the commands that let the resources that setup creates run in an opt-in cluster.
+
+        With `symmetric-cluster=false`, a resource runs only where a location constraint allows it.
+        The rule also matches cluster nodes that are added later. It does not match remote or guest
+        nodes, and its score of 0 leaves the operator's preferences unchanged.
+        """
+        option = self.cib.find("configuration/crm_config//nvpair[@name='symmetric-cluster']")
+        if option is None or option.get("value", "").lower() in TRUE_VALUES:
+            return
+        local_ids = map(_get_local_id, filter(self.needs_local_resource, self.resources))
+        for name in (*filter(self.is_new, self.resources), *local_ids):
+            constraint_id = f"{name}-on-cluster-nodes"
+            if not self.exists(constraint_id):
+                yield self._build("allow_on_cluster_nodes", id=constraint_id, resource=name)
 
     def _build_local_parameters(self, name: str) -> list[str]:
         """Return the `NAME=VALUE` parameters for the `IPaddr2` resource of an overlay IP.
@@ -666,15 +700,16 @@ class CommandBuilder:
         """Yield the commands for the missing constraints that keep `name` with the service.
 
         `name` is the ID of a floating IP's resource, or of the group that contains that resource.
+
+        The IP follows the service. The reverse colocation would stop a service that must also run
+        with another resource, because Pacemaker would place that resource and the IP independently.
+        The order constraint keeps the service off the side of a split-brain that lacks the IP.
         """
         service_id = service.get("id", "")
+        action = "colocate_with_promoted" if _is_promotable(service) else "colocate"
+        yield from self._create_constraint(action, name, service_id)
         if service.tag in ("group", "primitive"):
-            yield from self._create_constraint("colocate", service_id, name)
             yield from self._create_constraint("start_before", name, service_id)
-        elif _is_promotable(service):
-            yield from self._create_constraint("colocate_with_promoted", name, service_id)
-        else:
-            yield from self._create_constraint("colocate", name, service_id)
 
     def _place_local_resource(self, name: str, group: str) -> Iterator[Command]:
         """Yield the commands that keep an IP resource and its `IPaddr2` resource on one node.
@@ -945,7 +980,7 @@ def _convert_to_arbiter_resource(primitive: ET.Element) -> ET.Element:
         if section.tag in ("meta_attributes", "utilization"):
             converted.append(copy.deepcopy(section))
     encoded = base64.b64encode(ET.tostring(original)).decode()
-    attributes = {"multiple-active": "block", _ORIGINAL_ATTRIBUTE: encoded}
+    attributes = {**_ARBITER_META, _ORIGINAL_ATTRIBUTE: encoded}
     _set_attributes(converted, "meta_attributes", attributes)
     return converted
 
@@ -1024,9 +1059,9 @@ _SHELL_TEMPLATES = {
         "create_alert": "alert create id=eip-agent path={path}",
         "delete_alert": "alert remove {id}",
         "create_arbiter_resource": "resource create {id} ocf:eip-arbiter:eip "
-        "op start timeout=60s monitor interval=10s meta multiple-active=block",
+        "op start timeout=60s monitor interval=10s meta {meta}",
         "create_local_resource": "resource create {id} ocf:heartbeat:IPaddr2 "
-        "{parameters} op monitor interval=10s",
+        "{parameters} op monitor interval=10s meta {meta}",
         # Without --force, both shells would stop the resource first.
         "delete_resource": "resource delete --force {id}",
         "set_stop_unexpected": "resource meta {id} multiple-active=stop_unexpected",
@@ -1036,6 +1071,8 @@ _SHELL_TEMPLATES = {
         "colocate_with_promoted": "constraint colocation add {first} "
         "with Promoted {second} id={id}",
         "start_before": "constraint order {first} then {second} id={id}",
+        "allow_on_cluster_nodes": "constraint location {resource} "
+        "rule constraint-id={id} score=0 #kind eq cluster",
         "sync_corosync_conf": "cluster sync corosync",
     },
     "crm": {
@@ -1043,9 +1080,9 @@ _SHELL_TEMPLATES = {
         "create_alert": "configure alert eip-agent {path}",
         "delete_alert": "configure delete {id}",
         "create_arbiter_resource": "configure primitive {id} ocf:eip-arbiter:eip "
-        "op start timeout=60s interval=0 op monitor interval=10s meta multiple-active=block",
+        "op start timeout=60s interval=0 op monitor interval=10s meta {meta}",
         "create_local_resource": "configure primitive {id} ocf:heartbeat:IPaddr2 "
-        "params {parameters} op monitor interval=10s",
+        "params {parameters} op monitor interval=10s meta {meta}",
         "delete_resource": "--force configure delete {id}",
         "set_stop_unexpected": "resource meta {id} set multiple-active stop_unexpected",
         "create_group": "configure group {id} {members}",
@@ -1053,6 +1090,7 @@ _SHELL_TEMPLATES = {
         "colocate": "configure colocation {id} inf: {first} {second}",
         "colocate_with_promoted": "configure colocation {id} inf: {first} {second}:Promoted",
         "start_before": "configure order {id} Mandatory: {first} {second}",
+        "allow_on_cluster_nodes": "configure location {id} {resource} rule 0: #kind eq cluster",
         "sync_corosync_conf": "corosync push",
     },
 }
