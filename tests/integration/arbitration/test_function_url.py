@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -12,11 +13,14 @@ from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials
 from eip_agent.aws.errors import ErrorCode
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
+from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_contract.report import NodeReport
 from eip_contract.state import ClusterStatus, read_status
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
+from tests.support.lambda_context import FakeLambdaContext
+from tests.support.local_arbiter import LocalArbiter
 from tools.lab.emulator.runtime import Invocation
 
 
@@ -134,6 +138,22 @@ def test_stale_report_is_rejected_as_superseded(cluster: Cluster) -> None:
 
 def test_agent_reads_no_status_from_an_empty_response() -> None:
     assert parse_status_response({}) is None
+
+
+def test_flood_is_rejected_without_an_aws_call(cluster: Cluster, local: LocalArbiter) -> None:
+    local.settle_on_n1(cluster)
+    handler = ArbitrationHandler(local.arbiter, lambda _: {})
+    caller = f"arn:aws:sts::{cluster.aws.account_id}:assumed-role/{cluster.aws.sessions['n2']}"
+    request = {"authorizer": {"iam": {"userArn": caller}}, "timeEpoch": local.now_ms}
+    # The gaps between the sequence numbers show how many reports the node is sending.
+    for seq in range(100, 1_100, 100):
+        local.clear_records()
+        body = json.dumps(replace(cluster.stands_by("n2"), seq=seq).to_detail())
+        context = FakeLambdaContext(local.timeouts_ms["Arbitration"])
+        response = handler({"requestContext": request, "body": body}, context)
+    assert response is not None
+    assert (response["statusCode"], json.loads(response["body"])["__type"]) == (400, "rate_limited")
+    assert local.calls.made == []
 
 
 def test_caller_from_another_account_is_rejected(cluster: Cluster) -> None:

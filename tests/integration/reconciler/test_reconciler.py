@@ -9,6 +9,7 @@ from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
 from eip_arbiter.decision.models import Phase
 from eip_arbiter.health.models import AlertState, CheckResult, Ec2Findings, Problem
 from eip_arbiter.ports import Ec2Error
+from eip_arbiter.reconciler.loop import RUN_TIME_LIMIT_MS
 
 from tests.support.cluster_driver import Cluster
 from tests.support.invocations import lines, metrics
@@ -235,6 +236,17 @@ class TestAwsFailures:
             ].notified_severity
             == "critical"
         )
+
+    def test_cluster_is_counted_as_unchecked_when_the_run_is_out_of_time(
+        self, local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        def list_slowly(store: IsolatedFleetStore) -> frozenset[str]:
+            local_reconciler.local.wait(RUN_TIME_LIMIT_MS / 1000 + 1)
+            return store.kept
+
+        monkeypatch.setattr(IsolatedFleetStore, "list_cluster_ids", list_slowly)
+        local_reconciler.run_once(1)
+        assert local_reconciler.gauges == [{**HEALTHY_GAUGES, "Unchecked": 1}]
 
     def test_outage_alert_is_sent_while_ec2_fails(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler

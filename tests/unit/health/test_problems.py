@@ -286,6 +286,13 @@ SERVED = {
         assess(n1(), n2(), n2(3), membership=Membership((N1, N2), (), {N3: "drill"})),
         f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
     ),
+    "unverified instance without a stored report": (
+        assess(
+            n1(), n2(), replace(n2(3), report=None),
+            membership=Membership((N1, N2), (), {N3: "drill"}),
+        ),
+        f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
+    ),
     "one of two standby nodes unhealthy": (
         assess(n1(), n2(), n2(3, failing=("x",))), NODE_3, "info", "yes", "n3 cannot take over",
     ),
