@@ -53,7 +53,6 @@ from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
     find_group_or_self,
-    find_related_names,
     find_running_nodes,
     find_top_level,
     get_base_name,
@@ -76,14 +75,11 @@ _FENCER_TIMEOUT_SECONDS = 12
 """Allows time for Pacemaker's fencer daemon to ask a device which nodes it can fence."""
 _STONITH_ADMIN_TIMEOUT_SECONDS = _FENCER_TIMEOUT_SECONDS + 3.0
 
-# Exit statuses of `crm_resource`.
-_EXIT_USAGE = 64
-_EXIT_NO_SUCH_RESOURCE = 105
-
 _WATCHDOG_DEVICE = "watchdog"
 _ZERO_OR_UNSET_DURATION = re.compile(r"0*[a-z]*\Z")
 _LIST_SEPARATOR = re.compile(r"[\s,;]+")
 _PROMOTED_ROLES = ("Promoted", "Master")
+_UNPROMOTED_ROLES = ("Unpromoted", "Slave")
 _RESOURCE_TAGS = ("resource", "group", "clone", "bundle")
 _COMMAND_CONSTRAINT_PREFIXES = ("cli-ban-", "cli-prefer-")
 """Pacemaker's prefixes for the IDs of the constraints that `crm_resource` creates."""
@@ -166,6 +162,7 @@ class _PlacementForecast:
         if view.state in ("offline", "unknown"):
             raise CommandError(f"crm_mon does not show the state of {settings.node_name}")
         self._membership = view.membership
+        self._graph = ServiceGraph(cib)
         self._required = {name: self._find_required_resources(name) for name in settings.resources}
         self._simulation = Simulation(cib, self._status, set().union(*self._required.values()))
         self._fencing = FencingForecast(self._simulation)
@@ -184,18 +181,20 @@ class _PlacementForecast:
         return Placement(could_run, next_node, _sanitize(reason.message), reason.code)
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
-        """Return a resource, its group, and the colocated resources that currently run with it."""
-        query = "--resource", name, "--stack", "--output-as=xml"
-        result = self._cib.run(
-            "crm_resource", *query, success_statuses=(0, _EXIT_NO_SUCH_RESOURCE, _EXIT_USAGE)
-        )
-        # Pacemaker 2.0 rejects this query with a usage error. Treat that as having no colocations.
-        text = "" if result.status == _EXIT_USAGE else result.output
-        stack = parse_xml(text or "<none/>", "crm_resource")
-        colocated = _find_colocated(find_related_names(self._status, name), stack)
-        nodes = find_running_nodes(self._status, name)
-        running = [other for other in colocated if nodes & find_running_nodes(self._status, other)]
-        return name, find_group_or_self(self._status, name), *sorted(running)
+        """Return a resource, its group, and the other top-level resources that must move with it.
+
+        A part of the service that is already stopped counts only if the resource depends on it.
+        """
+        status, prerequisites = self._status, self._graph.find_prerequisites(name)
+        nodes = find_running_nodes(status, name)
+        others = {
+            get_base_name(top_level)
+            for part in self._graph.find_service(name)
+            if (top_level := find_top_level(status, part)) is not None
+            and top_level is not find_top_level(status, name)
+            if part in prerequisites or nodes & find_running_nodes(status, get_base_name(top_level))
+        }
+        return name, find_group_or_self(status, name), *sorted(others)
 
     def _predict_could_run(self, name: str) -> tuple[bool | None, Reason | None]:
         """Predict whether this node could take over a resource.
@@ -532,36 +531,129 @@ def _matches_target_pattern(pattern: str, node: str) -> bool:
         return True  # Pacemaker may accept a pattern that Python rejects, so assume a match.
 
 
-def _find_colocated(names: Collection[str], stack: ET.Element) -> frozenset[str]:
-    """Return the other resources that form one service with the named resources.
+def find_service_resources(cib: Cib, name: str) -> list[str]:
+    """Return the primitives and bundles that must run on the same node as the resource `name`.
 
-    The result includes:
-
-    - Resources that must run with a named resource, through one or more mandatory colocations.
-    - Promotable clones, if a named resource is colocated with their promoted role. Any positive
-      score counts, because an IP is useless without the database behind it.
-
-    Args:
-        names: A resource, its parents and all their members.
-        stack: The output of `crm_resource --stack --output-as=xml` for that resource.
+    The result includes the resource itself. The service is complete on a node if
+    `find_running_nodes` returns that node for each name. See `ServiceGraph` for the rules.
     """
-    colocations = stack.findall("constraints/rsc_colocation")
-    mandatory = [rule for rule in colocations if _parse_score(rule.get("score", "")) >= _INFINITY]
-    service = set(names)
-    previous_count = 0
-    while len(service) > previous_count:
-        previous_count = len(service)
-        service |= {
-            rule.get("rsc", "") for rule in mandatory if rule.get("with-rsc", "") in service
-        }
-    promotable_clones = (
-        rule.get("with-rsc", "")
-        for rule in colocations
-        if rule.get("rsc", "") in names
-        and _parse_score(rule.get("score", "")) > 0
-        and rule.get("with-rsc-role") in _PROMOTED_ROLES
-    )
-    return frozenset(service.union(promotable_clones).difference(names))
+    return ServiceGraph(cib).find_service(name)
+
+
+class ServiceGraph:
+    """The dependencies between resources that follow from groups and constraints.
+
+    The *service* of an IP consists of its group, everything that is colocated with it at INFINITY
+    (in either direction, also indirectly), and the promoted instances that these resources follow.
+    For a promoted instance, any positive score counts, because an IP is useless without the
+    database behind it.
+
+    All results are names of primitives and bundles. The constraints are read from the CIB, because
+    `crm_resource --stack` follows each chain in only one direction and omits order constraints.
+
+    Attributes:
+        _together: Pairs (a, b) in which b belongs on the node that runs a.
+        _needs: Pairs (a, b) in which Pacemaker does not run a without b.
+    """
+
+    def __init__(self, cib: Cib) -> None:
+        self._cib = cib
+        self._together: list[tuple[str, str]] = []
+        self._needs: list[tuple[str, str]] = []
+        for group in cib.root.iterfind("configuration/resources//group"):
+            members = self._expand(group.get("id", ""))
+            self._needs += zip(members[1:], members)
+            self._together += (*zip(members[1:], members), *zip(members, members[1:]))
+        for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
+            if rule.get("kind", "Mandatory") == "Mandatory" and rule.get("score") != "0":
+                pairs = self._list_pairs(rule, "then", "first")
+                self._needs += ((then, first) for (then, _), (first, _) in pairs)
+        self._add_colocations()
+
+    def find_service(self, name: str) -> list[str]:
+        """Return a resource and the rest of its service, nearest first."""
+        return _find_reachable(self._expand(name), self._together)
+
+    def find_prerequisites(self, name: str) -> list[str]:
+        """Return a resource and everything without which Pacemaker does not run it."""
+        return _find_reachable(self._expand(name), self._needs)
+
+    def _add_colocations(self) -> None:
+        """Record the colocations that place resources on the same node."""
+        colocations = [
+            (score >= _INFINITY, *dependent, *primary)
+            for rule in self._cib.root.iterfind("configuration/constraints/rsc_colocation")
+            if (score := _parse_score(rule.get("score", ""))) > 0
+            # With another attribute, the resources only share a site or a similar set of nodes.
+            and rule.get("node-attribute", "#uname") == "#uname"
+            for dependent, primary in self._list_pairs(rule, "rsc", "with-rsc")
+        ]
+        status = self._cib.status
+        cloned = set(map(get_base_name, status.iterfind("resources/clone//resource")))
+        # A read-only IP prefers a replica, and uses the promoted instance only as a fallback.
+        readers = {name for _, name, _, _, role in colocations if role in _UNPROMOTED_ROLES}
+        for is_mandatory, dependent, dependent_role, primary, role in colocations:
+            if is_mandatory:
+                self._needs.append((dependent, primary))
+            follows_promoted = role in _PROMOTED_ROLES and dependent not in readers
+            if self._allows_replica(primary, role) or not (is_mandatory or follows_promoted):
+                continue
+            self._together.append((dependent, primary))
+            # Resources that depend on the same clone can use different instances of it.
+            is_shared = len(find_running_nodes(status, primary)) > 1
+            is_shared |= primary in cloned and role not in _PROMOTED_ROLES
+            if is_mandatory and not (is_shared or self._allows_replica(dependent, dependent_role)):
+                self._together.append((primary, dependent))
+
+    def _allows_replica(self, name: str, role: str) -> bool:
+        """Return True if an unpromoted instance can satisfy a constraint that names this role."""
+        promotable = self._cib.status.iterfind("resources/clone[@multi_state='true']//resource")
+        # `crm_mon` does not mark a bundle as promotable, so check the roles of its replicas.
+        replicas = self._cib.status.iterfind(f"resources/bundle[@id='{name}']//resource")
+        is_promotable = name in map(get_base_name, promotable) or any(map(is_unpromoted, replicas))
+        return is_promotable and role not in _PROMOTED_ROLES
+
+    def _list_pairs(
+        self, rule: ET.Element, *attributes: str
+    ) -> Iterator[tuple[tuple[str, str], ...]]:
+        """Yield ((dependent, role), (primary, role)) for each dependency in a constraint.
+
+        `attributes` name the dependent and the primary in a constraint that has no resource sets.
+        """
+        sets = [
+            [(name, rule.get(f"{key}-role", "")) for name in self._expand(rule.attrib[key])]
+            for key in attributes
+            if key in rule.attrib
+        ]
+        for element in rule.iterfind("resource_set"):
+            names = (name for entry in element for name in self._expand(entry.get("id", "")))
+            members = [(name, element.get("role", "")) for name in names]
+            if element.get("sequential") not in ("false", "0"):
+                yield from zip(members[1:], members)
+            # A colocated set depends on the next set, but an ordered set on the previous one.
+            sets.insert(0 if rule.tag == "rsc_order" else len(sets), members)
+        for dependents, primaries in zip(sets, sets[1:]):
+            yield from itertools.product(dependents, primaries)
+
+    def _expand(self, name: str) -> list[str]:
+        """Return the primitives and bundles that a resource, a tag or a template stands for."""
+        root = self._cib.root
+        members = (
+            *root.iterfind(f"configuration/tags/tag[@id='{name}']/obj_ref"),
+            *root.iterfind(f"configuration/resources//primitive[@template='{name}']"),
+            *root.iterfind(f"configuration/resources//group[@id='{name}']/primitive"),
+            *root.iterfind(f"configuration/resources/clone[@id='{name}']//primitive"),
+            *root.iterfind(f"configuration/resources/master[@id='{name}']//primitive"),
+        )
+        return [part for member in members for part in self._expand(member.get("id", ""))] or [name]
+
+
+def _find_reachable(names: Iterable[str], pairs: Collection[tuple[str, str]]) -> list[str]:
+    """Return `names` and all names that (from, to) pairs lead to, nearest first."""
+    found = list(names)
+    for name in found:  # The loop also visits the names that it appends.
+        found += sorted({target for source, target in pairs if source == name}.difference(found))
+    return found
 
 
 def _explain_failed_start(status: ET.Element, name: str, node: str) -> Reason:
