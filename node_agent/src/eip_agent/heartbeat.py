@@ -273,6 +273,7 @@ class Reporter:
         interval_seconds = report_rules.choose_report_interval(
             snapshot, self._settings, suspects, pending_claims, claim_age_seconds
         )
+        peers = tuple(sorted(snapshot.history.peer_instance_ids))
         report = NodeReport(
             cluster_id=self._settings.cluster_id,
             node_name=snapshot.node_name,
@@ -302,7 +303,8 @@ class Reporter:
             failing=report_rules.list_health_failures(snapshot),
             public_ips=_list_public_ips(snapshot),
             request=self._get_request_progress(),
-            peers=tuple(sorted(snapshot.history.peer_instance_ids)),
+            peers=peers,
+            absent_peers=tuple(id_ for id_ in peers if id_ not in snapshot.membership.instance_ids),
             corosync_cluster=snapshot.readiness.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.
             followed=snapshot.resources.externally_managed,

@@ -213,3 +213,82 @@ def test_node_without_pacemaker_is_listed_as_unverified(
     assert [item["subject"] for item in problems if item["kind"] == "unverified"] == [
         cluster.instance("n3")
     ]
+
+
+def admit_and_remove_n3(cluster: Cluster, local: LocalArbiter) -> str:
+    n3 = cluster.instance("n3")
+    local.deliver(cluster.stands_by("n3"))
+    local.deliver(cluster.runs("n1", peers=(n3,)))
+    assert n3 in cluster.snapshot.membership.members
+    local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n3"})
+    local.wait(6)  # The arbiter limits how often it looks up an instance in EC2.
+    return n3
+
+
+@pytest.mark.parametrize("members", ["silent", "terminated"])
+def test_removed_node_that_remembers_its_peers_does_not_get_the_address(
+    cluster: Cluster, local: LocalArbiter, members: str
+) -> None:
+    n3 = admit_and_remove_n3(cluster, local)
+    for node in ("n1", "n2") if members == "terminated" else ():
+        terminate(cluster, local, node)
+    local.wait(600)
+    n3_claims(cluster, local, 14, peers=(cluster.instance("n1"), cluster.instance("n2")))
+    assert cluster.address.term == 1
+    assert cluster.address.replies[n3].reason == UNVERIFIED
+
+
+def test_removed_node_is_admitted_only_when_a_member_currently_sees_it(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    n3 = admit_and_remove_n3(cluster, local)
+    local.deliver(cluster.stands_by("n3", peers=(cluster.instance("n1"),)))
+    # A replacement has the name n3.
+    local.deliver(cluster.runs("n1", peers=(n3,), absent_peers=(n3,)))
+    # An older agent does not report which of its peers are absent.
+    report = cluster.runs("n1", peers=(n3,))
+    local.deliver(replace(report, pacemaker=replace(report.pacemaker, members=("n1", "n2"))))
+    assert n3 not in cluster.snapshot.verified_nodes
+    assert f"{n3} was removed from" in local.query("doctor", cluster)["message"]
+    local.deliver(cluster.runs("n1", peers=(n3,)))
+    assert n3 in cluster.snapshot.membership.members
+    assert not cluster.snapshot.membership.removed
+
+
+def test_forced_failover_request_admits_a_removed_node(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    n3 = admit_and_remove_n3(cluster, local)
+    n3_claims(cluster, local, 1)
+    local.request_failover(cluster, n3, force=True)
+    n3_claims(cluster, local, 2, peers=(cluster.instance("n1"),))
+    assert cluster.world.holder() == "n3"
+    assert n3 in cluster.snapshot.membership.members
+
+
+def test_reporting_instance_that_was_joined_by_mistake_is_removed_by_name(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    local.deliver(cluster.stands_by("n3"))
+    response = local.call_api({"action": "remove-node", "cluster": cluster.id, "node": "n3"})
+    assert response["instance_id"] == cluster.instance("n3")
+    assert cluster.instance("n3") not in cluster.snapshot.nodes
+
+
+def test_member_missing_from_the_active_nodes_list_is_a_problem_but_stays_a_member(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    def list_commands() -> list[str]:
+        problems = local.query("status", cluster)["problems"]
+        return [item["command"] for item in problems if item["kind"] == "former-node"]
+
+    n2, n3 = cluster.instance("n2"), cluster.instance("n3")
+    local.deliver(cluster.stands_by("n3"))
+    local.deliver(cluster.stands_by("n2", peers=(n3,), unconfigured=(n3,)))
+    assert not list_commands()
+    local.deliver(cluster.runs("n1", unconfigured=(n2,)))
+    (command,) = list_commands()
+    assert f"remove-node {cluster.id} {n2}" in command
+    assert n2 in cluster.snapshot.membership.members
+    local.call_api({"action": "remove-node", "cluster": cluster.id, "node": n2})
+    assert not list_commands()

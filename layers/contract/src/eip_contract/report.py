@@ -70,6 +70,8 @@ MAX_DURATION_MS = 10 * 365 * 86_400_000
 """The longest duration that a report can contain: ten years."""
 MIN_REPORT_INTERVAL_MS, MAX_REPORT_INTERVAL_MS = 100, 300_000
 """The valid range of `NodeReport.next_report_within_ms`."""
+_OPTIONAL_LISTS = ("peers", "absent_peers", "unconfigured", "followed")
+"""The lists that a report omits if they are empty."""
 
 
 class ReportRejected(ValueError):
@@ -275,6 +277,9 @@ class NodeReport:
         request: The progress of a failover request to this node, if there is one.
         peers: The IDs of the instances that have shared a Corosync membership with this node since
             its agent started.
+        absent_peers: The `peers` that this node does not see in its current membership.
+        unconfigured: The IDs of the registered instances that are not in this node's Corosync node
+            list. It is empty if the agent cannot determine them.
         corosync_cluster: The cluster's name in Corosync, or "" if it is unknown.
         left: The node has stopped using the arbiter: the agent is shutting down, and has just
             confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
@@ -303,6 +308,8 @@ class NodeReport:
     left: bool = False
     followed: tuple[str, ...] = ()
     ballot: Ballot | None = None
+    absent_peers: tuple[str, ...] = ()
+    unconfigured: tuple[str, ...] = ()
 
     @property
     def opens_challenge(self) -> bool:
@@ -316,7 +323,7 @@ class NodeReport:
     def to_detail(self) -> dict[str, Any]:
         """Return the report as a JSON object, for use as the `detail` of an EventBridge event."""
         # These properties are omitted if they are empty or false.
-        optional = {"peers": list(self.peers), "followed": list(self.followed), "left": self.left}
+        optional = {name: list(getattr(self, name)) for name in _OPTIONAL_LISTS}
         return {
             "schema_version": SCHEMA_VERSION,
             "cluster_id": self.cluster_id,
@@ -338,7 +345,7 @@ class NodeReport:
             "health": {"ok": not self.failing, "failing": list(self.failing)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
             "request": None if self.request is None else dataclasses.asdict(self.request),
-            **{name: value for name, value in optional.items() if value},
+            **{name: value for name, value in {**optional, "left": self.left}.items() if value},
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
             **({"ballot": self.ballot._asdict()} if self.ballot else {}),
         }
@@ -357,7 +364,7 @@ def parse_report(detail: Any) -> NodeReport:
         raise ReportRejected("schema_version", _describe_version_mismatch(version))
     # Supply the defaults of the optional properties. An explicit null overrides the default, and is
     # then rejected as invalid.
-    reader = FieldReader({"peers": [], "followed": [], "left": False, **detail})
+    reader = FieldReader({**{name: [] for name in _OPTIONAL_LISTS}, "left": False, **detail})
     has_corosync_cluster = reader.has("corosync_cluster")
     report = NodeReport(
         cluster_id=reader.read_string("cluster_id"),
@@ -379,6 +386,8 @@ def parse_report(detail: Any) -> NodeReport:
         public_ips=_read_public_ips(reader),
         request=_read_request(reader) if reader.has("request") else None,
         peers=reader.read_strings("peers", INSTANCE_ID_PATTERN, MAX_NODES),
+        absent_peers=reader.read_strings("absent_peers", INSTANCE_ID_PATTERN, MAX_NODES),
+        unconfigured=reader.read_strings("unconfigured", INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
         left=reader.read_boolean("left"),
         followed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Collection
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -37,7 +38,13 @@ from eip_arbiter.api.requests import (
 )
 from eip_arbiter.arbitration import history
 from eip_arbiter.decision import liveness, membership
-from eip_arbiter.decision.models import DAY_MS, ClusterState, HistoryFacts, get_report_versions
+from eip_arbiter.decision.models import (
+    DAY_MS,
+    ClusterState,
+    HistoryFacts,
+    Membership,
+    get_report_versions,
+)
 from eip_arbiter.ports import Conflict
 from eip_arbiter.text import format_time, format_timestamp, join_names
 
@@ -173,13 +180,14 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     """Remove a node from the cluster's state, for example after its instance was replaced.
 
-    If the node's agent is still running, its next report registers the node again.
+    The instance may still be running. If it keeps its tag and its agent, it registers again as an
+    unverified instance, and gets no floating IP until a member sees it in Corosync.
 
     Request fields:
         node: The name or instance ID of the node.
 
     Returns:
-        `outcome` ("removed") and `message`.
+        `outcome` ("removed"), `message` and `instance_id`.
 
     Raises:
         RefusedError: The node has the quorum device's vote or a floating IP, or is the target of a
@@ -189,7 +197,10 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     name = payload.read_name("node", "the node to remove")
     audit_suffix = payload.read_audit_suffix()
     state = load_cluster(deps.arbiter.store, payload)
-    node = find_node(state, name)
+    # A name refers to a verified node if there is one, so that a clone cannot hide its original.
+    # Otherwise, search all instances: one that was joined by mistake has never been verified.
+    searched = state if state.find_nodes(name) else replace(state, membership=Membership())
+    node = find_node(searched, name)
     if state.vote_holder == node.instance_id:
         raise RefusedError(f"{node.name} has the quorum device's vote: stop its instance first")
     for address in state.addresses.values():
@@ -200,22 +211,18 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         if (request := address.request) and request.target == node.instance_id:
             raise RefusedError(f"failover request {request.id} is moving {label} to {node.name}")
     node_label = f"{node.name} ({node.instance_id})" if node.report else node.instance_id
-    message = f"{node_label} was removed; it will register again if its agent is still reporting"
+    message = f"{node_label} was removed; it gets no floating IP unless it rejoins in Corosync"
     facts = HistoryFacts(node=node.name, by=payload.operator)
     entry = history.build_entry(
         state, None, now_ms, "remove-node", message + audit_suffix, facts=facts
     )
-    new_state = state.without_nodes([node.instance_id])
+    new_state = membership.remove_instance(state, node.instance_id)
     # Passing the version of the node's last report makes the write fail if the node has reported
     # again since the state was read.
     report_versions = get_report_versions(state, [node.instance_id])
     state = require_committed(deps.arbiter.store.write(state, new_state, report_versions, entry))
-    state = deps.arbiter.flush_outbox(state)
-    # The list of cluster members is separate from the nodes. Remove the node from that list too, as
-    # if its instance had been terminated.
-    new_membership = membership.remove_terminated(state, (node.instance_id,))
-    deps.arbiter.discovery.save_membership(state, new_membership)
-    return {"outcome": "removed", "message": message}
+    deps.arbiter.flush_outbox(state)
+    return {"outcome": "removed", "message": message, "instance_id": node.instance_id}
 
 
 def leave(deps: Dependencies, payload: Payload) -> dict[str, Any]:

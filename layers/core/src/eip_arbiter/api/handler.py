@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from eip_contract.validation import format_untrusted
+from eip_contract.validation import NAME_PATTERN, format_untrusted
 
 from eip_arbiter.api import commands, failover, queries
 from eip_arbiter.api.requests import (
@@ -77,7 +77,11 @@ class ApiHandler:
         try:
             return dispatch(self.dependencies, event, context)
         except RefusedError as error:
-            self.dependencies.arbiter.telemetry.warning("Request refused", error=str(error))
+            # The request is untrusted, so the cluster is logged only if it is a valid name.
+            name = event.get("cluster") if isinstance(event, dict) else None
+            cluster = name if isinstance(name, str) and NAME_PATTERN.match(name) else None
+            telemetry = self.dependencies.arbiter.telemetry
+            telemetry.warning("Request refused", cluster=cluster, error=str(error))
             return error.to_json()
 
 

@@ -185,6 +185,7 @@ _REPORT = Codec(
     public_ips="ips",
     left="lf",
     followed="fo",
+    unconfigured="uc",
     ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),
     request=Key("o", lambda raw: _decode_list(RequestProgress, raw), _encode_progress),
 )
@@ -243,7 +244,7 @@ _HISTORY_ENTRY = Codec(
     facts=Key("f", HistoryFacts.from_json, HistoryFacts.to_json),
 )
 _TOMBSTONE = Codec(Tombstone, incarnation=key.INCARNATION, seq=key.SEQ, received_at_ms="t")
-_MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s")
+_MEMBERSHIP = Codec(Membership, members="m", joining="j", unverified="s", removed="r")
 _VOTES = _build_instance_map_key(key.VOTES, Vote)
 _CLUSTER = Codec(
     ClusterState,

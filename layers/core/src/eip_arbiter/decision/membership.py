@@ -8,6 +8,10 @@ The first members are a *holder* (a node that has a floating IP) and its peers. 
 instance launched from a node's image) cannot become the first member while the original holds the
 IP. A *joining* instance names a member as its peer, but no member has confirmed that yet. Any other
 instance is *unverified*.
+
+A membership never expires, because a standby node that was off for a long time must still be able
+to take over. It ends if the instance is terminated or an operator removes it. Agents remember their
+former peers, so a *removed* instance is admitted again only if a member currently sees it.
 """
 
 from __future__ import annotations
@@ -19,6 +23,9 @@ from eip_contract.report import NodeReport
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.models import ClusterState, Membership, Node, Phase
+
+MAX_REMOVED = 8
+"""How many removed instances a cluster remembers. The limit keeps the stored item small."""
 
 
 def update_membership(state: ClusterState, report: NodeReport) -> Membership:
@@ -34,20 +41,20 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
         return membership
     if not membership.members:
         return _build_first_membership(state, report)
-    peer_ids = living_ids.intersection(report.peers) - {sender_id}
+    peer_ids = living_ids & _find_admissible_peers(state, report)
     holder_ids = living_ids.intersection(address.holder for address in state.addresses.values())
     known_ids = {*membership.members, *membership.joining}
     # The sender is connected if it or one of its peers is already a member or joining.
     is_connected = not known_ids.isdisjoint({sender_id, *report.peers})
     if sender_id in membership.members or (sender_id in holder_ids and is_connected):
         return _admit(membership, {sender_id, *peer_ids})
-    if is_connected:
+    if is_connected and sender_id not in membership.removed:
         return _admit(membership, (), joining={sender_id})
     if holder_ids.isdisjoint(membership.members) and _is_serving(state, sender_id):
         # No member holds an IP, and the sender serves one although it is not connected to the
         # members. So an operator has moved the service to a clone. The membership starts over, so
         # that the old nodes cannot take the IP back.
-        return _admit(Membership(), holder_ids | peer_ids)
+        return _admit(Membership(removed=membership.removed), holder_ids | peer_ids)
     # A node that has just joined sees the other nodes before it learns their instance IDs, so its
     # list of peers can be incomplete. List the sender as unverified only once it has identified
     # every node that it sees (the + 1 is the sender itself), or is waiting for an IP.
@@ -69,7 +76,7 @@ def remove_terminated(state: ClusterState, also_terminated: Collection[str] = ()
     terminated = _find_terminated(state).union(also_terminated)
     members = tuple(member for member in membership.members if member not in terminated)
     if not members:
-        return Membership()
+        return Membership(removed=membership.removed)
     living_ids = state.nodes.keys() - terminated
     joining = tuple(instance_id for instance_id in membership.joining if instance_id in living_ids)
     unverified = {
@@ -77,7 +84,16 @@ def remove_terminated(state: ClusterState, also_terminated: Collection[str] = ()
         for node_id, cluster_name in membership.unverified.items()
         if node_id in living_ids
     }
-    return Membership(members, joining, unverified)
+    return Membership(members, joining, unverified, membership.removed)
+
+
+def remove_instance(state: ClusterState, instance_id: str) -> ClusterState:
+    """Return the state after an operator has removed an instance from the cluster."""
+    removed = [other for other in state.membership.removed if other != instance_id]
+    if instance_id not in _find_terminated(state):  # A terminated instance cannot come back.
+        removed = [*removed, instance_id][-MAX_REMOVED:]
+    membership = replace(remove_terminated(state, [instance_id]), removed=tuple(removed))
+    return replace(state.without_nodes([instance_id]), membership=membership)
 
 
 def is_kept_without_tag(state: ClusterState, node: Node, tagged_for: str, now_ms: int) -> bool:
@@ -97,6 +113,17 @@ def is_kept_without_tag(state: ClusterState, node: Node, tagged_for: str, now_ms
     )
 
 
+def _find_admissible_peers(state: ClusterState, report: NodeReport) -> set[str]:
+    """Return the sender's peers, without the removed instances that it does not currently see.
+
+    The node name alone is not enough, because a replacement often has the removed node's name.
+    `absent_peers` alone is not enough either, because an older agent does not send it.
+    """
+    named = {id_ for id_, node in state.nodes.items() if node.name in report.pacemaker.members}
+    present = named.difference(report.absent_peers)
+    return {id_ for id_ in report.peers if id_ in present or id_ not in state.membership.removed}
+
+
 def _build_first_membership(state: ClusterState, report: NodeReport) -> Membership:
     """Return the sender and its peers as the first members, if the sender has a floating IP.
 
@@ -109,11 +136,13 @@ def _build_first_membership(state: ClusterState, report: NodeReport) -> Membersh
     node = state.nodes[report.instance_id]
     # Each location is the holder's instance ID, or an interface ID if the IP has no holder.
     ip_locations = {address.holder or address.interface_id for address in state.addresses.values()}
-    first_members = {node.instance_id, *report.peers} - _find_terminated(state)
+    first_members = {node.instance_id, *_find_admissible_peers(state, report)}
+    first_members -= _find_terminated(state)
     has_peer_and_ip = len(first_members) > 1 and (
         ip_locations & {node.instance_id, node.interface_id}
     )
-    return _admit(Membership(), first_members if has_peer_and_ip else ())
+    is_founder = has_peer_and_ip and node.instance_id in state.verified_nodes
+    return _admit(remove_terminated(state), first_members if is_founder else ())
 
 
 def _admit(
@@ -132,7 +161,8 @@ def _admit(
         for instance_id, cluster_name in membership.unverified.items()
         if instance_id not in admitted
     }
-    return Membership(tuple(sorted(all_members)), tuple(sorted(all_joining)), unverified)
+    removed = tuple(id_ for id_ in membership.removed if id_ not in all_members)
+    return Membership(tuple(sorted(all_members)), tuple(sorted(all_joining)), unverified, removed)
 
 
 def _is_serving(state: ClusterState, instance_id: str) -> bool:

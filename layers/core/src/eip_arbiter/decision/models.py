@@ -160,6 +160,7 @@ class LastReport:
         left: Whether the agent stopped because the cluster no longer uses the arbiter.
         followed: The resources whose IP is moved by another resource agent, such as awseip.
         ballot: The state of the node's quorum device, if it has one.
+        unconfigured: The IDs of the instances that are not in the node's Corosync node list.
     """
 
     received_at_ms: int
@@ -181,6 +182,7 @@ class LastReport:
     left: bool = False
     followed: tuple[str, ...] = ()
     ballot: Ballot | None = None
+    unconfigured: tuple[str, ...] = ()
 
     @property
     def sent_at_ms(self) -> int:
@@ -210,6 +212,7 @@ class LastReport:
             left=report.left,
             followed=report.followed,
             ballot=report.ballot,
+            unconfigured=report.unconfigured,
         )
 
 
@@ -227,11 +230,14 @@ class Membership:
             time.
         unverified: The instances that are neither members nor joining and that operators have been
             notified about. Each instance ID maps to the instance's Corosync cluster name.
+        removed: The IDs of the instances that an operator has removed, oldest first. They are not
+            trusted, even while there are no members.
     """
 
     members: tuple[str, ...] = ()
     joining: tuple[str, ...] = ()
     unverified: Mapping[str, str] = field(default_factory=dict)
+    removed: tuple[str, ...] = ()
 
 
 class RequestOutcome(Enum):
@@ -692,13 +698,12 @@ class ClusterState:
         """Return the nodes whose reports may affect decisions, by instance ID.
 
         These are the members, the joining nodes and the holders. If the cluster has no members, all
-        nodes count.
+        nodes count, except for those that an operator has removed.
         """
         membership = self.membership
-        if not membership.members:
-            return self.nodes
+        members = membership.members or self.nodes.keys() - membership.removed
         holders = (address.holder for address in self.addresses.values())
-        trusted_ids = {*membership.members, *membership.joining, *holders}
+        trusted_ids = {*members, *membership.joining, *holders}
         return {
             instance_id: node
             for instance_id, node in self.nodes.items()

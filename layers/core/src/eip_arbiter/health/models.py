@@ -32,6 +32,7 @@ PROBLEM_KINDS = (
     "split-brain",
     "multiple-active",
     "quorum-device",
+    "former-node",
     "node",
     "failover",
     "maintenance",

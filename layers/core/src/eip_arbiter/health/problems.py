@@ -629,9 +629,18 @@ class _ProblemFinder:
             message = f"quorum device unavailable on {join_names(names)}. Do not stop either node"
             advice = f"run eip-agent doctor on {names[0]}"
             yield self._build("quorum-device", "", message, advice, severity=WARNING)
+        # Only an active node's list counts, because a former node can have any configuration.
+        holders = {address.holder for address in state.addresses.values()}
+        active_reports = [report for node, report in reachable if node.instance_id in holders]
+        former_ids = {id_ for report in active_reports for id_ in report.unconfigured} - holders
         for instance_id, node in state.nodes.items():
             if instance_id not in state.verified_nodes and not liveness.shutdown_state(node):
                 yield self._build_for_unverified(context, node)
+            elif instance_id in former_ids and instance_id in state.verified_nodes:
+                message = f"{node.name} ({instance_id}) is not in the Corosync node list"
+                impact = "it can still get the floating IP until you remove it from the arbiter"
+                problem = self._build("former-node", instance_id, message, impact, severity=WARNING)
+                yield replace(problem, remediation={"action": "remove-node", "node": instance_id})
             elif node.tag_errors:
                 message = f"{node.name} has an invalid tag"
                 yield self._build("tags", instance_id, message, sanitize(node.tag_errors))
@@ -663,6 +672,9 @@ class _ProblemFinder:
             status += f" and last reported {format_age(context.now_ms - node.report.sent_at_ms)}"
         impact = "it cannot get the floating IP"
         advice = "if it is a copy of a node, stop its agent and remove its eip-arbiter:cluster tag"
+        if instance_id in self.state.membership.removed:
+            message = f"{instance_id} was removed from {cluster_id} but still has its tag"
+            advice = "unless it will rejoin, stop its agent and remove its eip-arbiter:cluster tag"
         return self._build("unverified", instance_id, message, status, impact, advice)
 
     def _build(
