@@ -117,13 +117,6 @@ def _add_setup_command(commands: Subparsers) -> None:
     )
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument(
-        "--with",
-        dest="service",
-        metavar="RESOURCE",
-        help="keep a new floating IP on the same node as this Pacemaker resource or group; "
-        "specify 'none' for a standalone IP",
-    )
-    parser.add_argument(
         "--option",
         action="append",
         default=[],
@@ -142,8 +135,15 @@ def _add_setup_command(commands: Subparsers) -> None:
 
 
 def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
-    """Add the mutually exclusive `setup` options `--leave` and `--quorum-device`."""
+    """Add the mutually exclusive `setup` options `--with`, `--leave` and `--quorum-device`."""
     modes = parser.add_mutually_exclusive_group()
+    modes.add_argument(
+        "--with",
+        dest="service",
+        metavar="RESOURCE",
+        help="keep a new floating IP on the same node as this Pacemaker resource or group; "
+        "specify 'none' for a standalone IP",
+    )
     # `arguments.leave` is None without the option, and "" if the option has no value.
     modes.add_argument(
         "--leave",

@@ -201,7 +201,8 @@ def _check_stickiness(cib: Cib, resource: str, top_level: ET.Element) -> Iterato
     owner = _find_attribute_owner(cib, resource, "resource-stickiness") if configured else ""
     command = f"pcs resource meta {owner}" if owner else "pcs resource defaults update"
     message = "resource-stickiness is 0, so the service moves back when a failed node returns"
-    yield warning(f"Resource {resource}", message, f"Run: {command} resource-stickiness=INFINITY")
+    # A higher value could outweigh a finite colocation, and keep the IP from following its service.
+    yield warning(f"Resource {resource}", message, f"Run: {command} resource-stickiness=1")
 
 
 def _check_enabled(
@@ -362,6 +363,11 @@ def _check_ip_resource(cib: Cib, check: str, resource: str) -> Iterator[Finding]
     if cib.get_meta(resource, "multiple-active") != "block":
         message = f"when a partition heals, Pacemaker may restart or move the healthy {resource}"
         yield warning(check, message, f"{run_update} meta multiple-active=block")
+    if cib.get_meta(resource, "allow-migrate").lower() in TRUE_VALUES:
+        message = (
+            f"allow-migrate is enabled, but {resource} cannot migrate, so a planned move fails"
+        )
+        yield failure(check, message, f"{run_update} meta allow-migrate=false")
     # A simulation gives the effective timeout and interval, including defaults and rules.
     operations = _simulate_failover_operations(cib, resource)
     if not operations:

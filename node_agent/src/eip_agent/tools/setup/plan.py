@@ -52,6 +52,9 @@ _NO_AGENT = "nothing"
 """The value of `--leave` that deletes the arbiter resources without replacing them."""
 _DEFAULT_GROUP = "service"
 """The group that keeps several new resources together if there is no service."""
+_DEFAULT_RESOURCE_IDS = ("eip", "vip")
+"""The IDs that `eip-arbiter join` chooses if the operator does not name the resource."""
+_RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
 
 _MARKER_ATTRIBUTE = "eip-agent-setup"
 _MARKER_LEAVE = "-"
@@ -171,6 +174,12 @@ class Planner:
         """
         builder = self.builder
         marker = self._find_marker_to_resume()
+        if marker and (lost := sorted(set(marker.running_resources) - set(builder.resources))):
+            raise SetupError(
+                f"An unfinished setup includes {lost[0]}, which no longer has a floating IP.\n"
+                "Add it to the agent's `resources` setting again, then run this command again."
+            )
+        builder.check_followed_resources(self.arguments.service or _NO_SERVICE)
         service = self._choose_service(marker)
         builder.check_stock_agents()
         pending = [name for name in builder.resources if self._needs_setup(name, service)]
@@ -284,10 +293,10 @@ class Planner:
         Otherwise, the service is detected from the CIB.
         """
         if self.arguments.service:
-            return str(self.arguments.service)
+            return self.builder.resolve_service(self.arguments.service)
         # A marker names no service if it is incomplete or was written by `--leave`.
         if marker and marker.service not in ("", _MARKER_LEAVE):
-            return marker.service
+            return self.builder.resolve_service(marker.service)
         if all(map(self.builder.exists, self.builder.resources)):
             return _NO_SERVICE  # Existing resources keep their groups and constraints.
         return self.builder.detect_service()
@@ -317,7 +326,7 @@ class Planner:
             SetupError: The resource or the service is stopped, or they run on several nodes.
         """
         resources = [name] if self.builder.exists(name) else []
-        element = self.builder.find(service) if self.builder.is_new(name) else None
+        element = self.builder.resolve(service) if self.builder.is_new(name) else None
         # A clone without a promoted role runs on several nodes, so it does not determine a node.
         if element is not None and (element.tag != "clone" or _is_promotable(element)):
             resources.append(service)
@@ -491,7 +500,7 @@ class CommandBuilder:
         excluded = {*self.resources, *map(_get_local_id, self.resources)}
         candidates = [
             resource.get("id", "")
-            for resource in self.cib.iterfind("configuration/resources/*")
+            for resource in self._resolve_all("resources/*")
             if resource.get("class") != "stonith" and resource.get("id") not in excluded
             if resource.tag in ("primitive", "group") or _is_promotable(resource)
         ]
@@ -502,6 +511,39 @@ class CommandBuilder:
                 f"For example, run: eip-agent setup --with {candidates[0]}"
             )
         return candidates[0] if candidates else _NO_SERVICE
+
+    def resolve_service(self, name: str) -> str:
+        """Return the ID that constraints must use for the service that `--with` names.
+
+        For a resource inside a clone or a bundle, that is the ID of the clone or bundle.
+
+        Raises:
+            SetupError: There is no such resource.
+        """
+        if name == _NO_SERVICE:
+            return name
+        for top in self.cib.iterfind("configuration/resources/*"):
+            if any(inner.get("id") == name and inner.tag in _RESOURCE_TAGS for inner in top.iter()):
+                return name if top.tag == "group" else top.get("id", "")
+        raise SetupError(f"Pacemaker has no resource named {name}.\nRun: crm_mon -1")
+
+    def check_followed_resources(self, service: str) -> None:
+        """Raise `SetupError` if an unrelated resource seems to have a floating IP's ID by accident.
+
+        A floating IP may follow any resource, which setup leaves unchanged. That is probably not
+        intended if the ID is a default, or if `service` (the value of `--with`) has no effect.
+        """
+        is_service_unused = service != _NO_SERVICE and not any(map(self.is_new, self.resources))
+        for name in self.resources:
+            if name == service or self.get_type(name) in ("", _ARBITER_AGENT, *_STOCK_AGENTS):
+                continue
+            if name in _DEFAULT_RESOURCE_IDS or is_service_unused:
+                raise SetupError(
+                    f"The ID {name} is already in use ({self.get_type(name)}).\n"
+                    "To give the floating IP its own resource, run `eip-arbiter join` again with "
+                    "a different --resource.\n"
+                    f"To make the IP follow {name} instead, run: eip-agent setup --with {name}"
+                )
 
     def check_stock_agents(self) -> None:
         """Check the `awseip` and `aws-vpc-move-ip` resources against the arbiter's configuration.
@@ -514,7 +556,7 @@ class CommandBuilder:
         """
         stock_resources = {
             primitive.get("id", ""): get_parameters(primitive)
-            for primitive in self.cib.iterfind("configuration/resources//primitive")
+            for primitive in self._resolve_all("resources//primitive")
             if primitive.get("type") in _STOCK_AGENTS
         }
         # awseip has the IP in `elastic_ip`, and aws-vpc-move-ip in `ip` or `address`.
@@ -525,7 +567,7 @@ class CommandBuilder:
         for stock_id, stock_ip in stock_ips.items():
             duplicates = [name for name, ip in stock_ips.items() if ip == stock_ip]
             routing_table = stock_resources[stock_id].get("routing_table", "")
-            stock_tables = [table for table in routing_table.split(",") if table]
+            stock_tables = routing_table.replace(",", " ").split()  # The agent accepts both.
             for name in self.resources:
                 ip = self.addresses[name]["address"]
                 tables = _get_route_tables(self.addresses[name])
@@ -559,7 +601,8 @@ class CommandBuilder:
         `IPaddr2` resource, which adds the IP to the network interface.
 
         Raises:
-            SetupError: The service does not exist, or a local resource lacks a parameter.
+            SetupError: An ID is taken, a resource cannot be converted, or a local resource lacks
+                a parameter.
         """
         yield from self.create_alert()
         for name in self.resources:
@@ -567,7 +610,8 @@ class CommandBuilder:
             if primitive is None:
                 meta = self._format_meta(_NEW_RESOURCE_META)
                 yield self._build("create_arbiter_resource", id=name, meta=meta)
-            if self.needs_local_resource(name) and not self.exists(local_id):
+            if self.needs_local_resource(name) and not self._has_local_resource(name):
+                self._check_id_unused(local_id)
                 parameters = self._build_local_parameters(name)
                 meta = self._format_meta(_LOCAL_META)
                 yield self._build(
@@ -586,6 +630,7 @@ class CommandBuilder:
         Pacemaker runs that script on cluster events, to make eip-agent poll immediately.
         """
         if not self._find_alerts():
+            self._check_id_unused("eip-agent")
             yield self._build("create_alert", path=ALERT_AGENT)
 
     def needs_local_resource(self, name: str) -> bool:
@@ -596,11 +641,10 @@ class CommandBuilder:
         whether setup has already created the resource. For an Elastic IP, the result is False.
         """
         address = self.addresses[name]
-        primitives = self.cib.iterfind("configuration/resources//primitive[@type='IPaddr2']")
         configured_ips = {
             get_parameters(primitive).get("ip")
-            for primitive in primitives
-            if primitive.get("id") != _get_local_id(name)
+            for primitive in self._resolve_all("resources//primitive")
+            if primitive.get("type") == "IPaddr2" and primitive.get("id") != _get_local_id(name)
         }
         # Setup creates a missing resource (type "") and converts an aws-vpc-move-ip resource.
         will_use_arbiter = self.get_type(name) in ("", _ARBITER_AGENT, _AWS_VPC_MOVE_IP)
@@ -612,8 +656,27 @@ class CommandBuilder:
         commands, _ = self._place_resources(service)
         return bool(commands)
 
+    def _has_local_resource(self, name: str) -> bool:
+        """Return True if the local resource exists, and is not another resource with its ID."""
+        local_id, address = _get_local_id(name), self.addresses[name]["address"]
+        ip = get_parameters(self.resolve(local_id)).get("ip")
+        # If the route's destination is a prefix list, only the operator knows the IP.
+        is_same_ip = ip == self.options.get("ip", address) or address.startswith("pl-")
+        return self.get_type(local_id) == "IPaddr2" and is_same_ip
+
+    def _check_id_unused(self, element_id: str) -> None:
+        """Raise `SetupError` if the CIB already has an ID that setup needs for a new element."""
+        if self.exists(element_id):
+            raise SetupError(
+                f"The ID {element_id} is already in use ({self.get_type(element_id)}).\n"
+                "Setup needs this ID. Rename that CIB element, then run this command again."
+            )
+
     def _format_meta(self, meta: Mapping[str, str]) -> list[str]:
         """Return the `NAME=VALUE` meta attributes for a resource that setup creates."""
+        # Set the role only if necessary, because it overrides a later `target-role` of the group.
+        if self._get_setting("rsc_defaults", "target-role") == "stopped":
+            meta = {**meta, "target-role": "Started"}
         return [f"{key}={value}" for key, value in meta.items()]
 
     def _allow_on_cluster_nodes(self) -> Iterator[Command]:
@@ -623,13 +686,13 @@ class CommandBuilder:
         The rule also matches cluster nodes that are added later. It does not match remote or guest
         nodes, and its score of 0 leaves the operator's preferences unchanged.
         """
-        option = self.cib.find("configuration/crm_config//nvpair[@name='symmetric-cluster']")
-        if option is None or option.get("value", "").lower() in TRUE_VALUES:
+        if self._get_setting("crm_config", "symmetric-cluster") in ("", *TRUE_VALUES):
             return
         local_ids = map(_get_local_id, filter(self.needs_local_resource, self.resources))
         for name in (*filter(self.is_new, self.resources), *local_ids):
             constraint_id = f"{name}-on-cluster-nodes"
-            if not self.exists(constraint_id):
+            if self.cib.find(f".//rsc_location[@id='{constraint_id}'][@rsc='{name}']") is None:
+                self._check_id_unused(constraint_id)
                 yield self._build("allow_on_cluster_nodes", id=constraint_id, resource=name)
 
     def _build_local_parameters(self, name: str) -> list[str]:
@@ -638,7 +701,10 @@ class CommandBuilder:
         `name` is the resource that moves the IP. If that resource still uses `aws-vpc-move-ip`, its
         interface and label are kept.
         """
-        stock = get_parameters(self.find(name)) if self.get_type(name) == _AWS_VPC_MOVE_IP else {}
+        primitive = self.resolve(name) if self.get_type(name) == _AWS_VPC_MOVE_IP else None
+        stock = get_parameters(primitive)
+        if primitive is not None and primitive.findall("*[rule]/nvpair[@name='interface']"):
+            stock["interface"] = ""  # The interface depends on a rule, so the operator must choose.
         ip = self.addresses[name]["address"]
         parameters = {
             "ip": ip,
@@ -666,13 +732,8 @@ class CommandBuilder:
         Returns:
             The commands, and a mapping from each IP resource to the group that it will then be in.
             The group is "" for an ungrouped resource.
-
-        Raises:
-            SetupError: The service does not exist.
         """
-        service_element = self.find(service)
-        if service_element is None and service != _NO_SERVICE:
-            raise SetupError(f"Pacemaker has no resource named {service}.\nRun: crm_mon -1")
+        service_element = self.resolve(service)
         groups = {name: self._get_group(name) for name in self.resources}
         new_resources = [name for name in self.resources if self.is_new(name)]
         ungrouped = [name for name in new_resources if not groups[name]]
@@ -682,7 +743,7 @@ class CommandBuilder:
             for name in dict.fromkeys(groups[resource] or resource for resource in new_resources):
                 if name == service or service in self._get_members(name):
                     continue  # This group is the service, or already contains the service.
-                if service_element.tag == "group" and name in ungrouped:
+                if name in ungrouped and self._can_prepend_to_group(service):
                     position = ["before", self._get_members(service)[0]]
                     commands.append(self._add_to_group(service, name, position))
                     groups[name] = service
@@ -690,11 +751,22 @@ class CommandBuilder:
                     commands.extend(self._constrain_to_service(name, service_element))
         elif len(ungrouped) > 1 or any(map(self.needs_local_resource, ungrouped)):
             # There is no service, so a new group keeps the IP and local resources together.
-            commands.append(self._build("create_group", id=_DEFAULT_GROUP, members=ungrouped))
-            groups.update(dict.fromkeys(ungrouped, _DEFAULT_GROUP))
+            group = f"{ungrouped[0]}-group" if self.exists(_DEFAULT_GROUP) else _DEFAULT_GROUP
+            self._check_id_unused(group)
+            commands.append(self._build("create_group", id=group, members=ungrouped))
+            groups.update(dict.fromkeys(ungrouped, group))
         for name in filter(self.needs_local_resource, self.resources):
             commands.extend(self._place_local_resource(name, groups[name]))
         return commands, groups
+
+    def _can_prepend_to_group(self, service: str) -> bool:
+        """Return True if the service is a group that can take an IP resource as its first member.
+
+        All members follow the first one. A member that is also colocated with another resource
+        would stop as soon as that resource moved without the IP.
+        """
+        members = self._get_members(service)
+        return bool(members) and not any(self._find_constraints("colocation", m) for m in members)
 
     def _constrain_to_service(self, name: str, service: ET.Element) -> Iterator[Command]:
         """Yield the commands for the missing constraints that keep `name` with the service.
@@ -721,8 +793,8 @@ class CommandBuilder:
             group: The group of the IP resource, or "" if it is not in a group.
         """
         local_id = _get_local_id(name)
-        if not group:
-            # Without a group, other resources' order constraints wait only for the IP resource.
+        if not group or self._get_group(local_id) not in ("", group):
+            # Without a shared group, other resources wait only for the IP resource.
             # Starting the local resource before the IP resource makes them wait for both.
             yield from self._create_constraint("colocate", local_id, name)
             yield from self._create_constraint("start_before", local_id, name)
@@ -743,10 +815,14 @@ class CommandBuilder:
 
         `action` is "start_before", "colocate" or "colocate_with_promoted". The resource `first`
         starts before `second`, or is colocated with `second`.
+
+        If the operator already has such a constraint between the two resources, it takes
+        precedence. A second one would be rejected as a duplicate, or would form a loop.
         """
-        relation = "then" if action == "start_before" else "with"
+        kind, relation = ("order", "then") if action == "start_before" else ("colocation", "with")
         constraint_id = f"{first}-{relation}-{second}"
-        if not self.exists(constraint_id):
+        if not self._find_constraints(kind, first) & self._find_constraints(kind, second):
+            self._check_id_unused(constraint_id)
             yield self._build(action, id=constraint_id, first=first, second=second)
 
     def _set_stop_unexpected(self, groups: Mapping[str, str]) -> Iterator[Command]:
@@ -769,7 +845,7 @@ class CommandBuilder:
         names = [member for member in members if member not in self.resources]
         names += [_get_local_id(name) for name in self.resources if self.needs_local_resource(name)]
         for name in dict.fromkeys(names):
-            primitive = self.find(name)
+            primitive = self.resolve(name)
             # `primitive` is None for a local resource that this plan has yet to create.
             if primitive is None or primitive.find(setting_xpath) is None:
                 yield self._build("set_stop_unexpected", id=name)
@@ -868,6 +944,49 @@ class CommandBuilder:
         """Return the resource or constraint with this ID, or None."""
         return self.cib.find(f"configuration//*[@id='{name}']")
 
+    def resolve(self, name: str) -> ET.Element | None:
+        """Like `find`, but return a copy in which references are expanded; see `_expand`."""
+        element = self.find(name)
+        return None if element is None else self._expand(element)
+
+    def _resolve_all(self, xpath: str) -> Iterator[ET.Element]:
+        """Return expanded copies of the elements at a path below `configuration`."""
+        return map(self._expand, self.cib.iterfind(f"configuration/{xpath}"))
+
+    def _expand(self, element: ET.Element) -> ET.Element:
+        """Return a copy of an element that includes what its `template` and `id-ref`s refer to.
+
+        Attribute sets are sorted by precedence, so the last value of a name is the effective one.
+        Rules are not evaluated. The copy repeats IDs, so it must not be written to the CIB.
+        """
+        reference = element.get("template") or element.get("id-ref")
+        base = self.find(reference) if reference else None
+        if base is None:
+            base = ET.Element(element.tag)
+        expanded = ET.Element(element.tag, {**base.attrib, **element.attrib})
+        children = map(self._expand, [*base, *element])
+        expanded[:] = sorted(children, key=lambda child: float(child.get("score", "0")))
+        return expanded
+
+    def _get_setting(self, section: str, name: str) -> str:
+        """Return a value from `crm_config` or `rsc_defaults` in lowercase, or "" if it is unset."""
+        return _get_values(next(self._resolve_all(section), None), "*").get(name, "").lower()
+
+    def _find_constraints(self, kind: str, name: str) -> set[str]:
+        """Return the IDs of the "colocation", "order" or other constraints on a resource.
+
+        A constraint can refer to the resource directly, or through a set, a template or a tag.
+        """
+        names = {name, *(e.get("template", name) for e in self._resolve_all(f"/*[@id='{name}']"))}
+        tags = self.cib.iterfind("configuration/tags/tag")
+        names |= {tag.get("id", "") for tag in tags if any(ref.get("id") in names for ref in tag)}
+        return {
+            constraint.get("id", "")
+            for constraint in self._resolve_all(f"constraints/rsc_{kind}")
+            for element in constraint.iter()
+            if names.intersection(map(element.get, ("id", "rsc", "with-rsc", "first", "then")))
+        }
+
     def exists(self, name: str) -> bool:
         """Return True if the CIB has a resource or constraint with this ID."""
         return self.find(name) is not None
@@ -878,7 +997,7 @@ class CommandBuilder:
         The type is `_ARBITER_AGENT`, the name of another agent such as "awseip", or else an XML tag
         such as "group".
         """
-        element = self.find(name)
+        element = self.resolve(name)
         if element is None:
             return ""
         if element.get("provider") == "eip-arbiter":
@@ -924,7 +1043,12 @@ def is_in_maintenance_mode(cib: ET.Element) -> bool:
 
 def get_parameters(primitive: ET.Element | None) -> dict[str, str]:
     """Return the parameters that are set directly on a resource, by name."""
-    nvpairs = () if primitive is None else primitive.iterfind("instance_attributes/nvpair")
+    return _get_values(primitive, "instance_attributes")
+
+
+def _get_values(element: ET.Element | None, tag: str) -> dict[str, str]:
+    """Return the values in an element's attribute sets of one kind. Later values win."""
+    nvpairs = () if element is None else element.iterfind(f"{tag}/nvpair")
     return {nvpair.get("name", ""): nvpair.get("value", "") for nvpair in nvpairs}
 
 
@@ -936,9 +1060,11 @@ def _get_pacemaker_version(cib: ET.Element) -> tuple[int, ...]:
 
 
 def _is_promotable(resource: ET.Element) -> bool:
-    """Return True for a promotable clone, including the legacy `master` element."""
-    nvpair = resource.find("meta_attributes/nvpair[@name='promotable'][@value='true']")
-    return resource.tag == "master" or nvpair is not None
+    """Return True for a promotable clone or bundle, including the legacy names of both."""
+    if resource.tag == "bundle":
+        return any(part.get("promoted-max", part.get("masters", "0")) != "0" for part in resource)
+    promotable = _get_values(resource, "meta_attributes").get("promotable", "").lower()
+    return resource.tag == "master" or (resource.tag == "clone" and promotable in TRUE_VALUES)
 
 
 def _get_local_id(name: str) -> str:
