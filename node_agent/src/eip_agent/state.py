@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from eip_contract.reply import Reply
-from eip_contract.report import ReasonCode
+from eip_contract.report import MissingService, ReasonCode
 from eip_contract.state import UNKNOWN_NODE, AddressStatus, ClusterStatus, NodeStatus
 from eip_contract.validation import NAME_PATTERN, parse_json_object
 from eip_contract.vote import Ballot
@@ -272,12 +272,15 @@ class Readiness:
         ignored_health_problems: The messages in `ClusterView.health_problems` that do not prevent
             Pacemaker from running a watched resource on this node.
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
+        missing_services: For each watched resource that runs on this node, a part of its service
+            that has not been running here for a grace period.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
     checked_at: float = NEVER
     ignored_health_problems: tuple[str, ...] = ()
     cluster_name: str = ""
+    missing_services: Mapping[str, MissingService] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)

@@ -330,10 +330,7 @@ class FakeNode:
         path = self.folder / name
         records_calls = name in ("crm_resource", "attrd_updater")
         log = f'echo "$@" >> {self.folder}/{name}.calls' if records_calls else ":"
-        stack_query = 'case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac'
-        path.write_text(
-            f"#!/bin/sh\n{stack_query}\n{log}\n[ ! -e {path}.out ] || exec cat {path}.out\n"
-        )
+        path.write_text(f"#!/bin/sh\n{log}\n[ ! -e {path}.out ] || exec cat {path}.out\n")
         path.chmod(0o755)
 
     def write_cluster(self, **changes: Any) -> None:

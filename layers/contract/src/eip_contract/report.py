@@ -20,7 +20,7 @@ import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any
+from typing import Any, NamedTuple
 
 from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
@@ -162,6 +162,24 @@ class Suspect:
     for_ms: int
 
 
+class MissingService(NamedTuple):
+    """A resource that belongs on the same node as a floating IP, but is not running there.
+
+    Attributes:
+        resource: The resource's name, for display.
+        state: `stopped`, `unpromoted` or `failed` for a fault, and `disabled` or `unmanaged` if an
+            operator is responsible. A state that a later release adds is not treated as a fault.
+    """
+
+    resource: str
+    state: str
+
+    @property
+    def is_fault(self) -> bool:
+        """Return True if the resource is supposed to be running."""
+        return self.state in ("stopped", "unpromoted", "failed")
+
+
 @dataclass(frozen=True)
 class ResourceState:
     """The state of one Pacemaker resource on the reporting node.
@@ -185,6 +203,8 @@ class ResourceState:
         group: The Pacemaker group or clone that contains the resource. The value is "" unless the
             agent also monitors another resource in the same group or clone.
         reason_code: Why `could_run` or `next_node` is negative or unknown.
+        missing_service: A part of the service that is not running on this node although the IP's
+            resource is. None if there is no such part or if that is unknown. No decision uses it.
     """
 
     state: str
@@ -195,6 +215,7 @@ class ResourceState:
     claim: int | None = None
     group: str = ""
     reason_code: ReasonCode | None = None
+    missing_service: MissingService | None = None
 
     def to_detail(self) -> dict[str, Any]:
         """Return the resource's JSON object for a report, without the fields that are not set."""
@@ -211,6 +232,8 @@ class ResourceState:
             detail["claim"] = self.claim
         if self.group:
             detail["group"] = self.group
+        if self.missing_service:
+            detail["missing_service"] = self.missing_service._asdict()
         return detail
 
 
@@ -459,7 +482,14 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         claim=resource.read_integer("claim") if resource.has("claim") else None,
         group=resource.read_string("group") if resource.has("group") else "",
         reason_code=None if code is None else ReasonCode.parse(code),
+        missing_service=_read_service(resource) if resource.has("missing_service") else None,
     )
+
+
+def _read_service(resource: FieldReader) -> MissingService:
+    """Read a resource's `missing_service` object."""
+    entry = resource.read_object("missing_service", MAX_PROPERTIES)
+    return MissingService(entry.read_string("resource", TEXT_PATTERN), entry.read_string("state"))
 
 
 def _read_failing_checks(health: FieldReader) -> tuple[str, ...]:

@@ -13,6 +13,8 @@ A forecast is expensive, so it is normally repeated only when one of these input
 Each change causes one forecast immediately, and a *follow-up* forecast a few seconds later. Every
 forecast is followed by a *cooldown*, during which no forecast starts. A forecast also expires after
 at most an hour. Until then, each call of `ReadinessCheck.step` marks it as still valid.
+
+The same copy of the CIB shows whether the service runs on the node that has its floating IP.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Callable
 
+from eip_contract.report import MissingService
 from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.config import Settings
@@ -33,7 +36,11 @@ from eip_agent.log import CallStatus
 from eip_agent.ownership import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
 from eip_agent.pacemaker.corosync import parse_votes
-from eip_agent.pacemaker.scheduler import build_unknown_placements, predict_placements
+from eip_agent.pacemaker.scheduler import (
+    build_unknown_placements,
+    find_missing_services,
+    predict_placements,
+)
 from eip_agent.state import NEVER, NodeState, Placement, StateStore
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError
 
@@ -44,6 +51,10 @@ _IDLE_STEP_SECONDS = 10.0
 _FOLLOW_UP_SECONDS = 3.0
 """The delay of a second forecast after each change. `crm_mon` shows the time of the last change in
 whole seconds, so another change within the same second could otherwise go unnoticed."""
+SERVICE_GRACE_SECONDS = 30.0
+"""How long a part of the service must be missing, while Pacemaker is idle, to be reported."""
+_MAX_TRANSITION_SECONDS = 3600.0
+"""The grace period if Pacemaker is never idle. This is the usual timeout for starting SAP HANA."""
 _VOTES_POLL_SECONDS = 60.0
 _VERSION_POLL_SECONDS = 240.0
 
@@ -75,10 +86,13 @@ class CibCopy:
         forecast: A function that runs the scheduler on this copy and returns a prediction for
             each resource. Its argument maps each resource to the node that has its floating IP.
             It raises `CommandError` or `OSError` if a tool fails.
+        find_missing_services: A function that finds the resources that run on this node without a
+            part of their service. It raises the same errors.
     """
 
     root: ET.Element
     forecast: Callable[[Mapping[str, str]], dict[str, Placement]]
+    find_missing_services: Callable[[], dict[str, MissingService]] = dict
 
 
 def copy_cib(settings: Settings) -> CibCopy:
@@ -87,7 +101,7 @@ def copy_cib(settings: Settings) -> CibCopy:
     _remove_directory(folder)
     os.makedirs(folder, mode=0o700)
     cib = Cib.copy_live(settings, folder)
-    return CibCopy(cib.root, partial(predict_placements, cib))
+    return CibCopy(cib.root, partial(predict_placements, cib), partial(find_missing_services, cib))
 
 
 def _remove_directory(path: str) -> None:
@@ -143,10 +157,17 @@ class ReadinessCheck:
         self._cooldown_until = NEVER
         self._should_retry = False
 
+        # The resources that run here without their service, including those in the grace period.
+        self._missing: dict[str, MissingService] = {}
+        self._missing_since: dict[tuple[str, bool], float] = {}  # By (resource, is_fault).
+        self._in_transition_at = NEVER  # When Pacemaker was last seen changing any resource.
+
     def step(self) -> float:
         """Update the forecast if it is due. Return the number of seconds until the next step."""
         snapshot, now = self._store.peek(), self._system.monotonic()
         self._detect_changes(snapshot, now)
+        if snapshot.pacemaker.is_in_transition or snapshot.pacemaker.state != "online":
+            self._in_transition_at = now
         if not self._should_postpone(snapshot, now):
             self._poll_votes(now)
             self._poll_cib_version(now)
@@ -155,7 +176,28 @@ class ReadinessCheck:
             elif self._forecast_at > self._changed_at and not self._call_status.error:
                 # The last forecast succeeded and no input has changed, so mark it as still valid.
                 self._store.update_record("readiness", checked_at=now)
+            self._publish_missing_services(now)
         return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
+
+    def _publish_missing_services(self, now: float) -> None:
+        """Store the missing parts of each service once their grace period has ended.
+
+        Pacemaker runs one transition at a time, so a slow action on any resource can delay the
+        service. That extends the grace period, unless the service has already failed to start. A
+        stored fault remains until the service runs, so that a retry does not resolve its alert.
+        """
+        keys = ((name, part.is_fault) for name, part in self._missing.items())
+        self._missing_since = {key: self._missing_since.get(key, now) for key in keys}
+        stored = self._store.peek().readiness.missing_services
+        is_idle = now - self._in_transition_at >= SERVICE_GRACE_SECONDS
+        confirmed = {}
+        for name, part in self._missing.items():
+            is_certain = is_idle or name in stored or part.state == "failed"
+            grace_seconds = SERVICE_GRACE_SECONDS if is_certain else _MAX_TRANSITION_SECONDS
+            if now - self._missing_since[name, part.is_fault] >= grace_seconds:
+                confirmed[name] = part
+        if confirmed != stored:
+            self._store.update_record("readiness", missing_services=confirmed)
 
     def _detect_changes(self, snapshot: NodeState, now: float) -> None:
         """Set `_changed_at` if the output of `crm_mon` has changed or a floating IP has moved."""
@@ -268,13 +310,15 @@ class ReadinessCheck:
         started_at = self._system.monotonic()
         health_problems = self._store.peek().pacemaker.health_problems
         self._forecast_node_state = self._store.peek().pacemaker.state
-        cib_xml = ""
+        cib_xml, self._missing = "", {}
         try:
             # Use Pacemaker's name for this node, which can differ from the host name.
             settings = dataclasses.replace(self._settings, node_name=self._store.peek().node_name)
             cib = self._copy_cib(settings)
             self._store.update_record("readiness", cluster_name=_get_cluster_name(cib.root))
             cib_xml = ET.tostring(cib.root, "unicode")
+            # This comes first, because it also works if the cluster is too large to simulate.
+            self._missing = cib.find_missing_services()
             placements = cib.forecast(self._holders)
         except (CommandError, OSError) as error:
             self._call_status.record_failure("command_failed", str(error))

@@ -35,7 +35,7 @@ import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple, Optional
 
-from eip_contract.report import ReasonCode
+from eip_contract.report import MissingService, ReasonCode
 from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.pacemaker.cib import (
@@ -53,8 +53,10 @@ from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
     find_group_or_self,
+    find_primitives,
     find_running_nodes,
     find_top_level,
+    find_unpromoted,
     get_base_name,
     get_cluster_options,
     is_unpromoted,
@@ -194,7 +196,11 @@ class _PlacementForecast:
             and top_level is not find_top_level(status, name)
             if part in prerequisites or nodes & find_running_nodes(status, get_base_name(top_level))
         }
-        return name, find_group_or_self(status, name), *sorted(others)
+        group = find_group_or_self(status, name)
+        # A group that waits for a disabled resource is incomplete on every node, on purpose.
+        members = self._graph.expand(group)
+        enabled = [part for part in members if not self._graph.find_disabled(part)]
+        return name, *([group] if enabled == members else enabled), *sorted(others)
 
     def _predict_could_run(self, name: str) -> tuple[bool | None, Reason | None]:
         """Predict whether this node could take over a resource.
@@ -227,7 +233,7 @@ class _PlacementForecast:
         reasons = {resource: _explain_stopped(self._status, resource, node) for resource in stopped}
         # Prefer a specific reason to the generic LEFT_STOPPED. In `min`, False sorts before True.
         cause = min(stopped, key=lambda resource: reasons[resource].code is ReasonCode.LEFT_STOPPED)
-        if cause in (name, find_group_or_self(self._status, name)):
+        if find_top_level(self._status, cause) is find_top_level(self._status, name):
             return False, reasons[cause]
         # The cause is a colocated resource outside the group, so the reason names that resource.
         code, message = reasons[cause]
@@ -540,6 +546,45 @@ def find_service_resources(cib: Cib, name: str) -> list[str]:
     return ServiceGraph(cib).find_service(name)
 
 
+def find_missing_services(cib: Cib) -> dict[str, MissingService]:
+    """Find the watched resources that run on this node without a part of their service.
+
+    The result names one part for each such resource. A fault takes precedence over a resource that
+    an operator disabled, and a cause over the resources that are stopped because of it.
+    """
+    graph, node = ServiceGraph(cib), cib.settings.node_name
+    result = {}
+    for name in cib.settings.resources:
+        parts = graph.find_service(name) if node in find_assigned_nodes(cib.status, name) else []
+        stopped = [part for part in parts if node not in find_running_nodes(cib.status, part)]
+        # A resource has fewer prerequisites than the resources that depend on it.
+        stopped.sort(key=lambda part: len(graph.find_prerequisites(part)))
+        # A resource that runs nowhere matters more than one that runs on another node.
+        stopped.sort(key=lambda part: bool(find_running_nodes(cib.status, part)))
+        if missing := [_explain_missing(cib, graph, part) for part in stopped]:
+            result[name] = max(missing, key=lambda part: part.is_fault)
+    return result
+
+
+def _explain_missing(cib: Cib, graph: ServiceGraph, name: str) -> MissingService:
+    """Return the state of a resource that is not running on this node.
+
+    If it waits for a prerequisite that is disabled or unmanaged, return that resource's state.
+    """
+    status, node = cib.status, cib.settings.node_name
+    if disabled := graph.find_disabled(name):
+        return MissingService(_sanitize(disabled), "disabled")
+    for part in graph.find_prerequisites(name):
+        for instance in find_primitives(status, part):
+            # Pacemaker also shows a resource as unmanaged if it is blocked after a failure.
+            is_unmanaged = instance.get("managed") == "false" and instance.get("blocked") != "true"
+            if is_unmanaged and node not in find_running_nodes(status, part):
+                return MissingService(_sanitize(part), "unmanaged")
+    state = "unpromoted" if (name, node) in find_unpromoted(status) else "stopped"
+    has_failed = (name, node) in find_failed_starts(status)
+    return MissingService(_sanitize(name), "failed" if has_failed else state)
+
+
 class ServiceGraph:
     """The dependencies between resources that follow from groups and constraints.
 
@@ -561,7 +606,7 @@ class ServiceGraph:
         self._together: list[tuple[str, str]] = []
         self._needs: list[tuple[str, str]] = []
         for group in cib.root.iterfind("configuration/resources//group"):
-            members = self._expand(group.get("id", ""))
+            members = self.expand(group.get("id", ""))
             self._needs += zip(members[1:], members)
             self._together += (*zip(members[1:], members), *zip(members, members[1:]))
         for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
@@ -572,11 +617,19 @@ class ServiceGraph:
 
     def find_service(self, name: str) -> list[str]:
         """Return a resource and the rest of its service, nearest first."""
-        return _find_reachable(self._expand(name), self._together)
+        return _find_reachable(self.expand(name), self._together)
 
     def find_prerequisites(self, name: str) -> list[str]:
         """Return a resource and everything without which Pacemaker does not run it."""
-        return _find_reachable(self._expand(name), self._needs)
+        return _find_reachable(self.expand(name), self._needs)
+
+    def find_disabled(self, name: str) -> str | None:
+        """Return the resource, or a prerequisite of it, that an operator has stopped or demoted."""
+        for part in self.find_prerequisites(name):
+            for instance in find_primitives(self._cib.status, part):
+                if instance.get("target_role", "").capitalize() in ("Stopped", *_UNPROMOTED_ROLES):
+                    return part
+        return None
 
     def _add_colocations(self) -> None:
         """Record the colocations that place resources on the same node."""
@@ -621,12 +674,12 @@ class ServiceGraph:
         `attributes` name the dependent and the primary in a constraint that has no resource sets.
         """
         sets = [
-            [(name, rule.get(f"{key}-role", "")) for name in self._expand(rule.attrib[key])]
+            [(name, rule.get(f"{key}-role", "")) for name in self.expand(rule.attrib[key])]
             for key in attributes
             if key in rule.attrib
         ]
         for element in rule.iterfind("resource_set"):
-            names = (name for entry in element for name in self._expand(entry.get("id", "")))
+            names = (name for entry in element for name in self.expand(entry.get("id", "")))
             members = [(name, element.get("role", "")) for name in names]
             if element.get("sequential") not in ("false", "0"):
                 yield from zip(members[1:], members)
@@ -635,7 +688,7 @@ class ServiceGraph:
         for dependents, primaries in zip(sets, sets[1:]):
             yield from itertools.product(dependents, primaries)
 
-    def _expand(self, name: str) -> list[str]:
+    def expand(self, name: str) -> list[str]:
         """Return the primitives and bundles that a resource, a tag or a template stands for."""
         root = self._cib.root
         members = (
@@ -645,7 +698,7 @@ class ServiceGraph:
             *root.iterfind(f"configuration/resources/clone[@id='{name}']//primitive"),
             *root.iterfind(f"configuration/resources/master[@id='{name}']//primitive"),
         )
-        return [part for member in members for part in self._expand(member.get("id", ""))] or [name]
+        return [part for member in members for part in self.expand(member.get("id", ""))] or [name]
 
 
 def _find_reachable(names: Iterable[str], pairs: Collection[tuple[str, str]]) -> list[str]:

@@ -15,7 +15,7 @@ from eip_agent.pacemaker.readiness import ReadinessCheck, copy_cib
 from eip_agent.report import PLACEMENT_MAX_AGE_SECONDS, with_placement
 from eip_agent.state import Placement, StateStore
 from eip_agent.system import CommandError, CommandResult
-from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.report import MissingService, ReasonCode, ResourceState
 
 from tests.support.agent.builders import status, with_view
 from tests.support.agent.fake_sources import FakeCommands
@@ -36,6 +36,10 @@ class Harness:
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.pacemaker.readiness.predict_placements", self._predict)
         monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
+        self.missing: dict[str, MissingService] = {}
+        monkeypatch.setattr(
+            "eip_agent.pacemaker.readiness.find_missing_services", lambda _: self.missing
+        )
         self.quorum, self.quorum_polls = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
         self.placements, self.holders = READY, dict[str, str]()
@@ -261,3 +265,45 @@ def test_copy_cib_removes_subdirectories_without_following_symlinks(
 
     assert [path.name for path in folder.iterdir()] == ["cib.xml"]
     assert unrelated_file.exists()
+
+
+def report_service(harness: Harness, state: str, seconds: int, **view: Any) -> str:
+    """Keep `db` in a state ("" for running) for some time, and return the reported state."""
+    harness.missing = {"eip": MissingService("db", state)} if state else {}
+    harness.set_crm_mon(f"{state} {view}", **view)
+    harness.run_for(seconds)
+    reported = with_placement(harness.store.snapshot(), "eip", ResourceState("started", 5))
+    return reported.missing_service.state if reported.missing_service else ""
+
+
+def test_missing_service_is_reported_from_grace_period_until_it_runs(harness: Harness) -> None:
+    assert report_service(harness, "stopped", 20) == ""
+    assert report_service(harness, "stopped", 30) == "stopped"
+    assert report_service(harness, "stopped", 60, is_in_transition=True) == "stopped"
+    assert report_service(harness, "", 2) == ""
+    assert report_service(harness, "stopped", 20) == ""
+
+
+def test_slow_start_is_reported_only_after_an_hour(harness: Harness) -> None:
+    assert report_service(harness, "disabled", 60) == "disabled"
+    assert report_service(harness, "stopped", 1800, is_in_transition=True) == ""
+    assert report_service(harness, "unpromoted", 10) == ""
+    assert report_service(harness, "unpromoted", 1700, is_in_transition=True) == ""
+    assert report_service(harness, "unpromoted", 200, is_in_transition=True) == "unpromoted"
+
+
+def test_failed_start_is_reported_while_pacemaker_retries(harness: Harness) -> None:
+    assert report_service(harness, "failed", 70, is_in_transition=True) == "failed"
+
+
+@pytest.mark.parametrize("state", ["maintenance", "standby", "unknown"])
+def test_missing_service_is_not_reported_unless_online(harness: Harness, state: str) -> None:
+    assert report_service(harness, "stopped", 60) == "stopped"
+    harness.set_crm_mon(state, state=state)
+    reported = with_placement(harness.store.snapshot(), "eip", ResourceState("started", 5))
+    assert reported.missing_service is None
+
+
+def test_missing_service_is_reported_if_cluster_is_too_large(harness: Harness) -> None:
+    harness.error_type, harness.error_message = ClusterTooLargeError, "too large"
+    assert report_service(harness, "stopped", 60) == "stopped"

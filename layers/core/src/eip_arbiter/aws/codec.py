@@ -23,7 +23,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from eip_contract import state as key
 from eip_contract.reply import Reply
-from eip_contract.report import ReasonCode, RequestProgress, ResourceState
+from eip_contract.report import MissingService, ReasonCode, RequestProgress, ResourceState
 from eip_contract.state import to_attribute
 from eip_contract.vote import Ballot, Vote
 
@@ -59,6 +59,8 @@ REASON_CODES = "rc"
 """In a report's record, the key of `ResourceState.reason_code`, by resource name. The codes are
 not appended to the lists in `RESOURCE_DETAILS`, because an older release would reject the longer
 lists after a rollback."""
+MISSING_SERVICES = "ms"
+"""In a report's record, the key of `ResourceState.missing_service`, by resource name."""
 
 T = TypeVar("T")
 
@@ -293,15 +295,17 @@ def _decode_node(instance_id: str, item: Mapping[str, Any]) -> Node:
 def _decode_report(record: Mapping[str, Any]) -> LastReport:
     """Build a report from its record.
 
-    The fields of each resource are spread over three maps in the record: `RESOURCE_STATES`,
-    `RESOURCE_DETAILS` and `REASON_CODES`.
+    The fields of each resource are spread over four maps in the record: `RESOURCE_STATES`,
+    `RESOURCE_DETAILS`, `REASON_CODES` and `MISSING_SERVICES`.
     """
     details = record.get(RESOURCE_DETAILS, {})
     codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
     resources = {}
     for name, (state, for_ms, *_unknown_fields) in record[RESOURCE_STATES].items():
         status = _decode_list(ResourceState, [state, for_ms, *details.get(name, ())])
-        resources[name] = replace(status, reason_code=codes.get(name))
+        values = record.get(MISSING_SERVICES, {}).get(name)
+        missing = _decode_list(MissingService, values) if values else None
+        resources[name] = replace(status, reason_code=codes.get(name), missing_service=missing)
     return _REPORT.decode(record, resources=resources)
 
 
@@ -371,7 +375,8 @@ def encode_report(report: LastReport) -> dict[str, Any]:
     record[RESOURCE_STATES] = {name: [status.state, status.for_ms] for name, status in resources}
     details = {name: values for name, status in resources if (values := _encode_details(status))}
     codes = {name: status.reason_code.value for name, status in resources if status.reason_code}
-    optional = {RESOURCE_DETAILS: details, REASON_CODES: codes}
+    missing = {name: list(part) for name, status in resources if (part := status.missing_service)}
+    optional = {RESOURCE_DETAILS: details, REASON_CODES: codes, MISSING_SERVICES: missing}
     return record | {name: value for name, value in optional.items() if value}
 
 

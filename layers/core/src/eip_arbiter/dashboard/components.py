@@ -19,7 +19,14 @@ from typing import Any
 
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import Node
-from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, Problem
+from eip_arbiter.health.models import (
+    CRITICAL,
+    INFO,
+    PLANNED_KINDS,
+    SEVERITY_LABELS,
+    WARNING,
+    Problem,
+)
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 """The CSS color class of each severity, worst first. None means that there is no problem."""
@@ -129,9 +136,8 @@ class Buttons:
         """Build the buttons that fix and silence a problem, omitting any that do not apply."""
         requests = [problem.remediation] if problem.remediation["action"] in _ACTION_TEXTS else []
         # A silence suppresses alerts, so the kinds of problems that are never alerted get no
-        # silence button. A pause and a failover request are not alerted, because an operator starts
-        # them on purpose. No alert is sent for a cluster whose state is unreadable either.
-        can_be_silenced = problem.kind not in ("pause", "failover-pending", "unreadable")
+        # silence button. These are the planned problems, and a state that cannot be read.
+        can_be_silenced = problem.kind not in (*PLANNED_KINDS, "unreadable")
         if can_be_silenced and not problem.silenced_until_ms:
             requests.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
         cluster_id = problem.cluster

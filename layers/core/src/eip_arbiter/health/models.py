@@ -38,6 +38,7 @@ PROBLEM_KINDS = (
     "maintenance",
     "failover-pending",
     "pause",
+    "service-disabled",
     "unverified",
     "tags",
     "metadata",
@@ -47,6 +48,8 @@ PROBLEM_KINDS = (
 
 The order matters, because problems of equal severity are listed in this order.
 """
+PLANNED_KINDS = ("pause", "failover-pending", "service-disabled")
+"""The kinds of problems that are never alerted, because an operator caused them on purpose."""
 TRAFFIC_DELAY_MS = 30_000
 """How long after a move traffic might still reach the previous node. The usual delay is 5-20 s."""
 

@@ -562,6 +562,10 @@ class _ProblemFinder:
         if reason:
             message = f"active node {node.name} is degraded"
             yield self._build_for_node(context, node, message, reason, severity=WARNING)
+        elif (missing := reported.missing_service) and not missing.is_fault:
+            message = f"part of the service is not running on {node.name}"
+            cause = sanitize(f"the resource {missing.resource} is {missing.state} in Pacemaker")
+            yield self._build("service-disabled", _get_service_name(context), message, cause)
 
     def _check_standbys(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""

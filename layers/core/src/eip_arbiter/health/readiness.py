@@ -499,6 +499,11 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
         reason = not_ready_reason(context, node) or f"is not running {resource}"
         return Outage(f"{node.name} {reason}", since_ms)
     is_running = reported.state == "started" and node.report.pacemaker_state == "online"
+    if is_running and (missing := reported.missing_service) and missing.is_fault:
+        fact = f"{sanitize(missing.resource)} is {missing.state} there"
+        suffix = format_pacemaker_reason(reported) if reported.could_run is False else ""
+        advice = f"To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
+        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}. {advice}", 0)
     # The IP's resource can be running while Pacemaker reports that the node cannot run it
     # (`could_run` is False). That normally means that another part of the service is down, which is
     # an outage. However, a planned move looks the same. There is therefore no outage if a failover
@@ -546,6 +551,12 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
     )
     if is_ip_misplaced or is_starting or context.request_address.request:
         return {"action": "doctor" if is_ip_misplaced else "status"}
+    # If Pacemaker keeps the IP on a node without its service, the predictions omit the stopped
+    # resource. Nothing then shows that a forced failover would start it.
+    if context.holder and not unreachable_reason(context, context.holder):
+        reported = get_reported_resource(context, context.holder)
+        if reported.missing_service and reported.could_run is not False:
+            return {"action": "doctor"}
     # Sort the ready nodes first, because an operator might have excluded the others on purpose.
     nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
     target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)

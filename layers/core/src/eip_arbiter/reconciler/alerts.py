@@ -18,13 +18,11 @@ from dataclasses import replace
 
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
 from eip_arbiter.decision.models import HOUR_MS
-from eip_arbiter.health.models import SEVERITIES, AlertState, CheckResult, Problem
+from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
 from eip_arbiter.health.problems import ClusterHealth
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import format_duration, format_time
 
-PLANNED_KINDS = ("pause", "failover-pending")
-"""The kinds of problems that are never alerted, because an operator caused them on purpose."""
 RECOVERY_ACTIONS = ("failover", "resume")
 """The operator actions that can end an outage.
 

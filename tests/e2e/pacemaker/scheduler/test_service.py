@@ -1,0 +1,217 @@
+"""Tests that a floating IP without its service is detected, from real `crm_mon` to the alert."""
+
+from __future__ import annotations
+
+import json
+import time
+import xml.etree.ElementTree as ET
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from eip_agent.config import Settings
+from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.crm_mon import parse_crm_mon
+from eip_agent.pacemaker.readiness import SERVICE_GRACE_SECONDS, ReadinessCheck, copy_cib
+from eip_agent.pacemaker.scheduler import find_missing_services
+from eip_agent.report import with_placement
+from eip_agent.state import StateStore
+from eip_agent.system import REAL_SYSTEM
+from eip_agent.tools.status import _find_resource_problems
+from eip_arbiter.aws.codec import _decode_report, encode_report
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.health.problems import ClusterHealth, HealthChecker
+from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import ReasonCode, ResourceState, parse_report
+
+from tests.support import builders
+from tests.support.agent.cibs import cib, clone, group, op_history, primitive
+from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, TWO_NODES, OfflineCluster
+from tests.support.agent.records import update_store
+
+APP, FS = primitive("app"), primitive("fs")
+DISABLED_FS = primitive("fs", "target-role=Stopped")
+APP_AFTER_FS = "<rsc_order id='order' first='fs' then='app'/>"
+PROMOTED, UNPROMOTED = "with-rsc-role='Promoted'", "with-rsc-role='Unpromoted'"
+
+
+def colocate(dependent: str, primary: str, options: str = "", score: str = "INFINITY") -> str:
+    names = f"id='{dependent}-{primary}-{score}' rsc='{dependent}' with-rsc='{primary}'"
+    return f"<rsc_colocation {names} score='{score}' {options}/>"
+
+
+def colocate_sets(*sets: str, sequential: str = "true") -> str:
+    text = ""
+    for number, names in enumerate(sets):
+        members = "".join(f"<resource_ref id='{name}'/>" for name in names.split())
+        text += f"<resource_set id='s{number}' sequential='{sequential}'>{members}</resource_set>"
+    return f"<rsc_colocation id='sets' score='INFINITY'>{text}</rsc_colocation>"
+
+
+def build_cib(resources: str, *constraints: str, running: str = "eip") -> str:
+    """Return a CIB in which the resources in `running` run on n1, and all others are stopped."""
+    nodes = {"n1": "".join(map(op_history, running.split())), "n2": ""}
+    return cib(resources, constraints="".join(constraints), nodes=nodes)
+
+
+def build_takeover(others: str, *constraints: str, meta: str = "", on_n2: str = "") -> str:
+    """Return a CIB in which `db` was promoted on n2, while a sticky `eip` stayed on n1."""
+    database = clone(primitive("db", kind="Stateful"), f"promotable=true {meta}")
+    return cib(
+        primitive("eip", "resource-stickiness=3000") + database + others,
+        constraints="".join(constraints),
+        nodes={
+            "n1": op_history("eip") + op_history("db", kind="Stateful"),
+            "n2": op_history("db", task="promote", kind="Stateful") + on_n2,
+        },
+        transient={"n1": "master-db=-9000", "n2": "master-db=150"},
+    )
+
+
+def open_cib(cluster: OfflineCluster, text: str) -> Cib:
+    root = ET.fromstring(text)  # noqa: S314 - built by the test
+    return Cib(cluster.settings("n1", ("eip",)), str(cluster.scratch), "cib", root)
+
+
+FOLLOWS_DB = colocate("eip", "c", PROMOTED, "2000")
+APP_WITH_EIP = colocate("app", "eip")
+CASES = {
+    "running": (build_cib(EIP + APP, APP_WITH_EIP, running="eip app"), ""),
+    "IP is stopped": (build_cib(EIP + APP, APP_WITH_EIP, running=""), ""),
+    "group": (build_cib(group(EIP, FS, APP)), "fs stopped"),
+    "IP with service": (build_cib(EIP + APP, colocate("eip", "app")), "app stopped"),
+    "common primary": (
+        build_cib(EIP + FS + APP, colocate("eip", "fs"), colocate("app", "fs"), running="eip fs"),
+        "app stopped",
+    ),
+    "common clone": (
+        build_cib(
+            EIP + clone(FS) + APP, colocate("eip", "c"), colocate("app", "c"), running="eip fs"
+        ),
+        "",
+    ),
+    "set": (
+        build_cib(EIP + FS + APP, colocate_sets("fs eip app"), running="eip fs"),
+        "app stopped",
+    ),
+    "two sets": (
+        build_cib(EIP + APP, colocate_sets("app", "eip", sequential="false")),
+        "app stopped",
+    ),
+    "independent set": (build_cib(EIP + APP, colocate_sets("app eip", sequential="false")), ""),
+    "tag": (
+        build_cib(EIP + APP, colocate("t", "eip")).replace(
+            "</constraints>", "</constraints><tags><tag id='t'><obj_ref id='app'/></tag></tags>"
+        ),
+        "app stopped",
+    ),
+    "optional": (build_cib(EIP + APP, colocate("app", "eip", score="50")), ""),
+    "apart": (build_cib(EIP + APP, colocate("app", "eip", score="-INFINITY")), ""),
+    "same site": (build_cib(EIP + APP, colocate("app", "eip", "node-attribute='site'")), ""),
+    "follows replica": (build_takeover("", colocate("eip", "c", UNPROMOTED)), ""),
+    "prefers replica": (
+        build_takeover("", FOLLOWS_DB, colocate("eip", "c", UNPROMOTED, "4000")),
+        "",
+    ),
+    "any role": (build_takeover("", colocate("eip", "c")), ""),
+    "maintenance": (build_takeover("", FOLLOWS_DB, meta="maintenance=true"), "db unmanaged"),
+    "demoted": (build_takeover("", FOLLOWS_DB, meta="target-role=Unpromoted"), "db disabled"),
+    "after disabled member": (build_cib(group(EIP, DISABLED_FS, APP)), "fs disabled"),
+    "before disabled member": (build_cib(group(EIP, APP, DISABLED_FS)), "app stopped"),
+    "failed start": (
+        cib(
+            group(EIP, APP),
+            nodes={"n1": op_history("eip") + op_history("app", rc=1), "n2": ""},
+            transient={"n1": "fail-count-app#start_0=1"},
+        ),
+        "app failed",
+    ),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_missing_service_matches_the_configuration(cluster: OfflineCluster, case: str) -> None:
+    text, expected = CASES[case]
+    assert " ".join(find_missing_services(open_cib(cluster, text)).get("eip", ())) == expected
+
+
+def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
+    """Return the JSON report of the agent on n1 after the grace period."""
+    (cluster.folder / "cib").write_text(text)
+    (cluster.folder / "quorum").write_text(TWO_NODES)
+    now = time.monotonic()
+    system: Any = SimpleNamespace(monotonic=lambda: now, run=REAL_SYSTEM.run)
+    runtime_files: Any = SimpleNamespace(load=lambda _now: {})
+    store = StateStore("n1", builders.N1, runtime_files, system)
+    crm_mon = open_cib(cluster, text).crm_mon
+    view = parse_crm_mon(crm_mon, "n1", ("eip",))
+    update_store(store, poll__crm_mon_xml=crm_mon, pacemaker=view)
+    check = ReadinessCheck(store, Settings(socket=str(cluster.folder / "agent.sock")), copy_cib)
+    check.step()
+    now += SERVICE_GRACE_SECONDS + 1
+    check.step()
+    state = with_placement(store.snapshot(), "eip", ResourceState(view.resources.roles["eip"], 0))
+    return builders.node_report(resources={"eip": state}).to_detail()
+
+
+def check_health(detail: dict[str, Any]) -> tuple[ClusterHealth, list[Any]]:
+    """Store a report of n1, and return the health and the alerts if it stays the same."""
+    resources = parse_report(json.loads(json.dumps(detail))).resources
+    report = _decode_report(encode_report(replace(builders.last_report(1), resources=resources)))
+    state = builders.snapshot(builders.node(1, report), builders.standing_by())
+    health = HealthChecker(builders.POLICY, lambda: builders.NOW).check_cluster(
+        state, CheckResult()
+    )
+    _, notifications = update_alerts(health, CheckResult(), builders.NOW + 120_000)
+    return health, [notification.detail for notification in notifications]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        build_takeover("", FOLLOWS_DB),
+        build_takeover(
+            FS + APP,
+            colocate("fs", "c", PROMOTED),
+            colocate("app", "fs"),
+            APP_WITH_EIP,
+            on_n2=op_history("fs"),
+        ),
+    ],
+    ids=["IP on the replica", "web server tied to two nodes"],
+)
+def test_ip_left_behind_by_takeover_is_alerted(cluster: OfflineCluster, text: str) -> None:
+    fact = "app is stopped" if APP in text else "db is unpromoted"
+    detail = build_report(cluster, text)
+    assert fact in next(_find_resource_problems({"report": detail}))
+    health, [alert] = check_health(detail)
+    assert (alert["key"], alert["severity"], alert["action"]) == (
+        "web/eip/down",
+        "critical",
+        "doctor",
+    )
+    assert f"n1 has the floating IP, but {fact} there" in alert["details"]
+    assert fact in health.message
+
+
+def test_service_that_waits_for_disabled_resource_is_not_alerted(cluster: OfflineCluster) -> None:
+    text = build_cib(group(EIP, APP) + DISABLED_FS, APP_AFTER_FS)
+    health, alerts = check_health(build_report(cluster, text))
+    assert (health.severity, alerts) == ("info", [])
+    assert "not running on n1. The resource fs is disabled" in health.message
+
+
+@pytest.mark.parametrize("running", ["eip app", ""])
+def test_forecast_names_the_service_that_the_ip_follows(
+    cluster: OfflineCluster, running: str
+) -> None:
+    ban = BAN_ON_N2.format("app").replace("avoid", "cli-ban-app-on-n2")
+    order = "<rsc_order id='order' first='eip' then='app'/>"
+    text = build_cib(EIP + APP, colocate("eip", "app"), order, ban, running=running)
+    result = cluster.predict(text, holder="n1")
+    assert (result.could_run, result.reason_code) == (
+        False,
+        ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
+    )
+    assert cluster.predict(text.replace(ban, ""), holder="n1").could_run is True
