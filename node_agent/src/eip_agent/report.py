@@ -255,14 +255,14 @@ def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> 
     is_expired = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
     if placement is None or is_expired or snapshot.pacemaker.state not in SETTLED_STATES:
         return state
-    is_active = state.state == "started" and snapshot.pacemaker.state == "online"
+    missing = snapshot.readiness.missing_services.get(resource)
     return dataclasses.replace(
         state,
         could_run=placement.could_run,
         next_node=placement.next_node,
         reason=placement.reason,
         reason_code=placement.reason_code,
-        missing_service=snapshot.readiness.missing_services.get(resource) if is_active else None,
+        missing_service=missing if snapshot.pacemaker.state == "online" else None,
     )
 
 

@@ -272,8 +272,7 @@ class Readiness:
         ignored_health_problems: The messages in `ClusterView.health_problems` that do not prevent
             Pacemaker from running a watched resource on this node.
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
-        missing_services: For each watched resource that runs on this node, a part of its service
-            that has not been running here for a grace period.
+        missing_services: By watched resource, the value of `ResourceState.missing_service`.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)

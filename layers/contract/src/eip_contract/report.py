@@ -204,7 +204,8 @@ class ResourceState:
             agent also monitors another resource in the same group or clone.
         reason_code: Why `could_run` or `next_node` is negative or unknown.
         missing_service: A part of the service that is not running on this node although the IP's
-            resource is. None if there is no such part or if that is unknown. No decision uses it.
+            resource is, or a disabled resource that keeps the IP's resource stopped. None if there
+            is no such resource or if that is unknown. No decision uses it.
     """
 
     state: str

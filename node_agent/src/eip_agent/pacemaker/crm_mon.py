@@ -524,15 +524,6 @@ def find_group_or_self(root: ET.Element, name: str) -> str:
     return next((get_base_name(group) for group in groups if name in _collect_names(group)), name)
 
 
-def find_related_names(root: ET.Element, name: str) -> frozenset[str]:
-    """Return the names of a resource, its enclosing group, clone or bundle, and all their members.
-
-    A constraint on any of these names can affect the resource.
-    """
-    name_sets = map(_collect_names, root.iterfind("resources/*"))
-    return frozenset().union(*(names for names in name_sets if name in names))
-
-
 def find_other_ip_agents(root: ET.Element) -> dict[str, str]:
     """Find IP resources that use a third-party resource agent. Return {resource: agent name}."""
     return {

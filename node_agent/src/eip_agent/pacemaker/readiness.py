@@ -159,7 +159,7 @@ class ReadinessCheck:
 
         # The resources that run here without their service, including those in the grace period.
         self._missing: dict[str, MissingService] = {}
-        self._missing_since: dict[tuple[str, bool], float] = {}  # By (resource, is_fault).
+        self._missing_since: dict[str, float] = {}  # When each fault was first seen.
         self._in_transition_at = NEVER  # When Pacemaker was last seen changing any resource.
 
     def step(self) -> float:
@@ -180,21 +180,21 @@ class ReadinessCheck:
         return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
 
     def _publish_missing_services(self, now: float) -> None:
-        """Store the missing parts of each service once their grace period has ended.
+        """Store the missing parts of each service. A fault must first outlast a grace period.
 
         Pacemaker runs one transition at a time, so a slow action on any resource can delay the
         service. That extends the grace period, unless the service has already failed to start. A
         stored fault remains until the service runs, so that a retry does not resolve its alert.
         """
-        keys = ((name, part.is_fault) for name, part in self._missing.items())
-        self._missing_since = {key: self._missing_since.get(key, now) for key in keys}
+        faults = (name for name, part in self._missing.items() if part.is_fault)
+        self._missing_since = {name: self._missing_since.get(name, now) for name in faults}
         stored = self._store.peek().readiness.missing_services
         is_idle = now - self._in_transition_at >= SERVICE_GRACE_SECONDS
         confirmed = {}
         for name, part in self._missing.items():
             is_certain = is_idle or name in stored or part.state == "failed"
             grace_seconds = SERVICE_GRACE_SECONDS if is_certain else _MAX_TRANSITION_SECONDS
-            if now - self._missing_since[name, part.is_fault] >= grace_seconds:
+            if not part.is_fault or now - self._missing_since[name] >= grace_seconds:
                 confirmed[name] = part
         if confirmed != stored:
             self._store.update_record("readiness", missing_services=confirmed)

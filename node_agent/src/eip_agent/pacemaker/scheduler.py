@@ -550,7 +550,8 @@ def find_missing_services(cib: Cib) -> dict[str, MissingService]:
     """Find the watched resources that run on this node without a part of their service.
 
     The result names one part for each such resource. A fault takes precedence over a resource that
-    an operator disabled, and a cause over the resources that are stopped because of it.
+    an operator disabled, and a cause over the resources that are stopped because of it. The result
+    also covers a watched resource that cannot run because another resource is disabled.
     """
     graph, node = ServiceGraph(cib), cib.settings.node_name
     result = {}
@@ -563,6 +564,9 @@ def find_missing_services(cib: Cib) -> dict[str, MissingService]:
         stopped.sort(key=lambda part: bool(find_running_nodes(cib.status, part)))
         if missing := [_explain_missing(cib, graph, part) for part in stopped]:
             result[name] = max(missing, key=lambda part: part.is_fault)
+        # An IP that is colocated with its service stops when an operator disables that service.
+        if (disabled := graph.find_disabled(name)) and disabled not in graph.expand(name):
+            result[name] = MissingService(_sanitize(disabled), "disabled")
     return result
 
 

@@ -281,7 +281,7 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name} has failed on this node{duration}"
         if missing := resource.get("missing_service"):
             fact = f"{missing['resource']} is {missing['state']}"
-            yield f"{name} is running on this node, but {fact}. Run: crm_resource --why"
+            yield f"the service of {name} is incomplete here: {fact}. Run: crm_resource --why"
     for name, resource in resources.items():
         reason = resource.get("reason", "")
         # Both keys are predictions by Pacemaker's scheduler, and are None without a prediction.

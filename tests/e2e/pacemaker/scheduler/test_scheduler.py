@@ -135,7 +135,7 @@ INELIGIBLE = {
             nodes={"n1": op_history("eip") + op_history("db"), "n2": ""},
             constraints=EIP_WITH_DB + BAN_ON_N2.format("db"),
         ),
-        STOPPED,
+        "colocated resource db: constraint avoid keeps db off",
     ),
 }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import time
 import xml.etree.ElementTree as ET
@@ -141,7 +142,8 @@ def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
     (cluster.folder / "cib").write_text(text)
     (cluster.folder / "quorum").write_text(TWO_NODES)
     now = time.monotonic()
-    system: Any = SimpleNamespace(monotonic=lambda: now, run=REAL_SYSTEM.run)
+    system: Any = copy.copy(REAL_SYSTEM)
+    system.monotonic = lambda: now
     runtime_files: Any = SimpleNamespace(load=lambda _now: {})
     store = StateStore("n1", builders.N1, runtime_files, system)
     crm_mon = open_cib(cluster, text).crm_mon
@@ -158,8 +160,15 @@ def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
 def check_health(detail: dict[str, Any]) -> tuple[ClusterHealth, list[Any]]:
     """Store a report of n1, and return the health and the alerts if it stays the same."""
     resources = parse_report(json.loads(json.dumps(detail))).resources
-    report = _decode_report(encode_report(replace(builders.last_report(1), resources=resources)))
-    state = builders.snapshot(builders.node(1, report), builders.standing_by())
+    report = builders.last_report(1, public_ips=(builders.PUBLIC_IP,))
+    report = _decode_report(encode_report(replace(report, resources=resources)))
+    # In these tests, whatever keeps the resource off n1 also keeps it off n2.
+    standby = builders.standing_by(
+        public_ips=(),
+        could_run=resources["eip"].could_run,
+        reason_code=resources["eip"].reason_code,
+    )
+    state = builders.snapshot(builders.node(1, report), standby)
     health = HealthChecker(builders.POLICY, lambda: builders.NOW).check_cluster(
         state, CheckResult()
     )
@@ -195,8 +204,15 @@ def test_ip_left_behind_by_takeover_is_alerted(cluster: OfflineCluster, text: st
     assert fact in health.message
 
 
-def test_service_that_waits_for_disabled_resource_is_not_alerted(cluster: OfflineCluster) -> None:
-    text = build_cib(group(EIP, APP) + DISABLED_FS, APP_AFTER_FS)
+@pytest.mark.parametrize(
+    "text",
+    [
+        build_cib(group(EIP, APP) + DISABLED_FS, APP_AFTER_FS),
+        build_cib(EIP + DISABLED_FS, colocate("eip", "fs"), running=""),
+    ],
+    ids=["group member waits", "IP waits"],
+)
+def test_disabled_resource_is_not_alerted(cluster: OfflineCluster, text: str) -> None:
     health, alerts = check_health(build_report(cluster, text))
     assert (health.severity, alerts) == ("info", [])
     assert "not running on n1. The resource fs is disabled" in health.message

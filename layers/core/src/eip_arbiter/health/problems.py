@@ -26,6 +26,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Protocol
 
+from eip_contract.report import ReasonCode
+
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import (
@@ -97,6 +99,13 @@ class AddressHealth:
     def outage(self) -> Outage | None:
         """Return the current outage, or None if the IP is being served or might be."""
         return readiness.find_outage(self.context, self.findings)
+
+    @property
+    def is_stopped_on_purpose(self) -> bool:
+        """Return True if the IP's resource is stopped because its service is disabled."""
+        reported = readiness.get_holder_resource(self.context)
+        is_disabled = reported.missing_service and reported.missing_service.state == "disabled"
+        return bool(is_disabled) and reported.reason_code is ReasonCode.RESOURCE_DISABLED
 
     @cached_property
     def running_nodes(self) -> list[str]:
@@ -480,7 +489,12 @@ class _ProblemFinder:
         """Yield problems for an outage, multiple active nodes and a pending failover request."""
         context, address = health.context, health.context.address
         service = _get_service_name(context)
-        if outage := health.outage:
+        missing = readiness.get_holder_resource(context).missing_service
+        if missing and not missing.is_fault:
+            message = f"part of the service is not running on {context.node_name(address.holder)}"
+            cause = sanitize(f"the resource {missing.resource} is {missing.state} in Pacemaker")
+            yield self._build("service-disabled", service, message, cause)
+        if (outage := health.outage) and not health.is_stopped_on_purpose:
             label = f"{self.state.cluster_id} ({join_names(member.ip for member in context.group)})"
             message = f"DOWN: no node is serving {label}"
             if not outage.is_confirmed:
@@ -541,7 +555,7 @@ class _ProblemFinder:
     def _check_holder(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield a problem if the IP's holder is unhealthy or is not running the service."""
         context, node = health.context, health.context.holder
-        if node is None:
+        if node is None or health.is_stopped_on_purpose:
             return
         resource = context.address.resource
         reported = readiness.get_reported_resource(context, node)
@@ -562,15 +576,11 @@ class _ProblemFinder:
         if reason:
             message = f"active node {node.name} is degraded"
             yield self._build_for_node(context, node, message, reason, severity=WARNING)
-        elif (missing := reported.missing_service) and not missing.is_fault:
-            message = f"part of the service is not running on {node.name}"
-            cause = sanitize(f"the resource {missing.resource} is {missing.state} in Pacemaker")
-            yield self._build("service-disabled", _get_service_name(context), message, cause)
 
     def _check_standbys(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""
         context, prediction = health.context, health.readiness
-        has_request = context.request_address.request is not None
+        is_planned = context.request_address.request is not None or health.is_stopped_on_purpose
         # Faulty nodes are sorted before nodes that are excluded on purpose. The loop records the
         # first warning in `first_warning_key`, and later problems can name that warning as their
         # cause. The key is "" until there is a warning.
@@ -588,15 +598,15 @@ class _ProblemFinder:
                 or readiness.partitioned_reason(context, node)
             )
             # A faulty node is always a problem. A node that is excluded on purpose is a problem
-            # only if it blocks a failover and no failover request is pending, because a pending
-            # request could be the reason for the exclusion.
-            if reason and (not is_intended or (is_serious and not has_request)):
+            # only if it blocks a failover, and neither a pending failover request nor a disabled
+            # service could be the reason for the exclusion.
+            if reason and (not is_intended or (is_serious and not is_planned)):
                 message, severity = f"{node.name} cannot take over", WARNING if is_serious else INFO
                 problem = self._build_for_node(context, node, message, reason, severity=severity)
                 yield replace(problem, cause=first_warning_key if is_intended else "")
                 if is_serious and not first_warning_key:
                     first_warning_key = problem.key
-        if prediction.reason and not prediction.blocking_nodes and not has_request:
+        if prediction.reason and not prediction.blocking_nodes and not is_planned:
             message = "a failover would not work"
             if prediction.verdict != "no":
                 message = "it is unknown whether a failover would work"

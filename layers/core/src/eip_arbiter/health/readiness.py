@@ -116,6 +116,13 @@ def get_reported_resource(context: RuleContext, node: Node) -> ResourceState:
     return resources.get(context.address.resource, ResourceState("unknown", 0))
 
 
+def get_holder_resource(context: RuleContext) -> ResourceState:
+    """Return the status of the IP's resource on the holder, or "unknown" if it is unreachable."""
+    if context.holder is None or unreachable_reason(context, context.holder):
+        return ResourceState("unknown", 0)
+    return get_reported_resource(context, context.holder)
+
+
 def not_ready_reason(
     context: RuleContext, node: Node, findings: Ec2Findings | None = None
 ) -> str | None:
@@ -553,10 +560,9 @@ def suggest_remediation(context: RuleContext, findings: Ec2Findings) -> dict[str
         return {"action": "doctor" if is_ip_misplaced else "status"}
     # If Pacemaker keeps the IP on a node without its service, the predictions omit the stopped
     # resource. Nothing then shows that a forced failover would start it.
-    if context.holder and not unreachable_reason(context, context.holder):
-        reported = get_reported_resource(context, context.holder)
-        if reported.missing_service and reported.could_run is not False:
-            return {"action": "doctor"}
+    reported = get_holder_resource(context)
+    if reported.missing_service and reported.could_run is not False:
+        return {"action": "doctor"}
     # Sort the ready nodes first, because an operator might have excluded the others on purpose.
     nodes.sort(key=lambda node: bool(not_ready_reason(context, node)))
     target = next((node for node in nodes if _can_force_failover(context, node, findings)), None)
