@@ -1,6 +1,6 @@
-"""Reads and changes a cluster's AWS resources for the `join` and `leave` commands.
+"""Reads and changes a cluster's AWS resources for `join`, `leave` and `remove-node`.
 
-Both commands first plan their changes, then ask for confirmation, and then apply the changes.
+The commands first plan their changes, then ask for confirmation, and then apply the changes.
 They find the remaining work by reading the EC2 tags and the IAM policy attachments, so an
 interrupted command can be run again.
 
@@ -12,6 +12,7 @@ managed IAM policy that lets the agent on each node communicate with the arbiter
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
@@ -40,6 +41,10 @@ TAG_ROUTES = f"{TAG_PREFIX}routes"
 """On a route table: permits the arbiter to change the table's routes."""
 TAG_ROUTE_PREFIX = f"{TAG_PREFIX}route:"
 """On a route table, followed by a route destination: declares an overlay IP."""
+NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z")
+"""The cluster names and Pacemaker resource IDs that the arbiter accepts."""
+_STACK_PATTERN = re.compile(r"[A-Za-z][A-Za-z0-9-]{0,127}\Z")
+"""The stack names that CloudFormation accepts."""
 _EXISTING_STATES = ["pending", "running", "stopping", "stopped"]
 """The states of an instance that is neither terminated nor shutting down."""
 _ACCESS_DENIED_CODES = ("AccessDenied", "AccessDeniedException", "UnauthorizedOperation")
@@ -67,27 +72,60 @@ class PreconditionError(CommandError):
 
 def get_tags(item: Ec2Object) -> dict[str, str]:
     """Return the tag values of an EC2 object by key. Network interfaces list tags in `TagSet`."""
-    return {tag["Key"]: tag["Value"] for tag in item.get("Tags", item.get("TagSet", []))}
+    return {tag["Key"]: tag.get("Value", "") for tag in item.get("Tags", item.get("TagSet", []))}
+
+
+def validate_tag(label: str, key: str, value: str, pattern: re.Pattern[str] = NAME_PATTERN) -> str:
+    """Return a value from the tag `key` of the object `label`, if the value matches `pattern`.
+
+    Anyone who may edit tags chooses these values. Validate each one before it becomes part of a
+    suggested command or of the agent's settings.
+
+    Raises:
+        PreconditionError: The value is invalid. The message does not repeat the value.
+    """
+    if not pattern.match(value):
+        raise PreconditionError(f"{label} has an invalid {key} tag. Correct or remove the tag.")
+    return value
+
+
+def sanitize_tag(text: str) -> str:
+    """Return a tag's key or value for display, with "?" for shell and control characters."""
+    return re.sub(r"[^\w .:/-]", "?", text)
 
 
 def format_instance(instance: Ec2Object) -> str:
     """Return the instance ID and the Name tag, if there is one, as in "i-0abc (n1)"."""
-    name = "".join(filter(str.isprintable, get_tags(instance).get("Name", "")))
+    name = sanitize_tag(get_tags(instance).get("Name", ""))
     return f"{instance['InstanceId']} ({name})" if name else str(instance["InstanceId"])
 
 
+def index_interfaces(instance: Ec2Object) -> dict[int, Ec2Object]:
+    """Return an instance's network interfaces by device index. Index 0 is the primary interface.
+
+    Each network card can have the same device index. In that case, the lowest card wins.
+    """
+    interfaces = instance["NetworkInterfaces"]
+    by_card = sorted(interfaces, key=lambda item: item["Attachment"].get("NetworkCardIndex", 0))
+    return {item["Attachment"]["DeviceIndex"]: item for item in reversed(by_card)}
+
+
 def list_private_ips(interface: Ec2Object) -> list[str]:
-    """Return an interface's primary private IP, then its secondary IPs in ascending order."""
-    primary = interface["PrivateIpAddress"]
-    secondary = {item["PrivateIpAddress"] for item in interface["PrivateIpAddresses"]} - {primary}
-    return [primary, *sorted(secondary, key=ip_address)]
+    """Return an interface's primary private IP, then its secondary IPs in ascending order.
+
+    The list is empty for an IPv6-only interface.
+    """
+    primary = interface.get("PrivateIpAddress")
+    ips = {item["PrivateIpAddress"] for item in interface.get("PrivateIpAddresses", [])}
+    return [primary, *sorted(ips - {primary}, key=ip_address)] if primary else []
 
 
 def parse_route_tags(table: Ec2Object) -> dict[str, dict[str, str]]:
     """Return the settings of each overlay IP that a route table's tags declare, by destination.
 
     For example, the tag `eip-arbiter:route:10.99.0.10/32` with the value "web resource=vip" yields
-    {"10.99.0.10/32": {"cluster": "web", "resource": "vip"}}.
+    {"10.99.0.10/32": {"cluster": "web", "resource": "vip"}}. The result is not validated, because an
+    invalid tag of another cluster must not stop the command.
     """
     overlay_ips = {}
     for key, value in get_tags(table).items():
@@ -95,7 +133,7 @@ def parse_route_tags(table: Ec2Object) -> dict[str, dict[str, str]]:
             cluster, *options = value.split()
             # `[::2]` turns ("key", "=", "value") into ("key", "value").
             settings = dict(option.partition("=")[::2] for option in options)
-            overlay_ips[key.removeprefix(TAG_ROUTE_PREFIX)] = {"cluster": cluster, **settings}
+            overlay_ips[key.removeprefix(TAG_ROUTE_PREFIX)] = {**settings, "cluster": cluster}
     return overlay_ips
 
 
@@ -109,6 +147,8 @@ class Account:
         changes: The planned changes in order, each as a description and a function that applies it.
         control_plane: The client for the stack.
         node_policy_arn: The ARN of the stack's node policy.
+        status: The arbiter's `status` response for the cluster, before any change.
+        member_ids: The IDs of the instances that the arbiter accepts as the cluster's nodes.
     """
 
     context: Context
@@ -119,6 +159,8 @@ class Account:
         self.control_plane = self.context.control_plane
         self.node_policy_arn = self.control_plane.outputs["NodePolicyArn"]
         self._get_client = cache(self.control_plane.create_client)
+        self.status = self.control_plane.find_status(self.cluster)
+        self.member_ids = {node["instance"] for node in self.status["nodes"]}
 
     def call(
         self, service: str, operation: str, *, none_if: str = "", empty_if: str = "", **params: Any
@@ -164,6 +206,15 @@ class Account:
         reservations = self.describe("instances", "Reservations", filters)
         return [instance for reservation in reservations for instance in reservation["Instances"]]
 
+    def find_instances_by_id(self, instance_ids: Collection[str]) -> list[Ec2Object]:
+        """Return those of the instances that exist and are not terminated."""
+        return self.find_instances({"instance-id": sorted(instance_ids)}) if instance_ids else []
+
+    def find_elastic_ips(self) -> dict[str, Ec2Object]:
+        """Return the region's Elastic IPs by public IP, or by carrier IP in a Wavelength Zone."""
+        items = self.describe("addresses", "Addresses", {})
+        return {ip: item for item in items if (ip := item.get("PublicIp") or item.get("CarrierIp"))}
+
     def get_role_name(self, instance: Ec2Object) -> str:
         """Return the name of the instance's IAM role, or "" if the instance has no role."""
         # The name of the instance profile is the last part of the profile's ARN.
@@ -185,10 +236,11 @@ class Account:
 
         `stack` is the stack name in the address's tags. It is None if the tags name no stack.
         """
-        if stack not in (None, self.control_plane.stack_name):
+        if stack is not None and stack != self.control_plane.stack_name:
+            validate_tag(address, TAG_STACK, stack, _STACK_PATTERN)
             raise PreconditionError(f"{address} belongs to stack {stack}. Pass --stack {stack}.")
 
-    def build_command(self, name: str) -> str:
+    def build_command(self, name: str, *arguments: str) -> str:
         """Return the command line that runs the CLI command `name` for this cluster.
 
         The line repeats the user's --stack, --region and --profile options.
@@ -196,7 +248,7 @@ class Account:
         options = self.context.options
         keys = [key for key in ("stack", "region", "profile") if key in options]
         flags = [f"--{key} {options[key]}" for key in keys]
-        return " ".join(["eip-arbiter", name, self.cluster, *flags])
+        return " ".join(["eip-arbiter", name, self.cluster, *arguments, *flags])
 
     def plan_call(self, description: str, service: str, operation: str, **params: Any) -> None:
         """Add an AWS call to the planned changes. The user sees `description` before confirming."""
@@ -251,7 +303,7 @@ def check_aws_access(
         # An interface endpoint counts only if it has private DNS. A gateway endpoint counts only if
         # it is in the node's route table.
         endpoint_services = {
-            endpoint["ServiceName"].rpartition(".")[2]
+            endpoint.get("ServiceName", "").rpartition(".")[2]
             for endpoint in endpoints
             if endpoint["VpcId"] == node["VpcId"] and endpoint["State"].lower() == "available"
             if endpoint.get("PrivateDnsEnabled")
@@ -293,14 +345,14 @@ def _has_internet_access(node: Ec2Object, table: Ec2Object, floating_ips: Collec
 
     `table` is the node's route table, and `floating_ips` are the Elastic IPs that move.
     """
-    primary = min(node["NetworkInterfaces"], key=lambda item: item["Attachment"]["DeviceIndex"])
+    primary = index_interfaces(node)[0]
     association = primary.get("Association", {})
     public_ip = association.get("PublicIp")
     # A public IP survives a move only if it is an Elastic IP that is not a floating IP. An
     # auto-assigned public IP (owner "amazon") does not survive, because EC2 releases that IP when a
     # floating IP replaces it.
     has_own_elastic_ip = association.get("IpOwnerId") != "amazon" and public_ip not in floating_ips
-    for route in (route for route in table["Routes"] if route.get("State") != "blackhole"):
+    for route in (route for route in table.get("Routes", []) if route.get("State") != "blackhole"):
         if route.get("NatGatewayId"):
             return True
         if route.get("DestinationIpv6CidrBlock") == "::/0" and primary.get("Ipv6Addresses"):

@@ -100,6 +100,10 @@ class ForceRequiredError(CommandError):
         self.reason = reason
 
 
+class UnknownClusterError(CommandError):
+    """The arbiter has no state for the cluster, because none of its nodes has reported."""
+
+
 class StackNotFoundError(CommandError):
     """CloudFormation has no stack with the requested name."""
 
@@ -198,7 +202,7 @@ class ControlPlane:
             stack = self._find_only_stack(client)
         self.stack_name = stack["StackName"]
         parameters = stack.get("Parameters", [])
-        self.parameters = {item["ParameterKey"]: item["ParameterValue"] for item in parameters}
+        self.parameters = {p["ParameterKey"]: p.get("ParameterValue", "") for p in parameters}
         outputs = _get_outputs(stack)
         if "ApiFunction" not in outputs:
             cause = "It is not an EIP Arbiter stack, or it is still being created."
@@ -264,10 +268,18 @@ class ControlPlane:
                 raise ForceRequiredError(response["reason"], hint)
             if code == "unknown_cluster":
                 message = self._suggest_clusters(fields["cluster"]) or message
+                raise UnknownClusterError(message, ExitCode.REFUSED)
             raise CommandError(message, ExitCode.REFUSED)
         if response.get("outcome") == "unknown":
             raise CommandError(message, ExitCode.UNKNOWN)
         return response
+
+    def find_status(self, cluster: str) -> dict[str, Any]:
+        """Return a cluster's `status` response. Its lists are empty if the cluster is unknown."""
+        try:
+            return self.send("status", cluster=cluster)
+        except UnknownClusterError:
+            return {"nodes": [], "instances": [], "addresses": []}
 
     def _suggest_clusters(self, unknown_name: str) -> str | None:
         """Return an error message that rejects `unknown_name` and lists the known clusters.
@@ -314,7 +326,7 @@ def format_cluster_names(response: Mapping[str, Any]) -> str:
 
 def _get_outputs(stack: Mapping[str, Any]) -> dict[str, str]:
     """Return the outputs, by name, of a stack from a DescribeStacks response."""
-    return {output["OutputKey"]: output["OutputValue"] for output in stack.get("Outputs", [])}
+    return {item["OutputKey"]: item.get("OutputValue", "") for item in stack.get("Outputs", [])}
 
 
 @contextmanager

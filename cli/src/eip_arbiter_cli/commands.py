@@ -1,4 +1,4 @@
-"""The commands of `eip-arbiter`, except for `join` and `leave`, which are in onboarding.py.
+"""The commands of `eip-arbiter`, except for `join`, `leave` and `remove-node` (onboarding.py).
 
 Each command sends requests to the arbiter (the control plane's API function) and prints the
 response. Click shows the docstring of each command as its help text.
@@ -568,31 +568,7 @@ def silence(context: Context, /, problem: str, days: int, **fields: Any) -> None
     _send_change(context, "silence", cluster, problem=problem, minutes=minutes, **fields)
 
 
-@cli.command()
-@click.argument("cluster", shell_complete=options.complete_cluster)
-@click.argument("node")
-@click.option("-y", "--yes", is_flag=True, help="Do not prompt, even if the node still reports.")
-@options.reason_option
-@common_options
-def remove_node(context: Context, cluster: str, node: str, yes: bool, reason: str | None) -> None:
-    """Remove a node that has left the cluster permanently.
-
-    NODE is a Pacemaker node name or an instance ID.
-
-    \b
-    Example:
-      eip-arbiter remove-node web n1
-    """
-    nodes = context.control_plane.send("status", cluster=cluster)["nodes"]
-    matches = [item for item in nodes if node in (item["node"], item["instance"])]
-    # "silent" is False if the node is still reporting, and True if it has stopped. The field is
-    # absent if the node has never reported.
-    if any(match.get("silent") is False for match in matches):
-        warning = f"{node} is still reporting. It cannot take over until it registers again."
-        context.confirm(f"{warning} Remove it anyway?", yes=yes)
-    _send_change(context, "remove-node", cluster, node=node, reason=reason)
-
-
+cli.add_command(onboarding.remove_node)
 cli.add_command(onboarding.join)
 cli.add_command(onboarding.leave)
 

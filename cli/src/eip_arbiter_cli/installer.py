@@ -15,6 +15,7 @@ import runpy
 import shlex
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -54,6 +55,13 @@ _EXPIRY_RULE = {
     "NoncurrentVersionExpiration": {"NoncurrentDays": 1},
 }
 """The S3 lifecycle rule that deletes installers after one day."""
+_UNINSTALL_SCRIPT = (
+    'grep -qsx "cluster_id *= *{cluster} *" /etc/eip-agent/agent.conf || exit 0; '
+    "if [ -e /usr/lib/eip-agent/uninstall ]; then /usr/lib/eip-agent/uninstall; "
+    "elif dpkg -s eip-agent >/dev/null 2>&1; then dpkg -r eip-agent; "
+    "elif rpm -q eip-agent >/dev/null 2>&1; then rpm -e eip-agent; fi"
+)
+"""Removes the agent, however it was installed, but only if it is configured for the cluster."""
 _SAVE_HINT = "To install without S3, pass --save FILE."
 """The remediation that follows each error about the bucket."""
 
@@ -230,24 +238,41 @@ class Delivery:
         bucket = InstallerBucket(self.account)
         bucket.verify_ownership()
         steps = [f"  store {agent} for one day in your private bucket {bucket.name}"]
-        filters = [{"Key": "InstanceIds", "Values": [node["InstanceId"] for node in self.nodes]}]
-        response = {}
-        try:
-            if not paste:
-                response = self.account.call(
-                    "ssm", "describe_instance_information", Filters=filters
-                )
-        except AccessDeniedError as error:
-            steps.append(f"  skip Systems Manager: {error}")
-        instances = response.get("InstanceInformationList", [])
-        online_ids = {item["InstanceId"] for item in instances if item["PingStatus"] == "Online"}
-        self._ssm_nodes = [node for node in self.nodes if node["InstanceId"] in online_ids]
+        steps += [] if paste else self._find_ssm_nodes()
         return steps + [
             f"  install the agent on {format_instance(node)} via Systems Manager"
             if node in self._ssm_nodes
             else f"  print a command that installs the agent on {format_instance(node)}"
             for node in self.nodes
         ]
+
+    def _find_ssm_nodes(self) -> list[str]:
+        """Set `_ssm_nodes`. Return a note for the user if access to Systems Manager is denied."""
+        filters = [{"Key": "InstanceIds", "Values": [node["InstanceId"] for node in self.nodes]}]
+        try:
+            response = self.account.call("ssm", "describe_instance_information", Filters=filters)
+        except AccessDeniedError as error:
+            return [f"  skip Systems Manager: {error}"]
+        items = response.get("InstanceInformationList", [])
+        online_ids = {item["InstanceId"] for item in items if item.get("PingStatus") == "Online"}
+        self._ssm_nodes = [node for node in self.nodes if node["InstanceId"] in online_ids]
+        return []
+
+    def uninstall(self) -> None:
+        """Remove the agent via Systems Manager, or else print the command that removes it.
+
+        A failure is only a warning, so that an instance cannot keep its tags and permissions by
+        making the removal fail.
+        """
+        script = _UNINSTALL_SCRIPT.format(cluster=self.account.cluster.replace(".", "[.]"))
+        for node in self.nodes:
+            with suppress(CommandError):
+                self._find_ssm_nodes()
+                if node in self._ssm_nodes:
+                    self._run_via_ssm(node, script, "Removal")
+                    continue
+            problem = f"Systems Manager could not remove the agent from {format_instance(node)}"
+            click.echo(f"WARNING: {problem}. Run there: sudo sh -c {shlex.quote(script)}", err=True)
 
     def deliver(self, installer: bytes) -> tuple[str, dict[str, Any]]:
         """Save the installer to `save_path`, or else upload it to S3 and run it where possible.
@@ -283,7 +308,7 @@ class Delivery:
         try:
             # Install on one node at a time, so that a failed update does not reach the other nodes.
             for node in self._ssm_nodes:
-                self._install_via_ssm(node, command)
+                self._run_via_ssm(node, command, "Installation")
                 installed_ids.append(node["InstanceId"])
         except AccessDeniedError as error:
             # The user lacks a Systems Manager permission, but can still paste the command.
@@ -303,21 +328,23 @@ class Delivery:
         }
         return message, {**result, "sha256": sha256}
 
-    def _install_via_ssm(self, node: Ec2Object, command: str) -> None:
-        """Run the install command on a node via Systems Manager, and wait for the result.
+    def _run_via_ssm(self, node: Ec2Object, command: str, task: str) -> None:
+        """Run a command on a node via Systems Manager, and wait for the result.
+
+        `task` names the command in messages, and is "Installation" or "Removal".
 
         Raises:
-            CommandError: The installation failed or timed out.
+            CommandError: The command failed or timed out.
         """
         name = format_instance(node)
         started_at = time.monotonic()
-        click.echo(f"Installing the agent on {name} ...", err=True)
+        click.echo(f"{task} of the agent on {name} ...", err=True)
         response = self.account.call(
             "ssm",
             "send_command",
             InstanceIds=[node["InstanceId"]],
             DocumentName="AWS-RunShellScript",
-            Comment=f"eip-arbiter join {self.account.cluster}",
+            Comment=f"{task} of eip-agent for {self.account.cluster}",
             TimeoutSeconds=60,
             Parameters={"commands": [command], "executionTimeout": ["240"]},
         )
@@ -326,7 +353,7 @@ class Delivery:
         result: Any = None
         while not result or result["Status"] in _IN_PROGRESS_STATUSES:
             if time.monotonic() - started_at > INSTALL_TIMEOUT_SECONDS:
-                message = f"Installation on {name} timed out after {INSTALL_TIMEOUT_SECONDS} s."
+                message = f"{task} on {name} timed out after {INSTALL_TIMEOUT_SECONDS} s."
                 raise CommandError(f"{message} {hint}", ExitCode.TIMEOUT)
             time.sleep(POLL_INTERVAL_SECONDS)
             # Systems Manager is eventually consistent, so the invocation might not exist yet.
@@ -337,6 +364,6 @@ class Delivery:
             log = result.get("StandardOutputContent", "") + result.get("StandardErrorContent", "")
             for line in log.splitlines():
                 click.echo(f"  | {''.join(filter(str.isprintable, line))}", err=True)
-            message = f"Installation on {name} failed ({result['StatusDetails']}). {hint}"
-            raise CommandError(message, ExitCode.PROBLEMS)
+            status = result.get("StatusDetails", result["Status"])
+            raise CommandError(f"{task} on {name} failed ({status}). {hint}", ExitCode.PROBLEMS)
         click.echo(f"  done after {time.monotonic() - started_at:.0f} s", err=True)

@@ -1,4 +1,4 @@
-"""The `join` and `leave` commands, which add a cluster to the arbiter and remove it again.
+"""The `join`, `leave` and `remove-node` commands, which add and remove clusters and nodes.
 
 The arbiter (the control plane) finds a cluster's nodes and floating IPs by their EC2 tags. A node
 is an EC2 instance that runs Pacemaker and the agent. A floating IP, or address, is either an
@@ -9,6 +9,10 @@ tables direct to one node. Each address has a Pacemaker resource, which is ident
 nodes' roles, and installs the agent. `join` never associates an address or changes a route. The
 tags describe the current location of each address, so the arbiter has nothing to move, whichever
 resource agent the cluster uses. `leave` removes the tags and the policy, and also moves nothing.
+
+The commands take a cluster's members and addresses from the arbiter. Tags are not a reliable record
+of either: anyone who may edit tags can add or remove them, and in a shared VPC, AWS hides the tags
+of the route tables from all accounts but the owner.
 """
 
 from __future__ import annotations
@@ -17,6 +21,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from ipaddress import ip_network
 from itertools import count, zip_longest
 from pathlib import Path
@@ -26,6 +31,7 @@ import click
 
 from eip_arbiter_cli import installer, options
 from eip_arbiter_cli.account import (
+    NAME_PATTERN,
     TAG_CLUSTER,
     TAG_INTERFACE,
     TAG_PREFIX,
@@ -40,14 +46,19 @@ from eip_arbiter_cli.account import (
     check_aws_access,
     format_instance,
     get_tags,
+    index_interfaces,
     list_private_ips,
     parse_route_tags,
+    sanitize_tag,
+    validate_tag,
 )
 from eip_arbiter_cli.client import CommandError, ExitCode, get_operator_name
 from eip_arbiter_cli.options import Context, common_options
 
-_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z")
-"""The cluster names and Pacemaker resource IDs that the arbiter accepts."""
+_DESTINATION_PATTERN = re.compile(r"(pl-[0-9a-f]+|[0-9A-Fa-f.:/]+)\Z")
+"""The characters of a route destination. `ip_network` alone accepts any text as an IPv6 scope."""
+_ROUTE_OPTION_PATTERN = re.compile(r"(cluster|resource|stack|require-address)=[A-Za-z0-9._-]*\Z")
+"""One of the settings that `parse_route_tags` returns, as NAME=VALUE."""
 _CIDR_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock")
 """The fields in which an EC2 route has its destination, if the destination is a CIDR block."""
 _DESTINATION_KEYS = (*_CIDR_KEYS, "DestinationPrefixListId")
@@ -73,9 +84,9 @@ _SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/nodes.md."
 def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     """Add a cluster or a node to the arbiter, or update agents.
 
-    This command does not move any address. It authorizes every instance that has the cluster's tag.
-    To run it again in a shared VPC, repeat all arguments. The default resource ID is eip for an
-    Elastic IP and vip for an overlay IP.
+    This command does not move any address. It authorizes only the cluster's members and the
+    instances that you pass with --node. The default resource ID is eip for an Elastic IP and vip
+    for an overlay IP.
 
     \b
     Examples:
@@ -83,13 +94,14 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
       eip-arbiter join web
     """
     addresses, resources = arguments["address"], arguments["resource"]
-    if invalid := [name for name in (cluster, *resources) if not _NAME_PATTERN.match(name)]:
+    if invalid := [name for name in (cluster, *resources) if not NAME_PATTERN.match(name)]:
         hint = "Use at most 64 letters, digits, dots, dashes and underscores."
         raise CommandError(f"Invalid name {invalid[0]!r}. {hint}", ExitCode.USAGE)
     if len(resources) > len(addresses):
         raise CommandError("Each --resource requires an --address", ExitCode.USAGE)
     account = Account(context, cluster)
     planner = _JoinPlanner(account, _find_nodes(account, arguments["node"]))
+    _check_nodes(account, planner.nodes)
     planner.plan(list(zip_longest(addresses, resources)), arguments["route_table"])
     delivery = installer.Delivery(account, planner.nodes, arguments["save"])
     settings = planner.build_agent_settings()
@@ -109,31 +121,46 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
         click.echo(f"\n{result['line']}\n\n{message}" if result["line"] else message)
 
 
-def _find_nodes(account: Account, instance_ids: Sequence[str]) -> list[Ec2Object]:
-    """Return the instances that have the cluster's tag or are in `instance_ids`, sorted by ID.
+def _find_nodes(
+    account: Account, instance_ids: Sequence[str], *, trust_tags: bool = False
+) -> list[Ec2Object]:
+    """Return the cluster's members and the instances in `instance_ids`, sorted by ID.
+
+    Terminated members are omitted. `trust_tags` adds all instances that have the cluster's tag.
 
     Raises:
-        PreconditionError: There are no nodes, or an instance does not exist, belongs to another
-            cluster, or has its metadata service disabled.
+        PreconditionError: An instance in `instance_ids` does not exist, or an instance that is not
+            part of the result has the cluster's tag.
     """
-    instances = account.find_instances({f"tag:{TAG_CLUSTER}": [account.cluster]})
-    instances += account.find_instances({"instance-id": instance_ids}) if instance_ids else []
+    tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [account.cluster]})
+    accepted_ids = {*account.member_ids, *instance_ids}
+    instances = tagged + account.find_instances_by_id(accepted_ids)
     nodes = {node["InstanceId"]: node for node in instances}
     if missing := [instance_id for instance_id in instance_ids if instance_id not in nodes]:
         problem = f"{missing[0]} is terminated, or does not exist in the stack's account and region"
         raise PreconditionError(f"{problem} ({account.control_plane.description})")
+    if not trust_tags and (other_id := min(nodes.keys() - accepted_ids, default=None)):
+        raise PreconditionError(
+            f"{format_instance(nodes[other_id])} is tagged for {account.cluster}, but has not "
+            f"reported as a member. If the instance is a node, add --node {other_id}. "
+            f"Otherwise, run: {account.build_command('remove-node', other_id)}"
+        )
+    return [nodes[instance_id] for instance_id in sorted(nodes)]
+
+
+def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
+    """Raise PreconditionError if there are no nodes, or if an instance cannot be a node."""
     if not nodes:
         message = f"{account.cluster} has no nodes. Pass --node INSTANCE-ID for each node."
         raise PreconditionError(message)
-    for instance_id, node in nodes.items():
+    for node in nodes:
         _check_cluster(account, format_instance(node), get_tags(node).get(TAG_CLUSTER))
         if node.get("MetadataOptions", {}).get("HttpEndpoint") == "disabled":
             raise PreconditionError(
                 f"The agent needs instance metadata, which is disabled on {format_instance(node)}. "
                 "Run: aws ec2 modify-instance-metadata-options "
-                f"--instance-id {instance_id} --http-endpoint enabled"
+                f"--instance-id {node['InstanceId']} --http-endpoint enabled"
             )
-    return [nodes[instance_id] for instance_id in sorted(nodes)]
 
 
 def _check_cluster(account: Account, label: str, cluster: str | None) -> None:
@@ -142,8 +169,8 @@ def _check_cluster(account: Account, label: str, cluster: str | None) -> None:
     `label` names the node or address in the error message. `cluster` is the cluster name in its
     tags, and is None if the tags name no cluster.
     """
-    if cluster not in (None, account.cluster):
-        command = f"eip-arbiter leave {cluster}"
+    if cluster and cluster != account.cluster:
+        command = f"eip-arbiter leave {validate_tag(label, TAG_CLUSTER, cluster)}"
         raise PreconditionError(f"{label} belongs to cluster {cluster}. Run: {command}")
 
 
@@ -196,6 +223,7 @@ class _JoinPlanner:
         for argument, resource in addresses:
             ip = public_ips.get(argument, argument)
             requested[ip if ip in self.elastic_ips else _parse_destination(ip)] = resource
+        self._load_registered_addresses(requested)
         if not (requested or self.resources):
             message = f"{self.account.cluster} has no address. Pass --address ADDRESS."
             raise PreconditionError(message)
@@ -239,23 +267,42 @@ class _JoinPlanner:
         }
 
     def _load_addresses(self) -> None:
-        """Read the Elastic IPs and route tables, and record the addresses the cluster has now."""
+        """Read the Elastic IPs and route tables, and record the cluster's tagged addresses."""
         account = self.account
-        elastic_ips = account.describe("addresses", "Addresses", {})
-        self.elastic_ips = {address["PublicIp"]: address for address in elastic_ips}
+        self.elastic_ips = account.find_elastic_ips()
         vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in self.nodes})}
         self.route_tables = account.describe("route_tables", "RouteTables", vpc_filter)
         for ip, address in self.elastic_ips.items():
             if (tags := get_tags(address)).get(TAG_CLUSTER) == account.cluster:
                 account.check_stack(ip, tags.get(TAG_STACK))
-                self.resources[ip] = tags.get(TAG_RESOURCE) or "eip"
+                self.resources[ip] = validate_tag(ip, TAG_RESOURCE, tags.get(TAG_RESOURCE) or "eip")
                 index = tags.get(TAG_PRIVATE_IP_INDEX, "")
                 self.private_ip_indexes[ip] = int(index) if index.isdecimal() else 0
         for table in self.route_tables:
             for destination, settings in parse_route_tags(table).items():
                 if settings["cluster"] == account.cluster:
-                    account.check_stack(destination, settings.get("stack"))
-                    self.resources[destination] = settings.get("resource") or "eip"
+                    validate = partial(validate_tag, table["RouteTableId"], f"{TAG_ROUTE_PREFIX}*")
+                    overlay_ip = _parse_destination(validate(destination, _DESTINATION_PATTERN))
+                    for name, value in settings.items():
+                        validate(f"{name}={value}", _ROUTE_OPTION_PATTERN)
+                    account.check_stack(overlay_ip, settings.get("stack"))
+                    self.resources[overlay_ip] = validate(settings.get("resource") or "eip")
+
+    def _load_registered_addresses(self, requested: Collection[str]) -> None:
+        """Record the addresses that the arbiter manages, whose settings override the tags.
+
+        Raises:
+            PreconditionError: The arbiter knows the cluster, and a tagged address is neither one of
+                the cluster's addresses nor in `requested`.
+        """
+        registered = _index_registered_addresses(self.account)
+        if registered and (others := self.resources.keys() - {*registered, *requested}):
+            problem = f"{min(others)} is tagged for {self.account.cluster}, but is not registered"
+            raise PreconditionError(f"{problem}. Add it with --address, or remove its tag.")
+        for key, address in registered.items():
+            self.resources[key] = address["resource"]
+            if key in self.elastic_ips:
+                self.private_ip_indexes[key] = address["private_ip_index"]
 
     def _plan_node_policy(self) -> None:
         """Plan to attach the node policy to each node's IAM role, unless the role already has it.
@@ -290,7 +337,7 @@ class _JoinPlanner:
         return {
             table["RouteTableId"]: route.get("NetworkInterfaceId") or "a gateway"
             for table in self.route_tables
-            for route in table["Routes"]
+            for route in table.get("Routes", [])
             if address in (route.get(key) for key in _DESTINATION_KEYS)
         }
 
@@ -313,12 +360,14 @@ class _JoinPlanner:
         id_filter = {"network-interface-id": sorted(by_id)}
         described = self.account.describe("network_interfaces", "NetworkInterfaces", id_filter)
         interface_tags = {item["NetworkInterfaceId"]: get_tags(item) for item in described}
-        has_overlay_ip = not addresses <= self.elastic_ips.keys()
+        has_overlay_ip = any("/" in address or address.startswith("pl-") for address in addresses)
         for node in self.nodes:
             name = format_instance(node)
             tags = get_tags(node)
-            devices = {eni["Attachment"]["DeviceIndex"]: eni for eni in node["NetworkInterfaces"]}
-            interface = by_id.get(tags.get(TAG_INTERFACE, "")) or devices.get(device_index)
+            devices = index_interfaces(node)
+            interface = by_id.get(tags.get(TAG_INTERFACE, ""))
+            if interface not in node["NetworkInterfaces"]:
+                interface = devices.get(device_index)
             if interface is None:
                 problem = f"{name} has no network interface at device index {device_index}"
                 raise PreconditionError(f"{problem}. Attach one.")
@@ -402,17 +451,19 @@ class _JoinPlanner:
             used_indexes = self.private_ip_indexes.values()
             index = next(index for index in count() if index not in used_indexes)
             for interface in self.interfaces.values():
-                if interface["NetworkInterfaceId"] == address.get("NetworkInterfaceId"):
+                is_target = interface["NetworkInterfaceId"] == address.get("NetworkInterfaceId")
+                if is_target and address.get("PrivateIpAddress") in list_private_ips(interface):
                     index = list_private_ips(interface).index(address["PrivateIpAddress"])
             for other_ip, other_index in self.private_ip_indexes.items():
                 if other_index == index:
                     problem = f"{ip} and {other_ip} would use the same private IP on each node"
                     raise PreconditionError(f"{problem}. {_SEVERAL_ADDRESSES_HINT}")
             self.private_ip_indexes[ip] = index
-            # Index 0 is the default, so it needs a tag only to overwrite an old value.
-            if index or TAG_PRIVATE_IP_INDEX in tags:
-                desired[TAG_PRIVATE_IP_INDEX] = str(index)
-        desired[TAG_RESOURCE] = self.resources[ip] = resource or tags.get(TAG_RESOURCE) or "eip"
+        # Index 0 is the default, so it needs a tag only to overwrite an old value.
+        if self.private_ip_indexes[ip] or TAG_PRIVATE_IP_INDEX in tags:
+            desired[TAG_PRIVATE_IP_INDEX] = str(self.private_ip_indexes[ip])
+        resource = resource or self.resources.get(ip) or tags.get(TAG_RESOURCE) or "eip"
+        desired[TAG_RESOURCE] = self.resources[ip] = validate_tag(ip, TAG_RESOURCE, resource)
         desired[TAG_STACK] = self.account.control_plane.stack_name
         self._plan_tags(f"the Elastic IP {ip}", {address["AllocationId"]: tags}, desired)
 
@@ -501,7 +552,7 @@ class _JoinPlanner:
             private_ips = list_private_ips(interface)
             # The node's Elastic IPs that do not belong to the cluster, by private IP.
             own_elastic_ips = {
-                address["PrivateIpAddress"]: ip
+                address.get("PrivateIpAddress"): ip
                 for ip, address in self.elastic_ips.items()
                 if address.get("NetworkInterfaceId") == interface["NetworkInterfaceId"]
                 and ip not in self.private_ip_indexes
@@ -517,6 +568,15 @@ class _JoinPlanner:
                 elif own_ip := own_elastic_ips.get(private_ips[index]):
                     problem = f"{name} loses its own Elastic IP {own_ip} when {ip} moves there"
                     self.warnings.append(f"{problem}. Associate {own_ip} with another private IP.")
+
+
+def _index_registered_addresses(account: Account) -> dict[str, Any]:
+    """Return the addresses in the arbiter's status, by public IP or by route destination."""
+    addresses = {}
+    for item in account.status["addresses"]:
+        is_overlay_ip = item["private_ip_index"] is None
+        addresses[_parse_destination(item["address"]) if is_overlay_ip else item["address"]] = item
+    return addresses
 
 
 def _parse_destination(address: str) -> str:
@@ -541,7 +601,7 @@ def _find_vpc_block(destination: str, table: Ec2Object) -> str:
     """
     if destination.startswith("pl-"):
         return ""
-    local_routes = [route for route in table["Routes"] if route.get("GatewayId") == "local"]
+    local_routes = [item for item in table.get("Routes", []) if item.get("GatewayId") == "local"]
     blocks = [route[key] for route in local_routes for key in _CIDR_KEYS if route.get(key)]
     # Index 0 of the network is the overlay IP itself, because the network has only one address.
     return next((block for block in blocks if ip_network(destination)[0] in ip_network(block)), "")
@@ -549,11 +609,12 @@ def _find_vpc_block(destination: str, table: Ec2Object) -> str:
 
 @click.command()
 @click.argument("cluster", shell_complete=options.complete_cluster)
+@click.option("--node", multiple=True, help="Nonmember instance to include. Can be repeated.")
 @click.option("--gone", multiple=True, help="Node that is permanently offline. Can be repeated.")
 @options.yes_option
 @options.reason_option
 @common_options
-def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
+def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **fields: Any) -> None:
     """Remove a cluster from the arbiter.
 
     First run `eip-agent setup --leave` on each node. This command does not move any address, and it
@@ -564,26 +625,20 @@ def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
       eip-arbiter leave web
     """
     account = Account(context, cluster)
-    cluster_filter = {f"tag:{TAG_CLUSTER}": [cluster]}
     fields |= {"cluster": cluster, "gone": list(fields["gone"]), "by": get_operator_name()}
     # The arbiter refuses this dry run if a node has not run `eip-agent setup --leave` yet, which
     # stops the command before it changes anything. "known" is True if the arbiter has stored state
     # for the cluster.
     is_known = context.control_plane.send("leave", dry_run=True, **fields)["known"]
-    for address in account.describe("addresses", "Addresses", cluster_filter):
-        account.check_stack(address["PublicIp"], get_tags(address).get(TAG_STACK))
-        _plan_untag(account, [address["AllocationId"]], get_tags(address), address["PublicIp"])
-    notes = _plan_untag_route_tables(account)
-    instances = account.find_instances({"tag-key": [TAG_CLUSTER]})
-    nodes = [node for node in instances if get_tags(node)[TAG_CLUSTER] == cluster]
-    notes += _plan_detach_policy(account, nodes, [node for node in instances if node not in nodes])
-    for interface in account.describe("network_interfaces", "NetworkInterfaces", cluster_filter):
-        _plan_untag(account, [interface["NetworkInterfaceId"]], get_tags(interface))
-    # Untag the instances last. If the command is interrupted and run again, it needs their tags to
-    # find the nodes, and through the nodes the IAM roles.
-    if nodes:
-        keys = {key for node in nodes for key in get_tags(node)}
-        _plan_untag(account, [node["InstanceId"] for node in nodes], keys)
+    # If no node has ever reported, the tags are the only record of what `join` did.
+    nodes = _find_nodes(account, node, trust_tags=not is_known)
+    registered = _index_registered_addresses(account)
+    for ip, address in account.find_elastic_ips().items():
+        tags = get_tags(address)
+        if tags.get(TAG_CLUSTER) == cluster or (ip in registered and TAG_CLUSTER not in tags):
+            account.check_stack(ip, tags.get(TAG_STACK))
+            _plan_untag(account, [address["AllocationId"]], tags, ip)
+    notes = _plan_untag_route_tables(account) + _plan_release_nodes(account, nodes, {})
     changes, message = [], f"Nothing to remove for {cluster}."
     if is_known:
         notes.append(f"  delete the arbiter's state for {cluster}, but keep its history")
@@ -595,6 +650,74 @@ def leave(context: Context, /, cluster: str, yes: bool, **fields: Any) -> None:
     context.print_result({"outcome": "ok", "changes": changes, "message": message})
 
 
+@click.command()
+@click.argument("cluster", shell_complete=options.complete_cluster)
+@click.argument("node")
+@click.option("--state-only", is_flag=True, help="Keep the node's agent, tags and node policy.")
+@options.yes_option
+@options.reason_option
+@common_options
+def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) -> None:
+    """Remove a node permanently, or undo a mistaken join.
+
+    NODE is a Pacemaker node name or an instance ID. This command also removes the instance's agent
+    and tags, and the node policy unless another node needs it. With only the operator policy, pass
+    --state-only.
+
+    \b
+    Example:
+      eip-arbiter remove-node web n1
+    """
+    account = Account(context, cluster)
+    fields = {"cluster": cluster, "by": get_operator_name(), "reason": arguments["reason"]}
+    deregister = partial(context.control_plane.send, "remove-node", node=node, **fields)
+    matches = [item for item in account.status["nodes"] if node in (item["node"], item["instance"])]
+    instance_id = matches[0]["instance"] if len(matches) == 1 else node
+    is_registered = instance_id in account.status["instances"]
+    instances = [] if arguments["state_only"] else account.find_instances_by_id([instance_id])
+    if not is_registered:
+        instances = [item for item in instances if get_tags(item).get(TAG_CLUSTER) == cluster]
+    # The arbiter goes first, because it refuses to remove a node that the cluster depends on. It
+    # also refuses an unknown or ambiguous name.
+    if is_registered or not instances:
+        account.changes.append((f"remove {instance_id} from the arbiter", deregister))
+    notes = []
+    if instances:
+        uninstall = installer.Delivery(account, instances, None).uninstall
+        account.changes.append((f"uninstall the agent from {instance_id}", uninstall))
+        notes = _plan_release_nodes(account, instances, {"attachment.instance-id": [instance_id]})
+    # "silent" is absent if the node has never reported.
+    if any(match.get("silent") is False for match in matches):
+        notes.append(f"WARNING: {node} is still reporting. After its removal, it cannot take over.")
+    changes = account.confirm_and_apply(notes, yes=arguments["yes"])
+    # A running agent might have registered the instance again before the tag was deleted.
+    if instances and instance_id in context.control_plane.find_status(cluster)["instances"]:
+        deregister(node=instance_id)
+    message = f"{node} was removed from {cluster}."
+    context.print_result({"outcome": "removed", "changes": changes, "message": message})
+
+
+def _plan_release_nodes(
+    account: Account, nodes: Sequence[Ec2Object], interface_filter: Mapping[str, Sequence[str]]
+) -> list[str]:
+    """Plan to remove the node policy and the tags of `nodes`, and return notes for the user.
+
+    An instance that is now tagged for another cluster is not changed. `interface_filter` selects
+    which of the network interfaces with the cluster's tag lose their tags.
+    """
+    nodes = [node for node in nodes if get_tags(node).get(TAG_CLUSTER) in (None, account.cluster)]
+    notes = _plan_detach_policy(account, nodes)
+    filters = {f"tag:{TAG_CLUSTER}": [account.cluster], **interface_filter}
+    for interface in account.describe("network_interfaces", "NetworkInterfaces", filters):
+        _plan_untag(account, [interface["NetworkInterfaceId"]], get_tags(interface))
+    # Untag the instances last. If the command is interrupted and run again, it needs the tags to
+    # find the nodes that the arbiter does not know, and through the nodes the IAM roles.
+    if nodes:
+        keys = {key for node in nodes for key in get_tags(node)}
+        _plan_untag(account, [node["InstanceId"] for node in nodes], keys)
+    return notes
+
+
 def _plan_untag(account: Account, ids: list[str], keys: Collection[str], label: str = "") -> None:
     """Plan to delete the arbiter's tags from the EC2 objects with the given IDs.
 
@@ -604,7 +727,7 @@ def _plan_untag(account: Account, ids: list[str], keys: Collection[str], label: 
     # EC2 deletes all of an object's tags if the list of tags is empty. To prevent that, fall back
     # to the cluster tag if no key matches.
     keys = sorted(key for key in keys if key.startswith(TAG_PREFIX)) or [TAG_CLUSTER]
-    description = f"remove tags from {label or ' '.join(ids)}: {', '.join(keys)}"
+    description = f"remove tags from {label or ' '.join(ids)}: {', '.join(map(sanitize_tag, keys))}"
     tags = [{"Key": key} for key in keys]
     account.plan_call(description, "ec2", "delete_tags", Resources=ids, Tags=tags)
 
@@ -615,13 +738,13 @@ def _plan_untag_route_tables(account: Account) -> list[str]:
     # The stack has a `RouteTablesRole` if another account owns the route tables. This command
     # cannot change the tags in that account.
     if account.control_plane.parameters.get("RouteTablesRole"):
-        return [f"WARNING: Remove the {pattern} tags in the account that owns the route tables."]
+        return [f"WARNING: Ask the VPC's owner to remove the {pattern} tags of {account.cluster}."]
     for table in account.describe("route_tables", "RouteTables", {"tag-key": [pattern]}):
         overlay_ips = parse_route_tags(table)
         keys = []
         for destination, settings in overlay_ips.items():
             if settings["cluster"] == account.cluster:
-                account.check_stack(destination, settings.get("stack"))
+                account.check_stack(sanitize_tag(destination), settings.get("stack"))
                 keys.append(TAG_ROUTE_PREFIX + destination)
         if keys:
             # If all of the table's overlay IPs belong to this cluster, no other cluster uses the
@@ -632,13 +755,25 @@ def _plan_untag_route_tables(account: Account) -> list[str]:
     return []
 
 
-def _plan_detach_policy(
-    account: Account, nodes: Sequence[Ec2Object], other_nodes: Sequence[Ec2Object]
-) -> list[str]:
+def _find_other_nodes(account: Account, nodes: Sequence[Ec2Object]) -> list[Ec2Object]:
+    """Return the nodes of all clusters, except `nodes`.
+
+    A new node has a tag before the arbiter knows it, and a member can lose its tag. Both need the
+    node policy, so both count.
+    """
+    tagged = account.find_instances({"tag-key": [TAG_CLUSTER]})
+    clusters = [account.status, *account.control_plane.send("list", limit=10_000)["clusters"]]
+    known_ids = {instance_id for cluster in clusters for instance_id in cluster["instances"]}
+    untagged = account.find_instances_by_id(known_ids - {item["InstanceId"] for item in tagged})
+    excluded_ids = {node["InstanceId"] for node in nodes}
+    return [item for item in tagged + untagged if item["InstanceId"] not in excluded_ids]
+
+
+def _plan_detach_policy(account: Account, nodes: Sequence[Ec2Object]) -> list[str]:
     """Plan to detach the node policy from the roles of `nodes`.
 
-    `other_nodes` are the nodes of other clusters. If one of those nodes uses the same role, the
-    role keeps the policy. Return a note for the user about each role that keeps the policy.
+    If another node of any cluster uses the same role, the role keeps the policy. Return a note for
+    the user about each role that keeps the policy.
     """
 
     def index_by_role(instances: Sequence[Ec2Object]) -> dict[str, Ec2Object]:
@@ -647,12 +782,12 @@ def _plan_detach_policy(
         return {account.get_role_name(instance): instance for instance in by_profile.values()}
 
     roles = [role for role in index_by_role(nodes) if role and account.has_node_policy(role)]
-    other_roles = index_by_role(other_nodes) if roles else {}
+    other_roles = index_by_role(_find_other_nodes(account, nodes)) if roles else {}
     notes = []
     for role in roles:
         if role in other_roles:
-            cluster = get_tags(other_roles[role])[TAG_CLUSTER]
-            notes.append(f"  keep the node policy on the role {role}: cluster {cluster} uses it")
+            name = format_instance(other_roles[role])
+            notes.append(f"  keep the node policy on the role {role}: {name} uses it")
         else:
             description = f"detach the stack's node policy from the role {role}"
             params = {"RoleName": role, "PolicyArn": account.node_policy_arn}

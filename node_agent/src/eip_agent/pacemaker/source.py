@@ -196,7 +196,7 @@ class PacemakerSource:
 
     def is_uninstalled(self) -> bool:
         """Return True if Pacemaker confirms that no resource uses `ocf:eip-arbiter:eip`."""
-        return is_uninstalled(self._store.peek(), self._system)
+        return is_uninstalled(self._store.snapshot(), self._system)
 
     def _build_tool_runner(self, command: str) -> ToolRunner:
         """Return a function that runs `command` and returns its error message ("" on success)."""

@@ -238,7 +238,8 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     """Return the fields that both `list` and `status` report for a cluster.
 
     `severity` is the severity of the worst problem, or None if there are no problems. The two
-    `paused_until` fields are None unless the cluster is paused.
+    `paused_until` fields are None unless the cluster is paused. `instances` has the IDs of all
+    registered instances, including unverified ones.
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
@@ -251,6 +252,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "problems": [problem.to_json() for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
+        "instances": sorted(cluster.state.nodes) if cluster.state else [],
         "addresses": [_format_address(health) for health in cluster.addresses],
     }
 
@@ -267,6 +269,7 @@ def _format_address(health: AddressHealth) -> dict[str, Any]:
 
     These fields need an explanation:
 
+    - `private_ip_index`: Which private IP of a node an Elastic IP maps to. None for an overlay IP.
     - `since`: The time of the last grant or completed move, or None if there has been neither.
     - `state`: The health of the IP, which is "ok", "at_risk" or "down".
     - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
@@ -281,6 +284,7 @@ def _format_address(health: AddressHealth) -> dict[str, Any]:
     return {
         "resource": address.resource,
         "address": address.ip,
+        "private_ip_index": address.private_ip_index,
         "active_node": context.holder.name if context.holder else None,
         "active_instance": address.holder,
         "since": format_timestamp(since_ms) if since_ms else None,

@@ -39,6 +39,7 @@ from eip_arbiter.aws.tags import (
     TAG_STACK,
     read_boolean,
     read_integer,
+    read_name,
     tags_to_dict,
     validate_address_tags,
     validate_instance_tags,
@@ -215,7 +216,7 @@ class ElasticIpProvider:
         response = call_once(self._client.describe_addresses, Filters=[tag_filter])
         by_cluster: dict[str, list[AddressTypeDef]] = {}
         for elastic_ip in response["Addresses"]:
-            cluster = tags_to_dict(elastic_ip.get("Tags", []))[TAG_CLUSTER]
+            cluster = read_name(tags_to_dict(elastic_ip.get("Tags", []))[TAG_CLUSTER])
             by_cluster.setdefault(cluster, []).append(elastic_ip)
         return {
             cluster: TaggedAddresses(
@@ -480,7 +481,7 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         return None
     selected = _select_interface(interfaces, tags.get(TAG_INTERFACE))
     interface_ids = {interface["NetworkInterfaceId"] for interface in interfaces}
-    return tags.get(TAG_CLUSTER, ""), Node(
+    return read_name(tags.get(TAG_CLUSTER, "")), Node(
         instance_id=instance["InstanceId"],
         interface_id=selected["NetworkInterfaceId"],
         private_ips=_list_private_ips(selected),

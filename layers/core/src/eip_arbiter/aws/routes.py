@@ -19,6 +19,7 @@ an "allocation ID" is a serialized `RouteSet`, and an "association" is the targe
 
 from __future__ import annotations
 
+import re
 import tempfile
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -35,10 +36,12 @@ from botocore.session import Session
 from eip_arbiter.aws.clients import call_dry_run, call_once, call_paginated
 from eip_arbiter.aws.tags import (
     DEFAULT_RESOURCE,
+    INVALID_NAME,
     TAG_REQUIRE_ADDRESS,
     TAG_RESOURCE,
     TAG_STACK,
     read_boolean,
+    read_name,
     tags_to_dict,
     validate_address_tags,
     validate_stack_tag,
@@ -114,7 +117,8 @@ class RouteTag:
         """Parse a tag value of the form `CLUSTER [NAME=VALUE ...]`."""
         cluster, *options = value.split()
         pairs = (option.partition("=") for option in options)
-        return cls(cluster, {f"eip-arbiter:{name}": setting for name, _, setting in pairs})
+        settings = {f"eip-arbiter:{read_name(name)}": setting for name, _, setting in pairs}
+        return cls(read_name(cluster), settings)
 
     @property
     def resource(self) -> str:
@@ -415,7 +419,7 @@ class RouteProvider:
             if not error.is_permanent:
                 raise
             return f"the prefix list cannot be read: {error.code}"
-        for entry in response["Entries"]:
+        for entry in response.get("Entries", []):
             if not _is_movable_destination(entry["Cidr"]):
                 return f"prefix list entry {entry['Cidr']} is not a single address"
         return ""
@@ -583,7 +587,13 @@ def _is_declared(table: RouteTableTypeDef, routes: RouteSet, stack: str) -> bool
 
 
 def _normalize_destination(destination: str) -> str:
-    """Return a CIDR block in the canonical form that EC2 uses, and any other text unchanged."""
+    """Return a CIDR block in the canonical form that EC2 uses, and a prefix list ID unchanged.
+
+    Text with any other characters becomes `INVALID_NAME`. `ip_network` cannot make that check,
+    because it accepts any text as the scope of an IPv6 address.
+    """
+    if not re.fullmatch(r"[A-Za-z0-9.:/-]+", destination):
+        return INVALID_NAME
     try:
         return str(ip_network(destination))
     except ValueError:

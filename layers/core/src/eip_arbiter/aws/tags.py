@@ -36,6 +36,8 @@ TAG_REQUIRE_ADDRESS = "eip-arbiter:require-address"
 """Whether the service must wait to start until EC2 has moved the floating IP."""
 DEFAULT_RESOURCE = "eip"
 """The Pacemaker resource of a floating IP that has no `TAG_RESOURCE`."""
+INVALID_NAME = "(invalid)"
+"""Replaces an invalid name from a tag, so that the tag's text reaches no message or command."""
 
 _TRUE_VALUES = ("true", "yes", "1")
 """The lowercase tag values that mean true."""
@@ -47,7 +49,12 @@ _MAX_INTEGER_DIGITS = 6
 
 def tags_to_dict(tags: Sequence[TagTypeDef]) -> dict[str, str]:
     """Convert a list of tags from an EC2 response to a dictionary."""
-    return {tag["Key"]: tag["Value"] for tag in tags}
+    return {tag["Key"]: tag.get("Value", "") for tag in tags}
+
+
+def read_name(value: str) -> str:
+    """Return a name from a tag, or `INVALID_NAME` if the name is neither valid nor empty."""
+    return value if not value or NAME_PATTERN.match(value) else INVALID_NAME
 
 
 def read_integer(tags: Mapping[str, str], key: str) -> int:
