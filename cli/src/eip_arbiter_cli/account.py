@@ -124,8 +124,8 @@ def parse_route_tags(table: Ec2Object) -> dict[str, dict[str, str]]:
     """Return the settings of each overlay IP that a route table's tags declare, by destination.
 
     For example, the tag `eip-arbiter:route:10.99.0.10/32` with the value "web resource=vip" yields
-    {"10.99.0.10/32": {"cluster": "web", "resource": "vip"}}. The result is not validated, because an
-    invalid tag of another cluster must not stop the command.
+    {"10.99.0.10/32": {"cluster": "web", "resource": "vip"}}. The result is not validated, because
+    an invalid tag of another cluster must not stop the command.
     """
     overlay_ips = {}
     for key, value in get_tags(table).items():

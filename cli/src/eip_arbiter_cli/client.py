@@ -275,11 +275,11 @@ class ControlPlane:
         return response
 
     def find_status(self, cluster: str) -> dict[str, Any]:
-        """Return a cluster's `status` response. Its lists are empty if the cluster is unknown."""
+        """Return a cluster's `status` response. An unknown cluster has no nodes or addresses."""
         try:
             return self.send("status", cluster=cluster)
         except UnknownClusterError:
-            return {"nodes": [], "instances": [], "addresses": []}
+            return {"nodes": [], "instances": {}, "addresses": []}
 
     def _suggest_clusters(self, unknown_name: str) -> str | None:
         """Return an error message that rejects `unknown_name` and lists the known clusters.

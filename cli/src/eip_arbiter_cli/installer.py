@@ -56,7 +56,7 @@ _EXPIRY_RULE = {
 }
 """The S3 lifecycle rule that deletes installers after one day."""
 _UNINSTALL_SCRIPT = (
-    'grep -qsx "cluster_id *= *{cluster} *" /etc/eip-agent/agent.conf || exit 0; '
+    'grep -qsx "cluster_id *= *{cluster} *" /etc/eip-agent/eip-agent.conf || exit 0; '
     "if [ -e /usr/lib/eip-agent/uninstall ]; then /usr/lib/eip-agent/uninstall; "
     "elif dpkg -s eip-agent >/dev/null 2>&1; then dpkg -r eip-agent; "
     "elif rpm -q eip-agent >/dev/null 2>&1; then rpm -e eip-agent; fi"

@@ -40,6 +40,7 @@ from eip_arbiter_cli.account import (
     TAG_ROUTE_PREFIX,
     TAG_ROUTES,
     TAG_STACK,
+    AccessDeniedError,
     Account,
     Ec2Object,
     PreconditionError,
@@ -670,16 +671,22 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     """
     account = Account(context, cluster)
     fields = {"cluster": cluster, "by": get_operator_name(), "reason": arguments["reason"]}
-    deregister = partial(context.control_plane.send, "remove-node", node=node, **fields)
     matches = [item for item in account.status["nodes"] if node in (item["node"], item["instance"])]
-    instance_id = matches[0]["instance"] if len(matches) == 1 else node
-    is_registered = instance_id in account.status["instances"]
-    instances = [] if arguments["state_only"] else account.find_instances_by_id([instance_id])
-    if not is_registered:
+    registered = account.status["instances"]
+    # A name refers to a member if there is one, because a clone has the same name as its original.
+    ids = [item["instance"] for item in matches] or [i for i in registered if registered[i] == node]
+    instance_id = ids[0] if len(ids) == 1 else node
+    deregister = partial(context.control_plane.send, "remove-node", node=instance_id, **fields)
+    try:
+        instances = [] if arguments["state_only"] else account.find_instances_by_id([instance_id])
+    except AccessDeniedError as error:
+        hint = "To remove the node only from the arbiter, add --state-only."
+        raise CommandError(f"{error}. {hint}", error.exit_code) from error
+    if instance_id not in registered:
         instances = [item for item in instances if get_tags(item).get(TAG_CLUSTER) == cluster]
     # The arbiter goes first, because it refuses to remove a node that the cluster depends on. It
     # also refuses an unknown or ambiguous name.
-    if is_registered or not instances:
+    if instance_id in registered or not instances:
         account.changes.append((f"remove {instance_id} from the arbiter", deregister))
     notes = []
     if instances:
@@ -692,7 +699,7 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     changes = account.confirm_and_apply(notes, yes=arguments["yes"])
     # A running agent might have registered the instance again before the tag was deleted.
     if instances and instance_id in context.control_plane.find_status(cluster)["instances"]:
-        deregister(node=instance_id)
+        deregister()
     message = f"{node} was removed from {cluster}."
     context.print_result({"outcome": "removed", "changes": changes, "message": message})
 

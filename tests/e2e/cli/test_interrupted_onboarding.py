@@ -76,7 +76,7 @@ def test_join_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clust
         ec2(mixed).modify_network_interface_attribute(
             **n2_interface, SourceDestCheck={"Value": True}
         )
-    assert number == 14, "policy, 4 + 2 tags, source/destination check, 3 S3 calls, 2 commands"
+    assert number == 16, "2 requests, policy, 6 tags, source/dest. check, 3 S3 calls, 2 commands"
     assert list_moves(aws, since) == []
 
 
@@ -92,5 +92,5 @@ def test_leave_can_be_rerun_after_being_killed_at_any_step(run: Run, mixed: Clus
         assert (read_setup(mixed), mixed.snapshot.is_empty) == ({}, True)
         if not was_killed:
             break
-    assert number == 11, "2 requests, the Elastic IP, 3 tables, policy, 2 interfaces, instances"
+    assert number == 13, "4 requests, the Elastic IP, 3 tables, policy, 2 interfaces, instances"
     assert list_moves(mixed.aws, since) == []

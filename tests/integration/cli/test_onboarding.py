@@ -140,6 +140,14 @@ def run_on_node(script: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
 
+def register_nodes(cluster: Cluster) -> None:
+    """Let n1 and n2 report as each other's peers, so that the arbiter knows them as members."""
+    if cluster.world.overlays:
+        enable_overlay_ips(cluster.aws, cluster.local)
+    cluster.local.deliver(cluster.stands_by("n1", peers=(cluster.instance("n2"),)))
+    cluster.local.deliver(cluster.stands_by("n2", peers=(cluster.instance("n1"),)))
+
+
 def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Cluster) -> None:
     since = mixed.aws.journal.now()
     result = run(*join_args(mixed))
@@ -161,6 +169,7 @@ def test_repeated_join_changes_nothing_and_needs_only_the_cluster_name(
     run: Run, mixed: Cluster
 ) -> None:
     first, since = run(*join_args(mixed)).response, mixed.aws.journal.now()
+    register_nodes(mixed)
     for command_line in (join_args(mixed), ["join", mixed.id, "--yes", "--json"]):
         response = run(*command_line).response
         assert (response["changes"], response["sha256"]) == ([], first["sha256"])
@@ -198,8 +207,10 @@ def test_later_join_adds_a_node_or_renames_a_resource(run: Run, new_cluster: New
     three = reset_setup(new_cluster(3))
     run(*(arg for arg in join_args(three) if three.instance("n3") not in arg))
     assert "n3" not in read_setup(three)
+    register_nodes(three)
     response = run("join", three.id, "--node", three.instance("n3"), "--yes", "--json").response
     assert (len(response["changes"]), len(response["by_hand"])) == (2, 3)
+    three.local.deliver(three.stands_by("n3"))
     allocation = three.world.addresses["eip"].allocation_id
     result = run(
         "join", three.id, "--address", allocation, "--resource", "other", "--yes", "--json"
@@ -207,6 +218,7 @@ def test_later_join_adds_a_node_or_renames_a_resource(run: Run, new_cluster: New
     assert (
         read_setup(three)["eip"]["resource"] == result.response["settings"]["resources"] == "other"
     )
+    three.aws.invoke("Reconciler", {})
     assert run(*join_args(three)).response["changes"] == [], "the default must not undo the rename"
 
 
@@ -218,6 +230,7 @@ def test_join_keeps_an_address_on_its_secondary_private_ip(
     first = reset_setup(two).world.addresses["first"].public_ip
     run(*(arg for arg in join_args(two) if arg != f"--address={first}"))
     assert read_setup(two)["eip"]["private-ip-index"] == "1"
+    register_nodes(two)
     assert "would both be the resource eip" in run("join", two.id, "--address", first, "-y").err
 
 
@@ -282,6 +295,7 @@ def test_join_reports_each_unmet_precondition_before_any_change(
 
 def test_join_tags_a_new_overlay_ip_but_creates_no_route(run: Run, mixed: Cluster) -> None:
     run(*join_args(mixed))
+    register_nodes(mixed)
     table, since = mixed.world.overlays["vip"].tables[0], mixed.aws.journal.now()
     extra_args = ("--address", "10.99.0.11", "--resource", "vip2", "--route-table", table)
     assert (
@@ -594,7 +608,8 @@ def test_leave_keeps_the_policy_and_tags_that_another_cluster_needs(
     run(*join_args(other))
     other_tags = [{"Key": "eip-arbiter:route:10.99.0.11/32", "Value": other.id}]
     ec2(mixed).create_tags(Resources=[mixed.world.overlays["vip"].tables[0]], Tags=other_tags)
-    assert f"cluster {other.id} uses it" in run("leave", mixed.id, "--yes").err
+    plan = run("leave", mixed.id, "--yes").err
+    assert any(f"{other.instance(name)} ({name}) uses it" in plan for name in other.world.nodes)
     kept = {"routes": "yes", "route:10.99.0.11/32": other.id}
     assert read_setup(mixed) == {"table0": kept, "policy": True}
     run("leave", other.id, "--yes")

@@ -69,6 +69,7 @@ def test_route_to_more_than_one_address_has_a_tag_error(
     [
         ("{} resource=vip", "the route tables have different values"),
         ("{} prio=1", "unknown option prio"),
+        ("{} $(reboot)=1", "unknown option (invalid)"),
     ],
 )
 def test_invalid_tag_value_is_reported(
@@ -78,6 +79,16 @@ def test_invalid_tag_value_is_reported(
     for table in tables_to_tag:
         tag(ec2, table, ROUTE_TAG, value.format(cluster.id))
     assert expected in tagged_addresses(routes, cluster)[VIP].tag_errors
+
+
+@pytest.mark.parametrize("destination", ["pl-1;reboot", "fd00::1%$(reboot)/128"])
+def test_destination_with_shell_syntax_is_reported_without_its_text(
+    ec2: Any, cluster: Cluster, routes: RouteProvider, destination: str
+) -> None:
+    tag(ec2, tables(cluster)[0], f"eip-arbiter:route:{destination}", cluster.id)
+    found = tagged_addresses(routes, cluster)
+    assert found["(invalid)"].tag_errors
+    assert "reboot" not in repr(found)
 
 
 def test_no_route_changes_when_tables_are_untagged_or_tagged_for_another_cluster(

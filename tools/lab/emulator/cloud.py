@@ -141,7 +141,9 @@ class AwsEmulator:
             raise RuntimeError("only one emulator can run per process: moto's state is global")
         moto_services.reset()
         ec2_corrections.install(self)
-        route_tables.install(self.on_route_changed, lambda: self.describe_lag_seconds)
+        route_tables.install(
+            self.on_route_changed, lambda: self.describe_lag_seconds, self._is_vpc_participant
+        )
         self._server = Server(*self._address, self._dispatch, self.journal, self.faults)
         self.endpoint_url = self._server.url
         self._server.start()
@@ -177,7 +179,7 @@ class AwsEmulator:
         self.functions.kill()
         self._server.close()
         ec2_corrections.install(None)
-        route_tables.install(lambda *_: None, lambda: 0.0)
+        route_tables.install(lambda *_: None, lambda: 0.0, lambda: False)
         self.journal.close()
         self._function_log.close()
         AwsEmulator._running = False
@@ -343,6 +345,15 @@ class AwsEmulator:
             f"{request.service}:{request.operation} is not supported by the emulator",
             501,
         )
+
+    def _is_vpc_participant(self) -> bool:
+        """Return True if the route tables belong to an account other than the current caller's.
+
+        A stack with a `RouteTablesRole` is in a shared VPC. The lab acts as the VPC's owner, and
+        the arbiter counts as having assumed that role, so only the operator is a participant.
+        """
+        is_operator = moto_services.current_principal() == "operator"
+        return is_operator and bool(self.stack.parameters.get("RouteTablesRole"))
 
     def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context)

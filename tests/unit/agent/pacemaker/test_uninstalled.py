@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
+from eip_agent.config import Settings
 from eip_agent.pacemaker.monitor import is_uninstalled
-from eip_agent.state import ClusterView, NodeState
+from eip_agent.pacemaker.source import PacemakerSource
+from eip_agent.state import ClusterView, NodeState, RuntimeFiles, StateStore
 
 from tests.support.agent.fake_commands import FakeCommands
 
@@ -30,3 +33,17 @@ def test_agent_is_uninstalled_only_if_no_resource_uses_our_resource_agent(
     FakeCommands(tmp_path, monkeypatch).install("crm_mon", f"echo '{output}'; exit {status}")
     snapshot = NodeState("n1", "i-1", 0.0, ClusterView("online"))
     assert is_uninstalled(snapshot) is expected
+
+
+def test_agent_is_not_uninstalled_while_polls_of_pacemaker_fail(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    FakeCommands(tmp_path, monkeypatch).install("crm_mon", f"echo '{AWSEIP}'")
+    store = StateStore("n1", "i-1", RuntimeFiles(str(tmp_path)))
+    store.update(pacemaker=ClusterView("online"))
+    source = PacemakerSource(
+        store, Settings(), MagicMock(), reporter=MagicMock(), clock=MagicMock()
+    )
+    assert source.is_uninstalled()
+    store.cluster_polls.record_failure("unreadable", "crm_mon printed invalid XML")
+    assert not source.is_uninstalled()

@@ -238,13 +238,14 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     """Return the fields that both `list` and `status` report for a cluster.
 
     `severity` is the severity of the worst problem, or None if there are no problems. The two
-    `paused_until` fields are None unless the cluster is paused. `instances` has the IDs of all
-    registered instances, including unverified ones.
+    `paused_until` fields are None unless the cluster is paused. `instances` has the names of all
+    registered instances, including unverified ones, by instance ID.
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
     # A pause applies to the whole cluster, so every IP yields the same end time.
     until_ms = next(pause_ends, None)
+    nodes = cluster.state.nodes.values() if cluster.state else ()
     return {
         "cluster": cluster.cluster_id,
         "severity": cluster.severity,
@@ -252,7 +253,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "problems": [problem.to_json() for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
-        "instances": sorted(cluster.state.nodes) if cluster.state else [],
+        "instances": {node.instance_id: node.name for node in nodes},
         "addresses": [_format_address(health) for health in cluster.addresses],
     }
 
