@@ -279,7 +279,7 @@ class ControlPlane:
         try:
             return self.send("status", cluster=cluster)
         except UnknownClusterError:
-            return {"nodes": [], "instances": {}, "addresses": []}
+            return {"nodes": [], "instances": [], "addresses": []}
 
     def _suggest_clusters(self, unknown_name: str) -> str | None:
         """Return an error message that rejects `unknown_name` and lists the known clusters.

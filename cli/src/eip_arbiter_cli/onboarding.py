@@ -672,7 +672,7 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     account = Account(context, cluster)
     fields = {"cluster": cluster, "by": get_operator_name(), "reason": arguments["reason"]}
     matches = [item for item in account.status["nodes"] if node in (item["node"], item["instance"])]
-    registered = account.status["instances"]
+    registered = _index_node_names(account.status)
     # A name refers to a member if there is one, because a clone has the same name as its original.
     ids = [item["instance"] for item in matches] or [i for i in registered if registered[i] == node]
     instance_id = ids[0] if len(ids) == 1 else node
@@ -698,10 +698,15 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
         notes.append(f"WARNING: {node} is still reporting. After its removal, it cannot take over.")
     changes = account.confirm_and_apply(notes, yes=arguments["yes"])
     # A running agent might have registered the instance again before the tag was deleted.
-    if instances and instance_id in context.control_plane.find_status(cluster)["instances"]:
+    if instances and instance_id in _index_node_names(context.control_plane.find_status(cluster)):
         deregister()
     message = f"{node} was removed from {cluster}."
     context.print_result({"outcome": "removed", "changes": changes, "message": message})
+
+
+def _index_node_names(status: Mapping[str, Any]) -> dict[str, str]:
+    """Return the node name of each registered instance, verified or not, by instance ID."""
+    return {item["instance"]: item["node"] for item in status["instances"]}
 
 
 def _plan_release_nodes(
@@ -770,7 +775,7 @@ def _find_other_nodes(account: Account, nodes: Sequence[Ec2Object]) -> list[Ec2O
     """
     tagged = account.find_instances({"tag-key": [TAG_CLUSTER]})
     clusters = [account.status, *account.control_plane.send("list", limit=10_000)["clusters"]]
-    known_ids = {instance_id for cluster in clusters for instance_id in cluster["instances"]}
+    known_ids = {instance_id for cluster in clusters for instance_id in _index_node_names(cluster)}
     untagged = account.find_instances_by_id(known_ids - {item["InstanceId"] for item in tagged})
     excluded_ids = {node["InstanceId"] for node in nodes}
     return [item for item in tagged + untagged if item["InstanceId"] not in excluded_ids]

@@ -238,8 +238,8 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     """Return the fields that both `list` and `status` report for a cluster.
 
     `severity` is the severity of the worst problem, or None if there are no problems. The two
-    `paused_until` fields are None unless the cluster is paused. `instances` has the names of all
-    registered instances, including unverified ones, by instance ID.
+    `paused_until` fields are None unless the cluster is paused. `instances` lists all
+    registered instances, including unverified ones.
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
@@ -253,7 +253,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "problems": [problem.to_json() for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
-        "instances": {node.instance_id: node.name for node in nodes},
+        "instances": [{"node": node.name, "instance": node.instance_id} for node in nodes],
         "addresses": [_format_address(health) for health in cluster.addresses],
     }
 
