@@ -47,6 +47,8 @@ _WATCH_INTERVAL_SECONDS = 2.0
 """The refresh interval of --watch."""
 _NO_PROGRESS_PRINTED = object()
 """A sentinel that differs from every `progress` value in a response, including None."""
+_OK_STATES = {"ok", "not_set_up"}
+"""The cluster states for which `list` and `status` succeed."""
 _EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": ExitCode.TIMEOUT}
 """The exit code for each outcome of a move. "ended" means failed, and "accepted" means pending."""
 _EXIT_CODE_HELP = "\n".join(
@@ -126,7 +128,11 @@ def list_clusters(context: Context, limit: int, watch: bool) -> ExitCode:
         response = context.control_plane.send("list", limit=limit)
         states = {cluster["state"] for cluster in response["clusters"]}
         view = output.render_clusters(response) if states else options.NO_CLUSTERS_MESSAGE
-        return response, view, (ExitCode.OK if states == {"ok"} else ExitCode.PROBLEMS)
+        return (
+            response,
+            view,
+            (ExitCode.OK if states and states <= _OK_STATES else ExitCode.PROBLEMS),
+        )
 
     return _print_query(context, query, watch=watch)
 
@@ -146,7 +152,7 @@ def status(context: Context, cluster: str | None, watch: bool) -> ExitCode:
 
     def query() -> tuple[Json, RenderableType, ExitCode]:
         response = context.control_plane.send("status", cluster=cluster)
-        exit_code = ExitCode.OK if response["state"] == "ok" else ExitCode.PROBLEMS
+        exit_code = ExitCode.OK if response["state"] in _OK_STATES else ExitCode.PROBLEMS
         return response, output.render_status(response), exit_code
 
     return _print_query(context, query, watch=watch)

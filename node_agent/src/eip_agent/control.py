@@ -398,6 +398,8 @@ class RequestHandler:
                 for instance_id, node in (status.nodes if status else {}).items()
                 if node.name
             },
+            # Whether the arbiter still has a report from before the end of `eip-agent setup`.
+            "predates_setup": status and any(node.predates_setup for node in status.nodes.values()),
             # By resource, why this instance's network interface cannot accept the floating IP.
             "interface_problems": {
                 name: problem

@@ -67,7 +67,10 @@ def test_interrupted_migration_causes_no_move_or_restart(
     migration: Migration,
 ) -> None:
     wait_until_followed(migration, "eip")
+    migration.wait_until_healthy()
     output = migration.run_documented_setup(SETUP_BLOCK, interrupt=True)
+    diagnosis = migration.env.aws.invoke("Api", {"action": "doctor", "cluster": "web"}).result
+    assert (diagnosis["outcome"], diagnosis["problems"]) == ("ok", []), diagnosis["message"]
     wait_until_followed(migration)
     assert "This node is set up for a failover" in output
     assert all(setting in read_configuration(migration) for setting in ('value="7"', 'rsc="eip"'))

@@ -67,7 +67,7 @@ def get_address(sim: ScriptedRun, resource: str = "eip") -> Address:
     return queries.get_address(sim.world.observer, sim.cluster.cluster_id, resource)
 
 
-def move_web_to(sim: ScriptedRun, target: Node) -> None:
+def move_web_to(sim: ScriptedRun, target: Node, wait_seconds: float = 15) -> None:
     """Move the resource as `pcs resource move` does, and let the arbiter try to follow."""
     pacemaker = sim.cluster.pacemaker
     bans = [(WEB, node.name) for node in sim.cluster.nodes if node is not target]
@@ -77,7 +77,7 @@ def move_web_to(sim: ScriptedRun, target: Node) -> None:
     for ban in bans:
         del pacemaker.configuration.bans[ban]
     pacemaker.on_configuration_changed()
-    sim.advance(15)
+    sim.advance(wait_seconds)
 
 
 def measure_misplaced_seconds(sim: ScriptedRun, seconds: int) -> float:
@@ -102,12 +102,12 @@ def stop_agent(node: Node) -> None:
     node.agent.kill()
 
 
-def fail_over_and_back_without_ec2(sim: ScriptedRun) -> None:
+def fail_over_and_back_without_ec2(sim: ScriptedRun, phase: Phase = Phase.MOVING) -> None:
     stop_agent(sim.active)
     sim.world.error_rates.begin("ec2_error", 1.0)
     move_web_to(sim, sim.others[0])
     move_web_to(sim, sim.active)
-    assert get_address(sim, WEB).phase is Phase.MOVING
+    assert get_address(sim, WEB).phase is phase
     sim.world.error_rates.clear()
 
 
@@ -116,13 +116,13 @@ def test_ip_stays_when_the_service_returned_to_a_node_without_an_agent(
     seed: int, overlay: bool
 ) -> None:
     sim = make_migrating_cluster(seed, overlay=overlay)
-    fail_over_and_back_without_ec2(sim)
+    fail_over_and_back_without_ec2(sim, Phase.SETTLED)
     assert measure_misplaced_seconds(sim, 130) == 0
 
 
 def test_invariant_rejects_a_move_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RuleContext, "move_blocked_by", None)
-    sim = make_migrating_cluster(1)
+    sim = make_web_cluster(1)
     fail_over_and_back_without_ec2(sim)
     with pytest.raises(AssertionError, match="no_move_from_serving_to_stopped"):
         sim.advance(30)

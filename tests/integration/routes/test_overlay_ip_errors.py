@@ -292,3 +292,16 @@ def test_deleted_route_is_not_created_when_no_time_is_left(
         table_without_route: "",
         **dict.fromkeys(others, "n2"),
     }
+
+
+def test_routes_are_left_to_the_old_agent_until_setup_replaces_it(
+    overlay_cluster: Cluster, routing: LocalArbiter
+) -> None:
+    route_to_n1(routing, overlay_cluster)
+    routing.deliver(overlay_cluster.stands_by("n1"), after_seconds=5)
+    started = overlay_cluster.report("n2", state="started")
+    routing.deliver(replace(started, followed=("eip",), awaiting=("eip",)))
+    assert overlay_cluster.address.holder == started.instance_id
+    assert set(overlay_cluster.world.route_targets("eip").values()) == {"n1"}
+    routing.deliver(overlay_cluster.report("n2", state="started"), after_seconds=5)
+    assert set(overlay_cluster.world.route_targets("eip").values()) == {"n2"}

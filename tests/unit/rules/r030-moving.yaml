@@ -82,3 +82,10 @@
   changes: {addresses.eip.deadline: in 1 ms}
   expect: {rule: R030, kind: keep}
   message: "203.0.113.10 (eip) is being moved; this attempt has 0.0 s left"
+
+- name: another-resource-agent-has-taken-over
+  description: The cluster has returned to awseip, so the move ends without an EC2 call.
+  extends: move-is-overdue
+  changes: {nodes.n2.moved_externally: [eip]}
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is left to another resource agent"

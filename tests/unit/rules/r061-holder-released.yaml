@@ -92,3 +92,10 @@
   changes: {nodes.n1.resources: {}}
   expect: {rule: R061, kind: grant, to: n2}
   message: "n2 gets 203.0.113.10 (eip) under term 8: n1 does not run Pacemaker"
+
+- name: failover-by-another-resource-agent
+  description: awseip moves the IP itself, so the grant only records the new holder.
+  extends: planned-stop-of-the-holder
+  changes: {nodes.n2.moved_externally: [eip]}
+  expect: {rule: R061, kind: grant, to: n2}
+  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource; another resource agent moves the IP"

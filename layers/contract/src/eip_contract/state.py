@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 
 from eip_contract import reply
 from eip_contract.reply import Reply
+from eip_contract.report import ReasonCode
 from eip_contract.validation import MAX_COUNTER
 from eip_contract.vote import Vote
 
@@ -61,6 +62,9 @@ SEQ = "s"
 DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME, BALLOT = "n", "b"
+FOLLOWED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
+_SETUP_CODES = {ReasonCode.RESOURCE_MISSING.value, ReasonCode.MAINTENANCE_MODE.value}
+"""The reason codes that a node reports before and during `eip-agent setup`."""
 
 # Keys of an entry in `ADDRESSES`, which has the floating IP of each resource. See `AddressStatus`.
 ALLOCATION = "al"
@@ -166,6 +170,7 @@ class NodeStatus(NamedTuple):
         tag_errors: A message that lists the instance's invalid tags, if any.
         nofailover: The instance is tagged so that automatic failover skips it.
         source_dest_check_off: EC2's source/destination check is off, as an overlay IP requires.
+        predates_setup: The report shows another resource agent, no resource or maintenance mode.
     """
 
     name: str = ""
@@ -179,6 +184,7 @@ class NodeStatus(NamedTuple):
     tag_errors: str = ""
     nofailover: bool = False
     source_dest_check_off: bool = False
+    predates_setup: bool = False
 
 
 UNKNOWN_NODE = NodeStatus()
@@ -340,6 +346,9 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
             is_voter=BALLOT in record and bool(addresses),
+            predates_setup=bool(record.get(FOLLOWED))
+            or record.get(PACEMAKER_STATE) == "maintenance"
+            or not _SETUP_CODES.isdisjoint(record.get(REASON_CODES, {}).values()),
         )
     tombstones = item.get(TOMBSTONES, {})
     return ClusterStatus(

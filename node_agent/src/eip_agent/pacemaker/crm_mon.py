@@ -44,12 +44,8 @@ _OPERATION_KEY = re.compile(
 can contain underscores: `eip_metrics_monitor_0` belongs to `eip_metrics`, not to `eip`."""
 _BANNING_TASKS = ("start", "monitor", "asyncmon", "promote")
 """Operations whose failure can ban a resource from a node. A failed stop blocks it instead."""
-_OTHER_IP_AGENTS = (
-    "heartbeat:awseip",
-    "heartbeat:eip",
-    "heartbeat:aws-vpc-move-ip",
-    "suse:aws-vpc-move-ip",
-)
+_OTHER_IP_AGENTS = (":awseip", ":aws-vpc-move-ip", "heartbeat:eip")
+"""The name suffixes of resource agents that move an IP. Vendors ship copies as other providers."""
 
 _TRANSITIONAL_ROLES = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")
 _STATE_BY_ROLE = {
@@ -278,6 +274,7 @@ def _parse_resources(
     # For each top-level resource, the resources in it that a constraint bans from this node.
     banned_here: dict[str, frozenset[str]] = {}
     bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{local_name}']")}
+    other_ip_agents, externally_managed = find_other_ip_agents(root), set()
     for name in watched:
         instance_sets = []
         for element in root.iterfind("resources/*"):
@@ -285,6 +282,8 @@ def _parse_resources(
                 instance_sets += matches
                 top_level[name] = element.get("id", name)
                 banned_here[top_level[name]] = frozenset(map(get_base_name, element.iter())) & bans
+        if any(other_ip_agents.keys() & instances.members.keys() for instances in instance_sets):
+            externally_managed.add(name)
         states = {node: get_state_on_node(node, instance_sets, root) for node in nodes}
         running_on[name] = frozenset(node for node, state in states.items() if state == "started")
         roles[name] = states.get(local_name, "stopped")
@@ -317,7 +316,7 @@ def _parse_resources(
         failed_groups=groups_with_failed_member & incomplete_groups,
         promotable=frozenset(clone.get("id", "") for clone in promotable_clones),
         # The watched resources whose IP is moved by a third-party resource agent.
-        externally_managed=tuple(sorted(roles.keys() & find_other_ip_agents(root))),
+        externally_managed=tuple(sorted(externally_managed)),
         banned_here=banned_here,
     )
 

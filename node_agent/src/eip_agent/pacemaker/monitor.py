@@ -257,7 +257,12 @@ class ClusterMonitor:
             ),
             # Keep the map from each resource to its outermost group (`top_level`). This node's
             # reports are the arbiter's only source for the groups that run here.
-            resources=replace(failed_view.resources, top_level=previous.resources.top_level),
+            # Also keep `externally_managed`, so that the arbiter does not become a second writer.
+            resources=replace(
+                failed_view.resources,
+                top_level=previous.resources.top_level,
+                externally_managed=previous.resources.externally_managed,
+            ),
         )
 
     @staticmethod

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from eip_agent.tools.doctor.cluster import check_pacemaker
 
 from tests.support.agent.doctor_cibs import (
     DEFAULTS,
@@ -121,8 +122,36 @@ OTHER_IP_AGENTS = {
 def test_another_ip_resource_agent_is_a_failure(doctor: DoctorRunner, case: str) -> None:
     output = format_problems(doctor.run(build_cib(build_eip() + OTHER_IP_AGENTS[case])))
     assert "failure: Other agents: old uses ocf:heartbeat:awseip" in output
+    assert "resource delete" not in output
     unused = f"<template id='t' {AWSEIP}/>"
     assert "Other agents" not in format_problems(doctor.run(build_cib(build_eip() + unused)))
+
+
+@pytest.mark.parametrize(
+    ("resources", "holder", "needs_setup"),
+    [(f"<primitive id='eip' {AWSEIP}/>", "n1", True), ("", "", True), ("", "n1", False)],
+    ids=["old agent", "not created", "deleted"],
+)
+def test_doctor_advises_setup_instead_of_failing_unless_the_resource_was_deleted(
+    doctor: DoctorRunner,
+    monkeypatch: pytest.MonkeyPatch,
+    resources: str,
+    holder: str,
+    needs_setup: bool,
+) -> None:
+    monkeypatch.setattr(
+        "eip_agent.tools.doctor.cluster.check_pacemaker",
+        lambda cib, view, _: check_pacemaker(cib, view, {"eip": holder}),
+    )
+    xml = build_cib(resources or build_dummy("app"), nodes={"n1": "", "n2": ""})
+    # The test host has no AWS endpoints.
+    findings = [each for each in doctor.run(xml) if not each.check.endswith(" endpoint")]
+    assert any(each.remediation == "Run: eip-agent setup" for each in findings) is needs_setup, (
+        format_problems(findings)
+    )
+    assert any(each.level == "failure" for each in findings) is not needs_setup, format_problems(
+        findings
+    )
 
 
 def test_ip_resource_from_a_template_is_recognized(doctor: DoctorRunner) -> None:

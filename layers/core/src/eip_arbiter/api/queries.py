@@ -210,7 +210,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         budget.error_code = error.code
     cluster = deps.checker.check_cluster(state, result)
     # Each check is a tuple of a name, whether the check passed, and a message.
-    checks = [(problem.kind, False, problem.full_message) for problem in cluster.problems]
+    checks = [(item.kind, item.kind == "setup", item.full_message) for item in cluster.problems]
     checks += _check_node_tags(state, result)
     if budget.error_code:
         checks.append(("ec2", False, f"Some EC2 checks did not complete: {budget.error_code}."))
@@ -246,10 +246,11 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
     # A pause applies to the whole cluster, so every IP yields the same end time.
     until_ms = next(pause_ends, None)
     nodes = cluster.state.nodes.values() if cluster.state else ()
+    needs_only_setup = {problem.kind for problem in cluster.problems} == {"setup"}
     return {
         "cluster": cluster.cluster_id,
         "severity": cluster.severity,
-        "state": STATE_BY_SEVERITY[cluster.severity],
+        "state": "not_set_up" if needs_only_setup else STATE_BY_SEVERITY[cluster.severity],
         "problems": [problem.to_json() for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,

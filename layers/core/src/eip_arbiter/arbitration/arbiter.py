@@ -400,7 +400,8 @@ class Arbiter:
         if not isinstance(outcome, Committed):
             self.telemetry.info("Decision superseded by a newer state", step="superseded", **fields)
             return state
-        if not isinstance(change, Update):
+        # A move that is left to another resource agent only updates the state.
+        if not isinstance(change, Update) and not change.assumed_interface_id:
             if isinstance(change, Resume):
                 self.telemetry.info("Move resumed", step="resume", **fields)
             else:
@@ -605,7 +606,9 @@ class Arbiter:
             # In the reverse case, another invocation's late call might have undone this move.
             if self._is_repeat_requested(superseded, address):
                 return self.execute_move(latest, address.resource, reason, may_repair=False)
-            if actual and actual.interface_id == holder.interface_id:
+            context = RuleContext(latest, address, self.policy, self.clock())
+            is_on_holder = actual and actual.interface_id == holder.interface_id
+            if is_on_holder or not context.may_move_to(holder, address.rule):
                 return latest
             is_in_progress = address.phase is Phase.MOVING and self.clock() < address.deadline_ms
             next_step = "the current move will be repeated" if is_in_progress else "moving it back"

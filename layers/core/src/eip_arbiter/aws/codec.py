@@ -55,7 +55,7 @@ RESOURCE_STATES = "k"
 """In a report's record, the key of the required `ResourceState` fields, by resource name."""
 RESOURCE_DETAILS = "c"
 """In a report's record, the key of the optional `ResourceState` fields, by resource name."""
-REASON_CODES = "rc"
+REASON_CODES = key.REASON_CODES
 """In a report's record, the key of `ResourceState.reason_code`, by resource name. The codes are
 not appended to the lists in `RESOURCE_DETAILS`, because an older release would reject the longer
 lists after a rollback."""
@@ -177,7 +177,7 @@ _REPORT = Codec(
     received_at_ms="t",
     delay_ms=key.DELAY,
     next_report_within_ms="w",
-    pacemaker_state="p",
+    pacemaker_state=key.PACEMAKER_STATE,
     quorate="q",
     quorum_mode="qm",
     members="m",
@@ -186,8 +186,8 @@ _REPORT = Codec(
     failing="f",
     public_ips="ips",
     left="lf",
-    followed="fo",
     unconfigured="uc",
+    followed=key.FOLLOWED,
     ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),
     request=Key("o", lambda raw: _decode_list(RequestProgress, raw), _encode_progress),
 )
@@ -233,6 +233,7 @@ _ADDRESS = Codec(
     target_stopped=key.TARGET_STOPPED,
     discovered_at_ms="fa",
     is_foreign="fo",
+    is_location_assumed="la",
 )
 INSTANCE_EVENT = Codec(InstanceStateEvent, state="s", at_ms="t", incarnation="i")
 _HISTORY_ENTRY = Codec(

@@ -465,6 +465,20 @@ class RuleContext:
         """Return True if the IP has been granted and EC2 has not yet confirmed the move."""
         return self.address.phase is Phase.MOVING
 
+    def may_move_to(self, node: Node, rule: str) -> bool:
+        """Return True if the arbiter may call EC2 for a grant to `node` that `rule` has made.
+
+        An IP must have one writer, because EC2 can apply the calls of two writers in either order.
+        While another resource agent manages the IP, the arbiter therefore acts only for an operator
+        or for a start by its own resource agent. Only such a start sets `claim`, which shows that
+        `eip-agent setup` has replaced the other agent since the node last polled Pacemaker.
+        """
+        resource = self.address.resource
+        reported = node.report.resources.get(resource) if node.report else None
+        is_own_start = reported and reported.state == "starting" and reported.claim is not None
+        is_requested = is_own_start or rule == MANUAL_RULE or self.request_for(node)
+        return bool(is_requested) or not liveness.is_moved_externally(node, resource)
+
     @cached_property
     def possible_locations(self) -> tuple[Node, ...]:
         """Return the nodes, other than the holder, that might have the IP in EC2.

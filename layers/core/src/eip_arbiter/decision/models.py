@@ -538,6 +538,8 @@ class Address:
         discovered_at_ms: When the IP was first seen at its location. The first grant resets it to
             0.
         is_foreign: Whether that location is outside the cluster. The first grant clears it.
+        is_location_assumed: Whether the last move was left to another resource agent, so that EC2
+            has not confirmed `interface_id`.
         stack_tag_advice: How to tag the IP for this stack if its tags name no stack. Not stored.
     """
 
@@ -568,6 +570,7 @@ class Address:
     kind: str = ELASTIC_IP
     discovered_at_ms: int = 0
     is_foreign: bool = False
+    is_location_assumed: bool = False
     stack_tag_advice: str = field(default="", compare=False)
 
     def targets_excluding(self, nodes: Iterable[Node]) -> set[str]:
@@ -859,6 +862,8 @@ class Grant:
         holder: The instance that gets the IP. In a drift repair, it is the current holder.
         takeovers: The new value of `Address.takeovers`. If None or empty, the old value is kept.
         facts: The structured fields of the history entry.
+        assumed_interface_id: The holder's network interface if the move is left to another resource
+            agent, or "" if the arbiter calls EC2.
     """
 
     rule: str
@@ -867,6 +872,7 @@ class Grant:
     holder: str
     takeovers: Mapping[str, Takeover] | None = None
     facts: HistoryFacts = NO_FACTS
+    assumed_interface_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -880,12 +886,14 @@ class Resume:
         message: The explanation for operators.
         read_set: The reports that must still be the newest when the decision is committed.
         target_stopped: The new value of `Address.target_stopped`.
+        assumed_interface_id: As in `Grant`. If it is set, the move ends without an EC2 call.
     """
 
     rule: str
     message: str
     read_set: tuple[ReportVersion, ...] = ()
     target_stopped: bool = False
+    assumed_interface_id: str = ""
 
 
 Decision = Keep | Update | Grant | Resume

@@ -155,7 +155,8 @@ def r031_resume(context: RuleContext) -> Decision | None:
     """Resume an overdue move, or wait if the move could take the IP from a running service.
 
     The rule does not apply if another node should get the IP by now. It also does not apply if the
-    move's target has reported that its cluster no longer uses the arbiter.
+    move's target has reported that its cluster no longer uses the arbiter. If another resource
+    agent has taken over the IP, the move ends without an EC2 call.
 
     When the move begins to wait, the rule returns an `Update` that records the wait. While the wait
     continues, the rule returns `Keep`.
@@ -170,6 +171,9 @@ def r031_resume(context: RuleContext) -> Decision | None:
     read_set = get_report_versions(context.state, [node.instance_id for node in nodes if node])
     blocking_node = context.move_blocked_by
     if blocking_node is None:
+        if context.holder and not context.may_move_to(context.holder, address.rule):
+            message, holder = f"{move} is left to another resource agent", context.holder
+            return Resume("R031", message, read_set, assumed_interface_id=holder.interface_id)
         message = f"{move} did not finish and is being resumed"
         return Resume("R031", message, read_set, context.is_target_stopped)
     reason = f"{target_name} does not run the service, and {blocking_node.name} may be running it"
@@ -270,15 +274,20 @@ def r080_drift(context: RuleContext) -> Decision | None:
     This repairs drift, which is a change made outside the arbiter, such as a manual reassociation.
     The holder must still claim the IP. If another node claims the IP too, the repair waits until
     the holder has responded to that challenge with a new claim.
+
+    When the arbiter takes over from another resource agent, the rule also verifies that agent's
+    last move. EC2 is changed only if it does not have the IP on the holder.
     """
     holder = context.holder
     if holder is None or holder.report is None or not context.is_claiming(holder):
         return None
-    if context.claimants and not context.has_holder_responded:
-        return None
     # Do not undo a move by another resource agent, such as awseip.
-    if liveness.is_moved_externally(holder, context.address.resource):
+    is_own_ip = context.may_move_to(holder, "R080")
+    if not is_own_ip or (context.claimants and not context.has_holder_responded):
         return None
+    if context.address.is_location_assumed:
+        message = f"checking that the previous resource agent left the IP on {holder.name}"
+        return Resume("R080", message, context.read_set)
     address, public_ips = context.address, holder.report.public_ips
     # There is no sign of drift if the metadata could not be read or shows the IP. The same goes for
     # an overlay IP (a routed private IP; its index is None), which metadata never shows.
@@ -364,6 +373,8 @@ def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Gr
     # arbiter was unavailable.
     if context.address.holder != node.instance_id and context.address.ip in (public_ips or ()):
         reason += "; its instance metadata already shows the IP"
+    assumed_id = "" if context.may_move_to(node, rule) else node.interface_id
+    reason += "; another resource agent moves the IP" if assumed_id else ""
     facts = HistoryFacts(
         node=node.name,
         previous_node=_holder_name(context) if context.address.holder else "",
@@ -371,7 +382,8 @@ def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Gr
     )
     term = context.address.term + 1
     message = f"{node.name} gets {_describe_address(context)} under term {term}: {reason}"
-    return Grant(rule, message, context.read_set, node.instance_id, facts=facts)
+    grant = Grant(rule, message, context.read_set, node.instance_id, facts=facts)
+    return replace(grant, assumed_interface_id=assumed_id)
 
 
 def _describe_address(context: RuleContext) -> str:

@@ -48,6 +48,13 @@ def apply_change(address: Address, change: Change, policy: Policy, now_ms: int) 
             on a report.
     """
     updated = _build_next_address(address, change, policy, now_ms)
+    if not isinstance(change, Update) and (interface_id := change.assumed_interface_id):
+        # Another resource agent moves the IP, so there is no EC2 call to wait for. The location is
+        # known only if EC2 last showed the IP on the same interface and no move has begun since.
+        updated = replace(updated, phase=Phase.SETTLED, interface_id=interface_id)
+        is_unchanged = address.phase is Phase.SETTLED and address.interface_id == interface_id
+        if address.is_location_assumed or not is_unchanged:
+            updated = replace(updated, association_id=None, is_location_assumed=True)
     is_grant = isinstance(change, Grant)
     # `is_grant` counts as 1 for a grant and as 0 otherwise.
     if updated.term != address.term + is_grant:
@@ -68,6 +75,11 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
             with_request(address, change.request), replies=change.replies, target_stopped=is_stopped
         )
     deadline_ms = now_ms + policy.move_timeout_ms
+    if address.is_location_assumed:
+        # The check of an assumed location is a new move, even if it keeps the term.
+        address = replace(
+            address, phase=Phase.MOVING, changed_at_ms=now_ms, is_location_assumed=False
+        )
     if isinstance(change, Resume):
         return replace(address, deadline_ms=deadline_ms, target_stopped=change.target_stopped)
     # The change is a grant. It is an automatic failover if it takes the IP from another node and no

@@ -39,6 +39,7 @@ PROBLEM_KINDS = (
     "failover-pending",
     "pause",
     "service-disabled",
+    "setup",
     "unverified",
     "tags",
     "metadata",
@@ -48,7 +49,7 @@ PROBLEM_KINDS = (
 
 The order matters, because problems of equal severity are listed in this order.
 """
-PLANNED_KINDS = ("pause", "failover-pending", "service-disabled")
+PLANNED_KINDS = ("pause", "failover-pending", "service-disabled", "setup")
 """The kinds of problems that are never alerted, because an operator caused them on purpose."""
 TRAFFIC_DELAY_MS = 30_000
 """How long after a move traffic might still reach the previous node. The usual delay is 5-20 s."""

@@ -364,7 +364,8 @@ def find_problems(
         silenced_until_ms = last_check.silences.get(detected.key, 0)
         problem = replace(
             detected,
-            command=build_command(detected.cluster, detected.remediation, cli_options),
+            command=detected.command
+            or build_command(detected.cluster, detected.remediation, cli_options),
             since_ms=min(filter(None, (detected.since_ms, previous_since_ms)), default=now_ms),
             silenced_until_ms=silenced_until_ms if silenced_until_ms > now_ms else 0,
         )
@@ -489,6 +490,11 @@ class _ProblemFinder:
         """Yield problems for an outage, multiple active nodes and a pending failover request."""
         context, address = health.context, health.context.address
         service = _get_service_name(context)
+        if readiness.is_awaiting_setup(context):
+            message = f"joined, but {address.resource} is not set up yet"
+            advice = "run eip-agent setup as root on the node that runs the service"
+            problem = self._build("setup", address.resource, message, advice)
+            yield replace(problem, remediation={"action": "setup"}, command="eip-agent setup")
         missing = readiness.get_holder_resource(context).missing_service
         if missing and not missing.is_fault:
             message = f"part of the service is not running on {context.node_name(address.holder)}"
@@ -581,6 +587,8 @@ class _ProblemFinder:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""
         context, prediction = health.context, health.readiness
         is_planned = context.request_address.request is not None or health.is_stopped_on_purpose
+        # Before setup, no failover is expected to work unless another agent runs the resource.
+        is_planned |= context.holder is None and readiness.is_awaiting_setup(context)
         # Faulty nodes are sorted before nodes that are excluded on purpose. The loop records the
         # first warning in `first_warning_key`, and later problems can name that warning as their
         # cause. The key is "" until there is a warning.

@@ -251,6 +251,27 @@ def list_nodes_without_quorum_device(context: RuleContext) -> list[str]:
 # Failover readiness.
 
 
+def is_awaiting_setup(context: RuleContext) -> bool:
+    """Return True if the cluster has joined, but `eip-agent setup` has not run for this IP.
+
+    Either another resource agent still manages the IP, or its resource has not been created. A
+    cluster that is leaving also uses another resource agent, but it needs no setup.
+    """
+    reports = list_reachable_reports(context)
+    is_followed = any(context.address.resource in report.followed for report in reports)
+    is_leaving = any(report.left for report in reports) or liveness.has_left(context.holder)
+    return (is_followed and not is_leaving) or _is_resource_uncreated(context)
+
+
+def _is_resource_uncreated(context: RuleContext) -> bool:
+    """Return True if the IP's resource does not exist yet. After a grant, it counts as deleted."""
+    nodes = filter(context.is_fresh, context.state.verified_nodes.values())
+    codes = (get_reported_resource(context, node).reason_code for node in nodes)
+    # Setup creates the resource in maintenance mode, so it cannot start until that mode ends.
+    pending_codes = {ReasonCode.RESOURCE_MISSING, ReasonCode.MAINTENANCE_MODE}
+    return not (context.address.rule or context.holder or pending_codes.isdisjoint(codes))
+
+
 def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
     """Predict whether the IP would fail over if its holder failed now.
 
@@ -389,6 +410,9 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     while its agent is not reporting or cannot query Pacemaker.
     """
     address, nodes = context.address, context.state.verified_nodes.values()
+    serving = (_may_serve_without_grant(context, other) for other in list_standby_nodes(context))
+    if _is_resource_uncreated(context) or any(serving):
+        return None
     nodes_with_ip = (node for node in nodes if node.interface_id == address.interface_id)
     node = context.location or next(nodes_with_ip, None)
     if node is None:
@@ -400,20 +424,28 @@ def find_outage(context: RuleContext, findings: Ec2Findings) -> Outage | None:
     # resource agent still moves the IP. The IP has no holder then, which is not an outage.
     if context.holder is None and context.is_paused:
         return None
-    if any(_is_serving_after_manual_move(context, other) for other in list_standby_nodes(context)):
-        return None
     outage = _find_node_outage(context, node) or _find_address_outage(context, findings)
     return outage or _find_service_outage(context, node)
 
 
-def _is_serving_after_manual_move(context: RuleContext, node: Node) -> bool:
-    """Return True if both the service and the IP were moved to this standby node manually."""
+def _may_serve_without_grant(context: RuleContext, node: Node) -> bool:
+    """Return True if both the service and the IP might be on this standby node.
+
+    An operator might have moved both manually. Another resource agent moves the IP with each start,
+    even if the arbiter does not record the move, as during a pause.
+    """
     report, address = node.report, context.address
+    if report is None:
+        return False
+    if address.resource in report.followed and not context.is_fresh(node):
+        # The other resource agent works without reports, as long as the node is in Corosync.
+        is_member = any(node.name in peer.members for peer in list_reachable_reports(context))
+        return is_member and not (context.holder and context.is_claiming(context.holder))
     # Shortly after a move, the previous holder's instance metadata might still show the IP. A
     # report from that period is therefore no evidence of a manual move.
-    if report is None or report.sent_at_ms - address.changed_at_ms < DESCRIBE_LAG_MS:
-        return False
-    has_ip = address.ip in (report.public_ips or ())
+    is_current = report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
+    is_in_metadata = is_current and address.ip in (report.public_ips or ())
+    has_ip = is_in_metadata or address.resource in report.followed
     is_running = context.resource_state(node) == "started"
     return has_ip and is_running and not unreachable_reason(context, node)
 
@@ -515,7 +547,8 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
     # (`could_run` is False). That normally means that another part of the service is down, which is
     # an outage. However, a planned move looks the same. There is therefore no outage if a failover
     # request is pending, if an operator has banned the resource, or if the reason is unknown.
-    planned_codes = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.UNKNOWN)
+    # On an online node, MAINTENANCE_MODE is an outdated prediction, as after `eip-agent setup`.
+    planned_codes = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.MAINTENANCE_MODE, ReasonCode.UNKNOWN)
     may_be_planned = context.request_address.request or reported.reason_code in planned_codes
     if is_running and reported.could_run is False and not may_be_planned:
         suffix = format_pacemaker_reason(reported)

@@ -223,7 +223,7 @@ def repair_drift(arbiter: Arbiter, state: ClusterState, associations: Associatio
         address = state.addresses[resource]  # An earlier repair might have replaced `state`.
         context = RuleContext(state, address, arbiter.policy, arbiter.clock())
         location = describe_wrong_location(context, associations)
-        if not location or not context.holder or context.is_moving:
+        if not location or not context.holder or context.is_moving or address.is_location_assumed:
             continue
         # Leave the address alone if an operator has paused the cluster, or if another resource
         # agent, such as awseip, might be moving the address on purpose.

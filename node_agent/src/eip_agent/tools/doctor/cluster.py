@@ -23,7 +23,7 @@ from eip_agent.pacemaker.cib import (
     get_fencing_option_name,
 )
 from eip_agent.pacemaker.corosync import QDEVICE_MODEL, is_quorate_without, parse_member_ids
-from eip_agent.pacemaker.crm_mon import find_other_ip_agents, get_cluster_options
+from eip_agent.pacemaker.crm_mon import find_other_ip_agents, find_top_level, get_cluster_options
 from eip_agent.pacemaker.scheduler import FencingForecast
 from eip_agent.state import ClusterView
 from eip_agent.system import CommandError
@@ -70,6 +70,7 @@ _FENCING_KEYWORDS = re.compile("stonith|fenc", re.IGNORECASE)
 _NEW_FENCING_OPTION = "fencing-enabled"  # Recent Pacemaker versions' name for stonith-enabled.
 
 _QUORUM_CHECK = "Corosync quorum"
+SETUP_CHECK = "Setup"
 _FENCING_CHECK = "Pacemaker fencing"
 
 
@@ -254,8 +255,17 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
     yield from _warn_on_error("Node health", _check_health_strategy(cib))
     yield from _warn_on_error("Pacemaker ACLs", check_acls(cib))
     yield from _check_other_ip_agents(cib)
-    yield check_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
+    # A missing resource whose IP has an active node was deleted, which `check_resource` reports.
+    unused = (name for name, holder in holders.items() if not holder)
+    uncreated = (name for name in unused if find_top_level(cib.status, name) is None)
+    not_set_up = {*find_other_ip_agents(cib.status), *uncreated} & set(cib.settings.resources)
+    if not not_set_up:  # Setup creates the alert.
+        yield check_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
     for resource, placement in try_predict_placements(cib, holders).items():
+        if resource in not_set_up:
+            message = f"joined, but {resource} is not set up yet"
+            yield note(SETUP_CHECK, message, "Run: eip-agent setup")
+            continue
         yield from _warn_on_error(
             f"Resource {resource}", check_resource(cib, resource, view.resources.failed_here)
         )
@@ -388,8 +398,9 @@ def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
 
 
 def _check_other_ip_agents(cib: Cib) -> Iterator[Finding]:
-    """Report each resource that moves an IP with a third-party resource agent."""
+    """Report each unwatched resource that moves an IP with a third-party resource agent."""
     for resource, agent in sorted(find_other_ip_agents(cib.status).items()):
         message = f"{resource} uses {agent}, which moves an IP independently of the arbiter"
-        remediation = f"Test the arbiter's resource first. Then run: pcs resource delete {resource}"
-        yield failure("Other agents", message, remediation)
+        remediation = f"To migrate the IP, run eip-arbiter join with --resource {resource}."
+        if resource not in cib.settings.resources:
+            yield failure("Other agents", message, remediation)

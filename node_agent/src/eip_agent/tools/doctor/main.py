@@ -200,6 +200,8 @@ def _format_summary(findings: list[Finding]) -> str:
     counts = Counter(finding.level for finding in findings)
     if counts["failure"]:
         conclusion = "This node is not ready for a failover."
+    elif any(finding.check == cluster.SETUP_CHECK for finding in findings):
+        conclusion = "This node has joined, but the cluster is not set up yet."
     elif counts["warning"]:
         conclusion = "This node is set up for a failover, but review the warnings."
     else:

@@ -14,6 +14,7 @@ still starting, and `_retry` waits for those. A `SetupError` ends the run immedi
 from __future__ import annotations
 
 import argparse
+import contextlib
 import copy
 import difflib
 import fcntl
@@ -77,6 +78,7 @@ EXIT_RUN_ON_OTHER_NODE = 75
 _LOCK_PATH = "/run/eip-agent-setup.lock"
 _OCF_ROOT = "/usr/lib/ocf"
 _CHECK_TIMEOUT_SECONDS = 60.0
+_REPORT_TIMEOUT_SECONDS = 30.0
 _STEP_TIMEOUT_SECONDS = 180.0
 _WAIT_MESSAGE_DELAY_SECONDS = 3.0
 _DISRUPTIVE_OPERATIONS = ("stop", "demote", "migrate_to")
@@ -136,6 +138,7 @@ class Setup:
         plan = _retry(self._create_plan)
         if not plan.commands:
             _print("Nothing to change.")
+            self._wait_for_reports(plan)  # An interrupted run may have just made the last change.
             return 0
         # Before setup enables maintenance mode, wait for pending stops, moves and probes.
         if plan.maintenance_commands and not is_in_maintenance_mode(self._read_cib().root):
@@ -153,6 +156,7 @@ class Setup:
                 "The cluster changed after the commands were planned.\nRun this command again."
             )
         self._apply(plan, lock_fd)
+        self._wait_for_reports(plan)
         self._print_next_steps(plan)
         return 0
 
@@ -226,6 +230,17 @@ class Setup:
                 f"On {not_reporting}, make sure that eip-agent is installed and that Pacemaker is "
                 "running, then run: eip-agent doctor"
             )
+
+    def _wait_for_reports(self, plan: Plan) -> None:
+        """Wait until the arbiter knows of a completed setup. A timeout does not fail the setup."""
+        if not (self._is_leaving or self._arguments.quorum_device or plan.remaining_nodes):
+            with contextlib.suppress(CommandError):
+                _retry(self._check_setup_reported, _REPORT_TIMEOUT_SECONDS)
+
+    def _check_setup_reported(self) -> None:
+        """Raise `CommandError` while `eip-arbiter doctor` would still see the old configuration."""
+        if self._query_agent_status().get("predates_setup"):
+            raise CommandError("Not every node has reported the new configuration yet.")
 
     def _plan_node_cleanup(self, *, is_agent_running: bool) -> list[Command]:
         """Return the `--leave` commands that disable eip-agent and delete its leftover state."""

@@ -1,0 +1,67 @@
+"""A cluster between `join` and `setup` has a state of its own, which hides no real fault."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_arbiter.api.queries import format_summary
+from eip_arbiter.decision.models import HOUR_MS, Node
+from eip_arbiter.health.models import CheckResult
+from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import ReasonCode
+
+from tests.support.builders import NOW
+from tests.unit.health.test_problems import PAUSED, assess, list_root_causes, n1, n2
+
+MISSING: dict[str, Any] = {
+    "state": "stopped",
+    "could_run": False,
+    "next_node": "",
+    "reason_code": ReasonCode.RESOURCE_MISSING,
+}
+NEVER_GRANTED = {"holder": None, "term": 0, "rule": ""}
+
+
+def with_old_agent(node: Node) -> Node:
+    assert node.report is not None
+    return replace(node, report=replace(node.report, followed=("eip",)))
+
+
+NOT_SET_UP = {
+    "old agent": assess(with_old_agent(n1()), with_old_agent(n2())),
+    "no resource": assess(n1(**MISSING), n2(**MISSING), at=NEVER_GRANTED),
+    "unassociated IP": assess(
+        n1(**MISSING), n2(**MISSING), at={**NEVER_GRANTED, "interface_id": None}
+    ),
+}
+
+
+@pytest.mark.parametrize("case", NOT_SET_UP)
+def test_joined_cluster_names_the_next_step_without_an_alert(case: str) -> None:
+    cluster = NOT_SET_UP[case]
+    assert format_summary(cluster)["state"] == "not_set_up"
+    assert [problem.command for problem in cluster.problems] == ["eip-agent setup"]
+    assert update_alerts(cluster, CheckResult(), NOW + HOUR_MS)[1] == []
+
+
+def test_resource_that_is_deleted_after_setup_is_a_warning() -> None:
+    cluster = assess(n1(**MISSING), n2(**MISSING))
+    assert cluster.severity == "warning"
+    assert "eip/setup" not in list_root_causes(cluster)
+
+
+def test_faults_are_reported_before_setup() -> None:
+    assert assess(with_old_agent(n1(state="stopped")), with_old_agent(n2())).severity == "critical"
+    assert assess(n1(**MISSING), n2(ago_ms=90_000), at=NEVER_GRANTED).severity == "warning"
+
+
+def test_unrecorded_failover_by_the_old_agent_is_not_an_outage() -> None:
+    nodes = with_old_agent(n1(state="stopped")), with_old_agent(n2(state="started"))
+    assert assess(*nodes, **PAUSED).addresses[0].outage is None
+
+
+def test_prediction_from_the_maintenance_mode_of_setup_is_not_an_outage() -> None:
+    active = n1(could_run=False, reason_code=ReasonCode.MAINTENANCE_MODE)
+    assert assess(active, n2()).addresses[0].outage is None
