@@ -98,9 +98,6 @@ class Migration:
             if exit_code not in (-9, 137) or kills == 30:  # Both codes mean SIGKILL.
                 break
             kills += 1
-            # The controller of Pacemaker 2.1.5 exits if a resource is refreshed again just as its
-            # probe begins. docs/migrate.md therefore asks the operator to wait before resuming.
-            self.run_command(active, "crm_resource", "--wait", "--timeout=30s")
             time.sleep(STEP_PAUSE_SECONDS)
         assert exit_code == 0, last_output + self.run_command(active, "crm_mon", "-1ro")[1]
         assert (kills >= 6) == interrupt

@@ -227,6 +227,13 @@ def test_leave_changes_only_this_node_and_keeps_agent_while_resources_remain() -
         make_planner(builder, {"a": "n2", "b": "n2"}, leave="nothing").plan_leave([])
 
 
+@pytest.mark.parametrize("marker", ["", "9999 app vip"], ids=["first run", "resumed"])
+def test_each_refresh_waits_for_pending_probes(marker: str) -> None:
+    builder = make_builder(make_resource("app", "Dummy"), vip=OVERLAY_IP)
+    commands = make_planner(builder, {"app": "n1"}, marker).plan_join().maintenance_commands
+    assert [command[1] for command in commands[-4:]] == ["--wait", "--refresh"] * 2
+
+
 def test_leave_allows_stopped_resource_to_start() -> None:
     builder = make_builder(make_resource("eip", "eip"), eip=ELASTIC_IP)
     plan = make_planner(builder, {}, leave="awseip").plan_leave([])

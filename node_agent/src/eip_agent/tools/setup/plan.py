@@ -418,7 +418,14 @@ class Planner:
             marker_value = " ".join([str(self.now), service, *running])
             create_marker = _build_marker_command(self.local_node, "--update", marker_value)
             commands = [*self._delete_markers(), create_marker, enable]
-        probes = [["crm_resource", "--refresh", "--force", "--resource", name] for name in to_probe]
+        probes = []
+        for name in to_probe:
+            # A refresh unregisters the resource from each node's executor. If a controller has
+            # accepted a probe but has not started it yet, the probe fails with "No such device",
+            # and the controller of Pacemaker 2.1.5 exits. Both creating and refreshing a resource
+            # cause probes, so wait until none is due.
+            probes.append(["crm_resource", "--wait", "--timeout=120s"])
+            probes.append(["crm_resource", "--refresh", "--force", "--resource", name])
         return Plan(
             maintenance_commands=commands + changes + probes,
             final_commands=[disable, _build_marker_command(self.local_node, "--delete")],
