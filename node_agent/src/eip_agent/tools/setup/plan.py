@@ -32,6 +32,7 @@ import shlex
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, NamedTuple
 
 from eip_agent.pacemaker.crm_mon import find_assigned_nodes, get_base_name
@@ -40,6 +41,7 @@ from eip_agent.tools.doctor.resources import ALERT_AGENT, TRUE_VALUES
 Command = list[str]
 
 MAINTENANCE_MODE_XPATH = "configuration/crm_config//nvpair[@name='maintenance-mode']"
+_UNSET_MAINTENANCE_MODE = ["crm_attribute", "--name", "maintenance-mode", "--delete"]
 
 _AWSEIP = "awseip"
 _AWS_VPC_MOVE_IP = "aws-vpc-move-ip"
@@ -50,6 +52,7 @@ _NO_SERVICE = "none"
 """The value of `--with` for floating IPs that are not colocated with any service."""
 _NO_AGENT = "nothing"
 """The value of `--leave` that deletes the arbiter resources without replacing them."""
+_UNMANAGED_OVERLAY_NOTE = "Overlay IPs will stay on this node's interface only until it reboots."
 _DEFAULT_GROUP = "service"
 """The group that keeps several new resources together if there is no service."""
 _DEFAULT_RESOURCE_IDS = ("eip", "vip")
@@ -57,6 +60,7 @@ _DEFAULT_RESOURCE_IDS = ("eip", "vip")
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
 
 _MARKER_ATTRIBUTE = "eip-agent-setup"
+_MARKER_XPATH = f'//nvpair[@name="{_MARKER_ATTRIBUTE}"]'
 _MARKER_LEAVE = "-"
 """The value that `--leave` stores in `SetupMarker.service` instead of a resource ID."""
 _MARKER_MAX_AGE_SECONDS = 3600
@@ -68,6 +72,16 @@ _ORIGINAL_ATTRIBUTE = "eip-agent-replaced"
 The value is Base64-encoded XML. It is stored in the CIB so that any node can restore it.
 """
 
+_CREATED_ATTRIBUTE = "eip-agent-created"
+"""The meta attribute that marks a local resource as setup's own, which `--leave` may delete."""
+
+_ID_PREFIX = "eip-agent-"
+"""The start of the ID of each attribute or attribute set that setup adds to the operator's objects.
+
+The prefix lets `--leave` distinguish them from identical settings that the operator made.
+"""
+_STOP_UNEXPECTED_PREFIX = f"{_ID_PREFIX}multiple-active-"
+
 # Neither the arbiter's resource agent nor IPaddr2 supports live migration, which a resource could
 # otherwise inherit from its group or from the resource defaults.
 _ARBITER_META = {"multiple-active": "block", "allow-migrate": "false"}
@@ -75,7 +89,7 @@ _ARBITER_META = {"multiple-active": "block", "allow-migrate": "false"}
 # inherited the default stickiness, the sum could outweigh the operator's finite scores. A new IP
 # resource still needs 1, because with 0, load balancing moves the service to a node that returns.
 _NEW_RESOURCE_META = {**_ARBITER_META, "resource-stickiness": "1"}
-_LOCAL_META = {"allow-migrate": "false", "resource-stickiness": "0"}
+_LOCAL_META = {"allow-migrate": "false", "resource-stickiness": "0", _CREATED_ATTRIBUTE: "true"}
 
 # The interval and the timeout of each operation.
 _ARBITER_OPERATIONS = {"start": ("0s", "60s"), "stop": ("0s", "20s"), "monitor": ("10s", "20s")}
@@ -123,7 +137,7 @@ class Plan:
 class SetupMarker(NamedTuple):
     """A node attribute that records an unfinished setup, so that a later run can resume it.
 
-    The attribute's value has the format `STARTED_AT SERVICE [RESOURCE...]`.
+    The attribute's value has the format `STARTED_AT[,PREVIOUS_MODE] SERVICE [RESOURCE...]`.
 
     Attributes:
         node: The node on which the setup started, and which has the attribute.
@@ -132,12 +146,15 @@ class SetupMarker(NamedTuple):
             none. A run with `--leave` stores `_MARKER_LEAVE` instead. "" means that the attribute
             lacks this field.
         running_resources: The IP resources that must be running when maintenance mode ends.
+        previous_mode: The value that the `maintenance-mode` property had before the setup, such as
+            "false", or "" if the property was not set.
     """
 
     node: str
     started_at: int
     service: str
     running_resources: list[str]
+    previous_mode: str
 
 
 @dataclass(frozen=True)
@@ -230,9 +247,10 @@ class Planner:
         builder = self.builder
         marker = self._find_marker_to_resume()
         pending = [name for name in builder.resources if builder.get_type(name) == _ARBITER_AGENT]
+        pending += filter(builder.owns_local_resource, builder.resources)
         if not pending and not marker:
             return Plan(
-                final_commands=[*builder.delete_alerts(), *self._delete_markers(), *node_cleanup]
+                final_commands=[*builder.delete_settings(), *self._delete_markers(), *node_cleanup]
             )
 
         # A running resource must be changed on the node that runs it. A stopped resource can be
@@ -260,11 +278,13 @@ class Planner:
 
         remaining_nodes = sorted({node for name, node in nodes.items() if name not in selected})
         if not remaining_nodes:
-            plan.final_commands.extend([*builder.delete_alerts(), *node_cleanup])
+            plan.final_commands.extend([*builder.delete_settings(), *node_cleanup])
+        has_local = any(map(builder.owns_local_resource, running))
         replacements = (builder.build_replacement(name, target_agent) for name in running)
         return replace(
             plan,
             replacements=[primitive for primitive in replacements if primitive is not None],
+            preamble=_UNMANAGED_OVERLAY_NOTE if has_local and target_agent == _NO_AGENT else "",
             remaining_nodes=remaining_nodes,
         )
 
@@ -402,22 +422,21 @@ class Planner:
         Raises:
             SetupError: The cluster is in a maintenance mode that setup did not enable.
         """
-        enable = build_shell_command(
-            self.builder.cluster_shell, "set_maintenance_mode", value="true"
-        )
-        disable = build_shell_command(
-            self.builder.cluster_shell, "set_maintenance_mode", value="false"
-        )
+        set_mode = partial(build_shell_command, self.builder.cluster_shell, "set_maintenance_mode")
+        nvpair = self.builder.cib.find(MAINTENANCE_MODE_XPATH)
+        current_mode = "" if nvpair is None else nvpair.get("value", "")
+        previous_mode = marker.previous_mode if marker else current_mode
+        disable = set_mode(value=previous_mode) if previous_mode else _UNSET_MAINTENANCE_MODE
         commands = []
         if not marker:
             if is_in_maintenance_mode(self.builder.cib):
                 raise SetupError(
                     "The cluster is in maintenance mode, which setup did not enable.\n"
-                    f"When the maintenance is complete, run: {shlex.join(disable)}"
+                    f"When the maintenance is complete, run: {shlex.join(set_mode(value='false'))}"
                 )
-            marker_value = " ".join([str(self.now), service, *running])
-            create_marker = _build_marker_command(self.local_node, "--update", marker_value)
-            commands = [*self._delete_markers(), create_marker, enable]
+            marker_value = " ".join([f"{self.now},{previous_mode}".rstrip(","), service, *running])
+            create_marker = _build_marker_command(self.local_node, marker_value)
+            commands = [*self._delete_markers(), create_marker, set_mode(value="true")]
         probes = []
         for name in to_probe:
             # A refresh unregisters the resource from each node's executor. If a controller has
@@ -428,7 +447,7 @@ class Planner:
             probes.append(["crm_resource", "--refresh", "--force", "--resource", name])
         return Plan(
             maintenance_commands=commands + changes + probes,
-            final_commands=[disable, _build_marker_command(self.local_node, "--delete")],
+            final_commands=[disable, _build_delete_command(_MARKER_XPATH)],
             running_resources=running,
         )
 
@@ -449,17 +468,19 @@ class Planner:
 
     def _delete_markers(self) -> list[Command]:
         """Return the commands that delete the `SetupMarker` node attributes of earlier runs."""
-        return [_build_marker_command(marker.node, "--delete") for marker in self._read_markers()]
+        return [_build_delete_command(_MARKER_XPATH)] if self._read_markers() else []
 
     def _read_markers(self) -> list[SetupMarker]:
         """Return every `SetupMarker` in the CIB, even if it has missing or invalid fields."""
         markers = []
         for node in self.builder.cib.iterfind("configuration/nodes/node"):
             for nvpair in node.iterfind(f"instance_attributes/nvpair[@name='{_MARKER_ATTRIBUTE}']"):
-                fields = nvpair.get("value", "").split()
-                started_at = int(fields[0]) if fields and fields[0].isdecimal() else 0
+                fields = nvpair.get("value", "").split() or [""]
+                seconds, _, previous_mode = fields[0].partition(",")
+                started_at = int(seconds) if seconds.isdecimal() else 0
                 service = fields[1] if len(fields) > 1 else ""
-                markers.append(SetupMarker(node.get("uname", ""), started_at, service, fields[2:]))
+                name = node.get("uname", "")
+                markers.append(SetupMarker(name, started_at, service, fields[2:], previous_mode))
         return markers
 
 
@@ -854,8 +875,10 @@ class CommandBuilder:
         for name in dict.fromkeys(names):
             primitive = self.resolve(name)
             # `primitive` is None for a local resource that this plan has yet to create.
-            if primitive is None or primitive.find(setting_xpath) is None:
+            if primitive is None:
                 yield self._build("set_stop_unexpected", id=name)
+            elif primitive.find(setting_xpath) is None:
+                yield _build_stop_unexpected_command(primitive)
 
     # Removing arbiter resources
 
@@ -867,22 +890,34 @@ class CommandBuilder:
                 value, `build_replacement` provides the definition that replaces each resource.
         """
         for name in self.resources:
-            resource_type = self.get_type(name)
             replacement = self.build_replacement(name, target_agent)
             if replacement is not None:
                 yield _build_replace_command(replacement)
-                resource_type = replacement.get("type", "")
-            elif resource_type == _ARBITER_AGENT:
+            elif self.get_type(name) == _ARBITER_AGENT:
+                # Both shells also delete the resource's constraints, and its group if that is left
+                # empty.
                 yield self._build("delete_resource", id=name)
-            # aws-vpc-move-ip adds the overlay IP to the network interface itself, so the IPaddr2
-            # resource that setup created is no longer needed.
-            if resource_type == _AWS_VPC_MOVE_IP and self.exists(_get_local_id(name)):
+            # Deleting the local resource in maintenance mode leaves the overlay IP on the network
+            # interface. aws-vpc-move-ip takes it over from there. Without an IP resource to follow,
+            # a local resource could move away from the node that the routes point to.
+            if self.owns_local_resource(name):
                 yield self._build("delete_resource", id=_get_local_id(name))
 
-    def delete_alerts(self) -> Iterator[Command]:
-        """Yield the commands that unregister the alert agent."""
-        for alert in self._find_alerts():
-            yield self._build("delete_alert", id=alert.get("id", ""))
+    def owns_local_resource(self, name: str) -> bool:
+        """Return True if an IP resource has a local resource that setup created."""
+        xpath = f".//primitive[@id='{_get_local_id(name)}']/*/nvpair[@name='{_CREATED_ATTRIBUTE}']"
+        return self.cib.find(xpath) is not None
+
+    def delete_settings(self) -> Iterator[Command]:
+        """Yield the commands that delete setup's alert and its settings on other resources.
+
+        A setting whose value the operator has changed now belongs to the operator, and stays.
+        """
+        if self._find_alerts():
+            yield _build_delete_command(f'//alert[@path="{ALERT_AGENT}"]')
+        for nvpair in self.cib.iterfind(".//nvpair[@value='stop_unexpected']"):
+            if (nvpair_id := nvpair.get("id", "")).startswith(_STOP_UNEXPECTED_PREFIX):
+                yield _build_delete_command(f'//nvpair[@id="{nvpair_id}"]')
 
     def build_replacement(self, name: str, target_agent: str) -> ET.Element | None:
         """Return the `awseip` or `aws-vpc-move-ip` definition that `--leave` gives a resource.
@@ -1146,6 +1181,31 @@ def read_original_definition(primitive: ET.Element | None) -> ET.Element | None:
     return original if is_valid else None
 
 
+def _apply_changes(before: ET.Element, after: ET.Element, target: ET.Element) -> None:
+    """Change `target` in the same way in which `before` was changed to `after` (a three-way merge).
+
+    IDs are not compared, because the cluster shells generate new IDs when they edit an element.
+    """
+    changed = {key: value for key, value in after.items() if before.get(key) != value}
+    target.attrib.update({key: value for key, value in changed.items() if key != "id"})
+    old, new, kept = map(_index_children, (before, after, target))
+    for key in (old.keys() - new.keys()) & kept.keys():
+        target.remove(kept[key])
+    for key, child in new.items():
+        merged = kept.get(key, ET.Element(child.tag))
+        _apply_changes(old.get(key, ET.Element(child.tag)), child, merged)
+        # An element that `target` lacks is added only if the element is new or contains a change.
+        if key not in kept and (key not in old or merged.attrib or len(merged)):
+            merged.attrib.update(child.attrib)
+            target.append(merged)
+
+
+def _index_children(parent: ET.Element) -> dict[tuple[str, int], ET.Element]:
+    """Return an element's children by their name or tag, and by their position among namesakes."""
+    names = [child.get("name", child.tag) for child in parent]
+    return {(name, names[:index].count(name)): parent[index] for index, name in enumerate(names)}
+
+
 def _create_stock_resource(name: str, address: Mapping[str, Any], nic: str) -> ET.Element:
     """Return a new `awseip` or `aws-vpc-move-ip` definition for a floating IP.
 
@@ -1190,7 +1250,6 @@ _SHELL_TEMPLATES = {
     "pcs": {
         "set_maintenance_mode": "property set maintenance-mode={value}",
         "create_alert": "alert create id=eip-agent path={path}",
-        "delete_alert": "alert remove {id}",
         "create_arbiter_resource": "resource create {id} ocf:eip-arbiter:eip "
         "op start timeout=60s monitor interval=10s meta {meta}",
         "create_local_resource": "resource create {id} ocf:heartbeat:IPaddr2 "
@@ -1211,7 +1270,6 @@ _SHELL_TEMPLATES = {
     "crm": {
         "set_maintenance_mode": "configure property maintenance-mode={value}",
         "create_alert": "configure alert eip-agent {path}",
-        "delete_alert": "configure delete {id}",
         "create_arbiter_resource": "configure primitive {id} ocf:eip-arbiter:eip "
         "op start timeout=60s interval=0 op monitor interval=10s meta {meta}",
         "create_local_resource": "configure primitive {id} ocf:heartbeat:IPaddr2 "
@@ -1254,6 +1312,31 @@ def _build_replace_command(primitive: ET.Element) -> Command:
     return ["cibadmin", "--replace", "--scope", "resources", "--xml-text", xml]
 
 
-def _build_marker_command(node: str, *options: str) -> Command:
-    """Return the `crm_attribute` command that updates or deletes a node's `SetupMarker`."""
-    return ["crm_attribute", "--node", node, "--name", _MARKER_ATTRIBUTE, *options]
+def _build_marker_command(node: str, value: str) -> Command:
+    """Return the command that writes a node's `SetupMarker` to an attribute set of its own."""
+    options = ["--name", _MARKER_ATTRIBUTE, "--update", value, "--set-name", _ID_PREFIX + node]
+    return ["crm_attribute", "--node", node, *options]
+
+
+def _build_delete_command(xpath: str) -> Command:
+    """Return the command that deletes the matching elements and the containers that they needed.
+
+    `pcs`, `crm` and `crm_attribute` would leave an empty container behind. An attribute set is
+    deleted only if setup created it and the operator has added nothing to it.
+    """
+    container = f'parent::*[count(*)=1][self::alerts or starts-with(@id,"{_ID_PREFIX}")]'
+    return ["cibadmin", "--delete-all", "--force", "--xpath", f"{xpath}|{xpath}/{container}"]
+
+
+def _build_stop_unexpected_command(primitive: ET.Element) -> Command:
+    """Return the command that sets `multiple-active=stop_unexpected` with a recognizable ID.
+
+    The attribute goes into the resource's first set, because `pcs` edits only that set.
+    """
+    name = primitive.get("id", "")
+    set_ids = (section.get("id", "") for section in primitive.iterfind("meta_attributes[@id]"))
+    update = ET.Element("primitive", id=name)
+    section = ET.SubElement(update, "meta_attributes", id=next(set_ids, f"{_ID_PREFIX}meta-{name}"))
+    setting = {"name": "multiple-active", "value": "stop_unexpected"}
+    ET.SubElement(section, "nvpair", setting, id=_STOP_UNEXPECTED_PREFIX + name)
+    return ["cibadmin", "--modify", "--xml-text", ET.tostring(update, "unicode")]
