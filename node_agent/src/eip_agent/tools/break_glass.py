@@ -42,12 +42,12 @@ from eip_agent.tools.status import (
 )
 
 _HEX_ID = "[0-9a-f]{1,32}"
-_IP_OR_PREFIX_LIST = f"[0-9a-fA-F.:]{{2,39}}|pl-{_HEX_ID}"
+IP_OR_PREFIX_LIST_REGEX = f"[0-9a-fA-F.:]{{2,39}}|pl-{_HEX_ID}"
 # Only a single host or a prefix list is valid, so a forged cache cannot name a default route.
 _ROUTE_DESTINATION = rf"[0-9.]{{7,15}}/32|[0-9a-fA-F:]{{2,39}}/128|pl-{_HEX_ID}"
 _ROUTE_TABLE_IDS = rf"rtb-{_HEX_ID}(,rtb-{_HEX_ID}){{0,199}}"
 # An Elastic IP's allocation ID, or an overlay IP's routes: `rtb-1,rtb-2:10.99.0.10/32=name`.
-_ALLOCATION_ID = rf"eipalloc-{_HEX_ID}|{_ROUTE_TABLE_IDS}:({_ROUTE_DESTINATION})=[\w.-]+"
+ALLOCATION_ID_REGEX = rf"eipalloc-{_HEX_ID}|{_ROUTE_TABLE_IDS}:({_ROUTE_DESTINATION})=[\w.-]+"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -164,8 +164,8 @@ def _is_well_formed(cache: CachedStatus) -> bool:
         NAME_PATTERN.pattern: node_names + active_instance_ids,
         IPV4_PATTERN.pattern: list(this_node.private_ips or ()),
         f"(eni-{_HEX_ID})?": [this_node.interface_id],
-        _IP_OR_PREFIX_LIST: [address.ip for address in addresses],
-        _ALLOCATION_ID: [address.allocation_id for address in addresses],
+        IP_OR_PREFIX_LIST_REGEX: [address.ip for address in addresses],
+        ALLOCATION_ID_REGEX: [address.allocation_id for address in addresses],
     }
     for pattern, values in values_by_pattern.items():
         if not all(re.fullmatch(pattern, str(value)) for value in values):

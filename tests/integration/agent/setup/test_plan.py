@@ -123,7 +123,7 @@ def test_new_aws_vpc_move_ip_gets_all_route_tables_and_the_interface() -> None:
         builder.build_replacement("vip", "awseip")
 
 
-def test_leave_nothing_keeps_local_resource() -> None:
+def test_leave_nothing_keeps_local_resource_of_the_operator() -> None:
     builder = make_builder(
         make_resource("vip", "eip") + make_resource("vip-local", "IPaddr2"), vip=OVERLAY_IP
     )
@@ -250,10 +250,10 @@ def test_stopped_stock_resource_is_not_converted() -> None:
 def test_stale_setup_resumes_only_without_yes() -> None:
     def resume_stale_setup(*, yes: bool) -> Planner:
         builder = make_builder(make_resource("eip", "eip"), eip=ELASTIC_IP)
-        return make_planner(builder, {}, "1 none eip", yes=yes)
+        return make_planner(builder, {}, "1,off none eip", yes=yes)
 
     plan = resume_stale_setup(yes=False).plan_join()
-    assert "maintenance-mode=false" in format_commands(plan.final_commands)
+    assert "maintenance-mode=off" in format_commands(plan.final_commands)
     with pytest.raises(SetupError, match="more than an hour ago"):
         resume_stale_setup(yes=True).plan_join()
 

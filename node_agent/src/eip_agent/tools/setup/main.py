@@ -25,10 +25,13 @@ import shutil
 import sys
 import tempfile
 import time
+import xml.etree.ElementTree as ET
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Callable, TypeVar
+
+from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name, parse_xml
@@ -48,6 +51,7 @@ from eip_agent.pacemaker.crm_mon import (
     parse_crm_mon,
 )
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
+from eip_agent.tools.break_glass import ALLOCATION_ID_REGEX, IP_OR_PREFIX_LIST_REGEX
 from eip_agent.tools.doctor.cluster import (
     QDEVICE_SYNC_TIMEOUT_MS,
     QDEVICE_UNIT_PATH,
@@ -149,7 +153,7 @@ class Setup:
         # Only `--leave` has replacements. They use awseip or aws-vpc-move-ip, so check that those
         # resource agents work on this node.
         for primitive in plan.replacements:
-            _check_replacement_agent(primitive.get("type", ""), get_parameters(primitive))
+            _check_replacement_agent(primitive)
         # Plan again, because the cluster may have changed while the prompt was waiting.
         if _retry(self._create_plan) != plan:
             raise SetupError(
@@ -201,6 +205,7 @@ class Setup:
         """
         try:
             with query_agent("status", self._settings.socket) as response:
+                _validate_agent_status(response)
                 return response
         except AgentUnavailableError as error:
             if self._is_leaving:
@@ -318,14 +323,16 @@ class Setup:
                     _print("Waiting for Pacemaker to probe the resources")
                     running = plan.running_resources
                     _retry(partial(self._check_no_disruption, running), _STEP_TIMEOUT_SECONDS)
-        except (SetupError, CommandError) as error:
+        except (SetupError, CommandError, KeyboardInterrupt) as error:
             # Warn if setup leaves maintenance mode on. `--quorum-device` never enables that mode.
             if self._arguments.quorum_device or not is_in_maintenance_mode(self._read_cib().root):
                 raise
             rollback = "" if self._is_leaving else "\nTo roll back, run: eip-agent setup --leave"
+            advice = "Fix the error above, then" if str(error) else "To continue,"
             raise SetupError(
-                f"{error}\nThe cluster is still in maintenance mode, so resources keep running but "
-                f"cannot fail over.\nFix the error above, then run this command again.{rollback}"
+                f"{str(error) or 'Setup was interrupted.'}\n"
+                "The cluster is still in maintenance mode, so resources keep running but "
+                f"cannot fail over.\n{advice} run this command again.{rollback}"
             ) from error
 
     def _handle_result(self, _command: Command, result: CommandResult) -> None:
@@ -658,19 +665,40 @@ def _acquire_lock(lock_fd: int) -> None:
         raise CommandError("Another eip-agent setup is running on this node.") from error
 
 
-def _check_replacement_agent(agent: str, parameters: Mapping[str, str]) -> None:
+def _validate_agent_status(status: Mapping[str, Any]) -> None:
+    """Raise `SetupError` unless every value that setup takes from the agent is well formed.
+
+    The agent is unprivileged, but these values become parameters of resource agents that run as
+    root and that pass their parameters to the AWS CLI without quotes.
+    """
+    try:
+        is_valid = all(map(NAME_PATTERN.fullmatch, status.get("node_names", {}).values())) and all(
+            re.fullmatch(IP_OR_PREFIX_LIST_REGEX, address["address"])
+            and re.fullmatch(ALLOCATION_ID_REGEX, address["allocation_id"])
+            and (not address["active_node"] or NAME_PATTERN.fullmatch(address["active_node"]))
+            and isinstance(address["private_ip_index"], int)
+            for address in status.get("addresses", {}).values()
+        )
+    except (AttributeError, KeyError, TypeError):
+        is_valid = False
+    if not is_valid:
+        raise SetupError("The agent reported an invalid IP or ID.\nRun: eip-agent status --json")
+
+
+def _check_replacement_agent(primitive: ET.Element) -> None:
     """Check that the resource agent that `--leave` switches to can find the floating IP.
 
-    `agent` is "awseip" or "aws-vpc-move-ip". Both need EC2 permissions, which the node may have
+    `primitive` uses awseip or aws-vpc-move-ip. Both need EC2 permissions, which the node may have
     lost while it used the arbiter. Pacemaker would then consider the resource stopped. This
     function runs the same probe as Pacemaker, and raises `SetupError` if the probe fails.
     """
+    agent, parameters = primitive.get("type", ""), get_parameters(primitive)
     environment = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
     environment.update(
         OCF_ROOT=_OCF_ROOT, OCF_RESOURCE_INSTANCE=agent, OCF_RESKEY_CRM_meta_interval="0"
     )
     _print(f"Checking that {agent} finds the floating IP on this node")
-    command = [f"{_OCF_ROOT}/resource.d/heartbeat/{agent}", "monitor"]
+    command = [f"{_OCF_ROOT}/resource.d/{primitive.get('provider')}/{agent}", "monitor"]
     result = run_command(command, _STEP_TIMEOUT_SECONDS, environment)
     if result.status != 0:
         raise SetupError(

@@ -1,0 +1,122 @@
+"""Tests that `setup --leave` undoes `setup`, by running both plans on a CIB file."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import xml.etree.ElementTree as ET
+from argparse import Namespace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eip_agent.pacemaker.cib import parse_xml
+from eip_agent.tools.setup.plan import CommandBuilder, Planner
+
+OVERLAY_IP = {"address": "10.9.0.1", "allocation_id": "rtb-1,rtb-2:10.9.0.1/32", "active_node": ""}
+CRM_MON = """<crm_mon><resources><resource id="vip" role="Started"><node name="n1"/></resource>
+<resource id="app" role="Started"><node name="n1"/></resource></resources></crm_mon>"""
+OPT_IN = """<nvpair id="opt-in" name="symmetric-cluster" value="false"/>
+<nvpair id="mode" name="maintenance-mode" value="off"/>"""
+DUMMY = 'class="ocf" provider="heartbeat" type="Dummy"'
+SUSE_AGENT = 'class="ocf" provider="suse" type="aws-vpc-move-ip"'
+PARAMETERS = """<instance_attributes id="p"><nvpair id="tables" name="routing_table"
+value="rtb-2, rtb-1"/><nvpair id="ip" name="ip" value="10.9.0.1"/></instance_attributes>"""
+APP = f'<primitive id="app" {DUMMY}/>'
+GROUP = f"""<group id="web"><primitive id="vip" {SUSE_AGENT} description="Web">{PARAMETERS}
+<meta_attributes id="m"><nvpair id="migrate" name="allow-migrate" value="true"/>
+<nvpair id="priority" name="priority" value="1"/></meta_attributes><operations>
+<op id="check" name="monitor" interval="60s" timeout="60s"/></operations></primitive>{APP}
+<primitive id="log" {DUMMY}/><primitive id="disk" {DUMMY}><meta_attributes id="empty"/></primitive>
+<primitive id="db" {DUMMY}><meta_attributes id="db-meta">
+<nvpair id="own" name="multiple-active" value="stop_unexpected"/></meta_attributes></primitive>
+</group>"""
+TEMPLATED = f"""<template id="base" {SUSE_AGENT}>{PARAMETERS}<meta_attributes id="m">
+<nvpair id="priority" name="priority" value="1"/></meta_attributes></template>
+<primitive id="vip" template="base"/>"""
+OWN_LOCAL = f"""{APP}<primitive id="vip-local" class="ocf" provider="heartbeat" type="IPaddr2">
+<instance_attributes id="p"><nvpair id="ip" name="ip" value="10.9.0.1"/></instance_attributes>
+</primitive>"""
+
+
+class CibFile:
+    """A configuration in a file, which Pacemaker's tools and both cluster shells can change."""
+
+    def __init__(self, path: Path, resources: str, options: str = "") -> None:
+        self.path = path
+        path.write_text(
+            f"""<cib validate-with="pacemaker-3.7" admin_epoch="0" epoch="1" num_updates="0">
+            <configuration><crm_config><cluster_property_set id="cib-bootstrap-options">{options}
+            <nvpair id="version" name="dc-version" value="2.1.5"/>
+            <nvpair id="fencing" name="stonith-enabled" value="false"/></cluster_property_set>
+            </crm_config><nodes><node id="1" uname="n1"/></nodes><resources>{resources}</resources>
+            <constraints/></configuration><status/></cib>"""
+        )
+
+    def read(self) -> ET.Element:
+        return parse_xml(self.path.read_text(), "cibadmin")
+
+    def read_configuration(self) -> list[str]:
+        """Return the configuration in a canonical form, with one tag in each item."""
+        return ET.canonicalize(ET.tostring(self.read()[0]), strip_text=True).split("><")
+
+    def run(self, program: str, *arguments: str) -> None:
+        # The shells need --force because the resource agents are not installed.
+        options = {"pcs": ["-f", str(self.path)], "crm": ["--force"]}.get(program, [])
+        if arguments[:2] == ("resource", "create"):
+            options.append("--force")
+        environment = {**os.environ, "CIB_file": str(self.path)}
+        command = [program, *options, *arguments]
+        subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=120)
+
+    def run_setup(self, shell: str, leave: str | None = None) -> None:
+        builder = CommandBuilder(self.read(), ["vip"], {"vip": OVERLAY_IP}, shell, "eth0")
+        arguments = Namespace(service=None, leave=leave, yes=True)
+        status: dict[str, Any] = {"node_names": {}}
+        planner = Planner(builder, parse_xml(CRM_MON, "crm_mon"), status, "n1", 1, arguments)
+        for command in (planner.plan_join() if leave is None else planner.plan_leave([])).commands:
+            if command[0] != "crm_resource":  # Starting and probing need a running cluster.
+                self.run(*command)
+
+
+@pytest.mark.parametrize(
+    ("resources", "options", "shell", "leave"),
+    [
+        pytest.param(r, o, s, l, id=f"{n}-{s}")
+        for n, r, o, l in [("group", GROUP, "", ""), ("tpl", TEMPLATED, OPT_IN, ""), ("new", APP, OPT_IN, "nothing"), ("empty", "", OPT_IN, "nothing"), ("own", OWN_LOCAL, "", "nothing")]
+        for s in ("pcs", "crm")
+    ],
+)
+def test_leave_restores_the_configuration(
+    tmp_path: Path, resources: str, options: str, shell: str, leave: str
+) -> None:
+    cib = CibFile(tmp_path / "cib.xml", resources, options)
+    before = cib.read_configuration()
+    cib.run_setup(shell)
+    assert cib.read().find(".//primitive[@provider='eip-arbiter']") is not None
+    cib.run_setup(shell, leave)
+    assert cib.read_configuration() == before
+
+
+def test_leave_keeps_the_changes_of_the_operator(tmp_path: Path) -> None:
+    cib, expected = (CibFile(tmp_path / name, GROUP) for name in ("cib.xml", "expected.xml"))
+    cib.run_setup("pcs")
+    for change in (
+        "crm_resource -r vip --meta -d priority",
+        "crm_resource -r vip --meta -p multiple-active -v stop_only",
+        "crm_resource -r vip --utilization -p cpu -v 1",
+        """cibadmin -M --xpath '//*[@id="vip"]//op[@name="monitor"]' -X '<op on-fail="block"/>'""",
+        """cibadmin -C -o constraints -X '<rsc_location id="l" rsc="vip" node="n1" score="5"/>'""",
+    ):
+        cib.run(*shlex.split(change))
+        expected.run(*shlex.split(change))
+    cib.run(*shlex.split("crm_resource -r disk --meta -p multiple-active -v block"))
+    cib.run("pcs", "resource", "meta", "app", "priority=2")
+    cib.run_setup("pcs", "")
+    # These two changes are in elements that setup created, so their IDs cannot be compared.
+    for name, value, element in (("disk", "block", "*/nvpair"), ("app", "2", "meta_attributes")):
+        xpath = f"//primitive[@id='{name}']"
+        assert [pair.get("value") for pair in cib.read().iterfind(f".{xpath}//nvpair")] == [value]
+        cib.run("cibadmin", "--delete", "--xpath", f"{xpath}/{element}")
+    assert cib.read_configuration() == expected.read_configuration()
