@@ -84,7 +84,13 @@ class CibFile:
     ("resources", "options", "shell", "leave"),
     [
         pytest.param(r, o, s, l, id=f"{n}-{s}")
-        for n, r, o, l in [("group", GROUP, "", ""), ("tpl", TEMPLATED, OPT_IN, ""), ("new", APP, OPT_IN, "nothing"), ("empty", "", OPT_IN, "nothing"), ("own", OWN_LOCAL, "", "nothing")]
+        for n, r, o, l in [
+            ("group", GROUP, "", ""),
+            ("tpl", TEMPLATED, OPT_IN, ""),
+            ("new", APP, OPT_IN, "nothing"),
+            ("empty", "", OPT_IN, "nothing"),
+            ("own", OWN_LOCAL, "", "nothing"),
+        ]
         for s in ("pcs", "crm")
     ],
 )

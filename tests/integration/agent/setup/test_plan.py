@@ -15,7 +15,6 @@ from eip_agent.tools.setup.plan import (
     Planner,
     SetupError,
     get_parameters,
-    read_original_definition,
 )
 
 ELASTIC_IP = {
@@ -139,6 +138,18 @@ def make_converted_resource(original: str) -> str:
     )
 
 
+def test_new_stock_resource_keeps_only_the_meta_attributes_of_the_operator() -> None:
+    pairs = '<nvpair name="multiple-active" value="block"/><nvpair name="priority" value="5"/>'
+    meta = f"<meta_attributes>{pairs}</meta_attributes></primitive>"
+    builder = make_builder(
+        make_resource("eip", "eip").replace("</primitive>", meta), eip=ELASTIC_IP
+    )
+    replacement = builder.build_replacement("eip", "awseip")
+    assert replacement is not None
+    assert [pair.get("name") for pair in replacement.iterfind("meta_attributes/*")] == ["priority"]
+    assert len(replacement.findall("operations/op")) == 3
+
+
 def test_restored_agent_gets_current_route_tables() -> None:
     builder = make_builder(
         make_converted_resource(make_resource("vip", "aws-vpc-move-ip", routing_table="rtb-1")),
@@ -148,11 +159,18 @@ def test_restored_agent_gets_current_route_tables() -> None:
 
 
 @pytest.mark.parametrize(
-    "original", [make_resource("vip", "../../x"), make_resource("other", "awseip"), "<"]
+    "original",
+    [
+        make_resource("vip", "../../x"),
+        make_resource("other", "awseip"),
+        "<",
+        make_resource("vip", "awseip").replace("heartbeat", "../../../../tmp"),
+        '<primitive id="vip" template="vip"/>',
+    ],
 )
 def test_invalid_original_definition_is_ignored(original: str) -> None:
     builder = make_builder(make_converted_resource(original))
-    assert read_original_definition(builder.find("vip")) is None
+    assert builder.read_original_definition("vip") is None
 
 
 @pytest.mark.parametrize(

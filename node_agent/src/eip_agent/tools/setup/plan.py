@@ -35,6 +35,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
+from eip_contract.validation import NAME_PATTERN
+
 from eip_agent.pacemaker.crm_mon import find_assigned_nodes, get_base_name
 from eip_agent.tools.doctor.resources import ALERT_AGENT, TRUE_VALUES
 
@@ -283,7 +285,7 @@ class Planner:
         replacements = (builder.build_replacement(name, target_agent) for name in running)
         return replace(
             plan,
-            replacements=[primitive for primitive in replacements if primitive is not None],
+            replacements=[builder.expand(each) for each in replacements if each is not None],
             preamble=_UNMANAGED_OVERLAY_NOTE if has_local and target_agent == _NO_AGENT else "",
             remaining_nodes=remaining_nodes,
         )
@@ -672,7 +674,8 @@ class CommandBuilder:
         configured_ips = {
             get_parameters(primitive).get("ip")
             for primitive in self._resolve_all("resources//primitive")
-            if primitive.get("type") == "IPaddr2" and primitive.get("id") != _get_local_id(name)
+            if primitive.get("type") == "IPaddr2"
+            if primitive.get("id") != _get_local_id(name) or not self.owns_local_resource(name)
         }
         # Setup creates a missing resource (type "") and converts an aws-vpc-move-ip resource.
         will_use_arbiter = self.get_type(name) in ("", _ARBITER_AGENT, _AWS_VPC_MOVE_IP)
@@ -878,7 +881,7 @@ class CommandBuilder:
             if primitive is None:
                 yield self._build("set_stop_unexpected", id=name)
             elif primitive.find(setting_xpath) is None:
-                yield _build_stop_unexpected_command(primitive)
+                yield _build_stop_unexpected_command(self.cib, name)
 
     # Removing arbiter resources
 
@@ -923,7 +926,7 @@ class CommandBuilder:
         """Return the `awseip` or `aws-vpc-move-ip` definition that `--leave` gives a resource.
 
         If the resource existed before setup, it gets its original definition back. Otherwise, this
-        method builds a new definition.
+        method builds a new definition. Both include the changes that the operator has made since.
 
         Args:
             name: The ID of the IP resource.
@@ -938,18 +941,54 @@ class CommandBuilder:
             SetupError: There is no original definition, and `target_agent` is missing or cannot
                 manage the floating IP.
         """
-        if self.get_type(name) != _ARBITER_AGENT or target_agent == _NO_AGENT:
+        current = copy.deepcopy(self.find(name))
+        if current is None or self.get_type(name) != _ARBITER_AGENT or target_agent == _NO_AGENT:
             return None
-        primitive = read_original_definition(self.find(name))
+        # The parameters of the arbiter's resource agent mean nothing to another agent.
+        ignored_tags = {"instance_attributes"}
+        primitive = self.read_original_definition(name)
         if primitive is None:
             self._check_target_agent(name, target_agent)
             nic = get_parameters(self.find(_get_local_id(name))).get("nic", self.default_nic)
             primitive = _create_stock_resource(name, self.addresses[name], nic)
-        # Route tables may have been added since the original definition was stored.
+            # The cluster shell chose some of the operations, so a difference need not be a change.
+            ignored_tags.add("operations")
+        # Any difference from the definition that setup writes is a change by the operator.
+        converted = _convert_to_arbiter_resource(primitive)
+        for definition in (converted, current):
+            definition[:] = [section for section in definition if section.tag not in ignored_tags]
+        _apply_changes(converted, current, primitive)
+
+        # Route tables may have been added or removed since the original definition was stored.
         tables = _get_route_tables(self.addresses[name]) if name in self.addresses else []
-        parameters = {"routing_table": ",".join(tables)} if tables else {}
-        _set_attributes(primitive, "instance_attributes", {**parameters, **self.options})
+        stored = get_parameters(self.expand(primitive)).get("routing_table", "")
+        if tables and set(tables) != set(stored.replace(",", " ").split()):
+            _set_attributes(primitive, "instance_attributes", {"routing_table": ",".join(tables)})
+        if self.options:
+            _set_attributes(primitive, "instance_attributes", self.options)
         return primitive
+
+    def read_original_definition(self, name: str) -> ET.Element | None:
+        """Return the definition that a resource had before setup converted it to use the arbiter.
+
+        Setup saves that definition in a meta attribute. Return None if it is missing or invalid.
+
+        A valid definition has the same resource ID and uses `awseip` or `aws-vpc-move-ip` from a
+        provider whose name is not a path. Without this check, permission to write meta attributes
+        would be enough to make setup run any resource agent as root.
+        """
+        encoded = _get_values(self.find(name), "meta_attributes").get(_ORIGINAL_ATTRIBUTE, "")
+        try:
+            original = ET.fromstring(base64.b64decode(encoded))  # noqa: S314 - from the CIB
+            expanded = self.expand(original)
+        except (ValueError, SyntaxError):  # Invalid XML and invalid references are syntax errors.
+            return None
+        is_valid = (
+            (original.tag, original.get("id"), expanded.get("class")) == ("primitive", name, "ocf")
+            and NAME_PATTERN.fullmatch(expanded.get("provider", ""))
+            and expanded.get("type") in _STOCK_AGENTS
+        )
+        return original if is_valid else None
 
     def _check_target_agent(self, name: str, target_agent: str) -> None:
         """Raise `SetupError` unless a resource can switch to `awseip` or `aws-vpc-move-ip`.
@@ -987,15 +1026,15 @@ class CommandBuilder:
         return self.cib.find(f"configuration//*[@id='{name}']")
 
     def resolve(self, name: str) -> ET.Element | None:
-        """Like `find`, but return a copy in which references are expanded; see `_expand`."""
+        """Like `find`, but return a copy in which references are expanded; see `expand`."""
         element = self.find(name)
-        return None if element is None else self._expand(element)
+        return None if element is None else self.expand(element)
 
     def _resolve_all(self, xpath: str) -> Iterator[ET.Element]:
         """Return expanded copies of the elements at a path below `configuration`."""
-        return map(self._expand, self.cib.iterfind(f"configuration/{xpath}"))
+        return map(self.expand, self.cib.iterfind(f"configuration/{xpath}"))
 
-    def _expand(self, element: ET.Element) -> ET.Element:
+    def expand(self, element: ET.Element) -> ET.Element:
         """Return a copy of an element that includes what its `template` and `id-ref`s refer to.
 
         Attribute sets are sorted by precedence, so the last value of a name is the effective one.
@@ -1006,7 +1045,7 @@ class CommandBuilder:
         if base is None:
             base = ET.Element(element.tag)
         expanded = ET.Element(element.tag, {**base.attrib, **element.attrib})
-        children = map(self._expand, [*base, *element])
+        children = map(self.expand, [*base, *element])
         expanded[:] = sorted(children, key=lambda child: float(child.get("score", "0")))
         return expanded
 
@@ -1054,7 +1093,7 @@ class CommandBuilder:
         resource.
         """
         if self.get_type(name) == _ARBITER_AGENT:
-            return read_original_definition(self.find(name)) is None
+            return self.read_original_definition(name) is None
         return not self.exists(name)
 
     def _get_group(self, name: str) -> str:
@@ -1153,34 +1192,6 @@ def _convert_to_arbiter_resource(primitive: ET.Element) -> ET.Element:
     return converted
 
 
-def read_original_definition(primitive: ET.Element | None) -> ET.Element | None:
-    """Return the definition that a resource had before setup converted it to use the arbiter.
-
-    Setup saves that definition in a meta attribute. Return None if it is missing or invalid.
-
-    A valid definition has the same resource ID and uses `awseip` or `aws-vpc-move-ip`. Without this
-    check, permission to write meta attributes would be enough to make setup run any resource agent
-    as root.
-    """
-    if primitive is None:
-        return None
-    nvpair = primitive.find(f"meta_attributes/nvpair[@name='{_ORIGINAL_ATTRIBUTE}']")
-    if nvpair is None:
-        return None
-    try:
-        original = ET.fromstring(base64.b64decode(nvpair.get("value", "")))  # noqa: S314 - from the CIB
-    except (ValueError, ET.ParseError):
-        return None
-    is_valid = (
-        original.tag == "primitive"
-        and original.get("id") == primitive.get("id")
-        and original.get("class") == "ocf"
-        and original.get("provider") == "heartbeat"
-        and original.get("type") in _STOCK_AGENTS
-    )
-    return original if is_valid else None
-
-
 def _apply_changes(before: ET.Element, after: ET.Element, target: ET.Element) -> None:
     """Change `target` in the same way in which `before` was changed to `after` (a three-way merge).
 
@@ -1191,6 +1202,7 @@ def _apply_changes(before: ET.Element, after: ET.Element, target: ET.Element) ->
     old, new, kept = map(_index_children, (before, after, target))
     for key in (old.keys() - new.keys()) & kept.keys():
         target.remove(kept[key])
+    new.pop((_ORIGINAL_ATTRIBUTE, 0), None)
     for key, child in new.items():
         merged = kept.get(key, ET.Element(child.tag))
         _apply_changes(old.get(key, ET.Element(child.tag)), child, merged)
@@ -1202,7 +1214,7 @@ def _apply_changes(before: ET.Element, after: ET.Element, target: ET.Element) ->
 
 def _index_children(parent: ET.Element) -> dict[tuple[str, int], ET.Element]:
     """Return an element's children by their name or tag, and by their position among namesakes."""
-    names = [child.get("name", child.tag) for child in parent]
+    names = [child.get("name") or child.get("id-ref") or child.tag for child in parent]
     return {(name, names[:index].count(name)): parent[index] for index, name in enumerate(names)}
 
 
@@ -1328,15 +1340,15 @@ def _build_delete_command(xpath: str) -> Command:
     return ["cibadmin", "--delete-all", "--force", "--xpath", f"{xpath}|{xpath}/{container}"]
 
 
-def _build_stop_unexpected_command(primitive: ET.Element) -> Command:
+def _build_stop_unexpected_command(cib: ET.Element, name: str) -> Command:
     """Return the command that sets `multiple-active=stop_unexpected` with a recognizable ID.
 
     The attribute goes into the resource's first set, because `pcs` edits only that set.
     """
-    name = primitive.get("id", "")
-    set_ids = (section.get("id", "") for section in primitive.iterfind("meta_attributes[@id]"))
+    sets = cib.findall(f".//primitive[@id='{name}']/meta_attributes[@id]")
+    set_id = sets[0].attrib["id"] if sets else f"{_ID_PREFIX}meta-{name}"
     update = ET.Element("primitive", id=name)
-    section = ET.SubElement(update, "meta_attributes", id=next(set_ids, f"{_ID_PREFIX}meta-{name}"))
+    section = ET.SubElement(update, "meta_attributes", id=set_id)
     setting = {"name": "multiple-active", "value": "stop_unexpected"}
     ET.SubElement(section, "nvpair", setting, id=_STOP_UNEXPECTED_PREFIX + name)
     return ["cibadmin", "--modify", "--xml-text", ET.tostring(update, "unicode")]
