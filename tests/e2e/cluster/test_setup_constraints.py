@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.e2e.cluster.helpers import read_cib
 from tests.e2e.cluster.migration import SETUP_BLOCK, Migration
 from tools.lab.environment import install_agents, real_cluster, start_agent
 
@@ -18,6 +19,13 @@ def test_overlay_ip_follows_a_promoted_clone_and_a_primitive() -> None:
         cluster.pcs("n1", "constraint", "colocation", "add", "app", "with", "Promoted", "db-clone")
         install_agents(env, resources="vip")
         migration = Migration(env)
+
+        def read_configuration() -> list[str]:
+            # Pacemaker records the time of each refresh, and crmsh reorders a clone's children.
+            lines = read_cib(cluster, "configuration", "n1").splitlines()
+            return sorted(line for line in lines if "last-lrm-refresh" not in line)
+
+        before = read_configuration()
         for shell, service in (
             ("pcs", "db-clone"),
             ("crm", "app"),
@@ -28,4 +36,6 @@ def test_overlay_ip_follows_a_promoted_clone_and_a_primitive() -> None:
             assert set(env.world.route_targets("vip").values()) == {active}
             assert cluster.started_on("vip-local") == (active,)
             migration.run_documented_setup("to nothing", "--shell", shell)
+            assert read_configuration() == before
+            assert "10.99.0.10/32" in migration.run_command(active, "ip", "address")[1]
             start_agent(cluster, active)

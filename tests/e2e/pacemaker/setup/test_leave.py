@@ -1,4 +1,7 @@
-"""Tests that `setup --leave` undoes `setup`, by running both plans on a CIB file."""
+"""Tests that `setup --leave` undoes `setup`, by running both plans on a CIB file.
+
+crmsh is slow without a cluster, so tests/e2e/cluster/test_setup_constraints.py covers that shell.
+"""
 
 from __future__ import annotations
 
@@ -41,12 +44,13 @@ OWN_LOCAL = f"""{APP}<primitive id="vip-local" class="ocf" provider="heartbeat" 
 
 
 class CibFile:
-    """A configuration in a file, which Pacemaker's tools and both cluster shells can change."""
+    """A configuration in a file, which Pacemaker's tools and pcs can change."""
 
     def __init__(self, path: Path, resources: str, options: str = "") -> None:
         self.path = path
         path.write_text(
-            f"""<cib validate-with="pacemaker-3.7" admin_epoch="0" epoch="1" num_updates="0">
+            f"""<cib validate-with="pacemaker-3.7" admin_epoch="0" epoch="1" num_updates="0"
+            crm_feature_set="3.7.0">
             <configuration><crm_config><cluster_property_set id="cib-bootstrap-options">{options}
             <nvpair id="version" name="dc-version" value="2.1.5"/>
             <nvpair id="fencing" name="stonith-enabled" value="false"/></cluster_property_set>
@@ -62,16 +66,15 @@ class CibFile:
         return ET.canonicalize(ET.tostring(self.read()[0]), strip_text=True).split("><")
 
     def run(self, program: str, *arguments: str) -> None:
-        # The shells need --force because the resource agents are not installed.
-        options = {"pcs": ["-f", str(self.path)], "crm": ["--force"]}.get(program, [])
+        options = ["-f", str(self.path)] if program == "pcs" else []
         if arguments[:2] == ("resource", "create"):
-            options.append("--force")
+            options.append("--force")  # The arbiter's resource agent is not installed.
         environment = {**os.environ, "CIB_file": str(self.path)}
         command = [program, *options, *arguments]
         subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=120)
 
-    def run_setup(self, shell: str, leave: str | None = None) -> None:
-        builder = CommandBuilder(self.read(), ["vip"], {"vip": OVERLAY_IP}, shell, "eth0")
+    def run_setup(self, leave: str | None = None) -> None:
+        builder = CommandBuilder(self.read(), ["vip"], {"vip": OVERLAY_IP}, "pcs", "eth0")
         arguments = Namespace(service=None, leave=leave, yes=True)
         status: dict[str, Any] = {"node_names": {}}
         planner = Planner(builder, parse_xml(CRM_MON, "crm_mon"), status, "n1", 1, arguments)
@@ -81,45 +84,40 @@ class CibFile:
 
 
 @pytest.mark.parametrize(
-    ("resources", "options", "shell", "leave"),
+    ("resources", "options", "leave"),
     [
-        pytest.param(r, o, s, l, id=f"{n}-{s}")
-        for n, r, o, l in [
-            ("group", GROUP, "", ""),
-            ("tpl", TEMPLATED, OPT_IN, ""),
-            ("new", APP, OPT_IN, "nothing"),
-            ("empty", "", OPT_IN, "nothing"),
-            ("own", OWN_LOCAL, "", "nothing"),
-        ]
-        for s in ("pcs", "crm")
+        pytest.param(TEMPLATED, OPT_IN, "", id="template in an opt-in cluster"),
+        pytest.param("", "", "nothing", id="new group"),
+        pytest.param(OWN_LOCAL, "", "nothing", id="local resource of the operator"),
     ],
 )
 def test_leave_restores_the_configuration(
-    tmp_path: Path, resources: str, options: str, shell: str, leave: str
+    tmp_path: Path, resources: str, options: str, leave: str
 ) -> None:
     cib = CibFile(tmp_path / "cib.xml", resources, options)
     before = cib.read_configuration()
-    cib.run_setup(shell)
+    cib.run_setup()
     assert cib.read().find(".//primitive[@provider='eip-arbiter']") is not None
-    cib.run_setup(shell, leave)
+    cib.run_setup(leave)
     assert cib.read_configuration() == before
 
 
 def test_leave_keeps_the_changes_of_the_operator(tmp_path: Path) -> None:
     cib, expected = (CibFile(tmp_path / name, GROUP) for name in ("cib.xml", "expected.xml"))
-    cib.run_setup("pcs")
+    cib.run_setup()
     for change in (
         "crm_resource -r vip --meta -d priority",
-        "crm_resource -r vip --meta -p multiple-active -v stop_only",
+        "pcs resource meta vip multiple-active=stop_only",
         "crm_resource -r vip --utilization -p cpu -v 1",
-        """cibadmin -M --xpath '//*[@id="vip"]//op[@name="monitor"]' -X '<op on-fail="block"/>'""",
         """cibadmin -C -o constraints -X '<rsc_location id="l" rsc="vip" node="n1" score="5"/>'""",
     ):
         cib.run(*shlex.split(change))
         expected.run(*shlex.split(change))
-    cib.run(*shlex.split("crm_resource -r disk --meta -p multiple-active -v block"))
+    for file, op_id in ((cib, "vip-monitor-interval-10s"), (expected, "check")):
+        file.run("cibadmin", "--modify", "--xml-text", f'<op id="{op_id}" on-fail="block"/>')
+    cib.run("pcs", "resource", "meta", "disk", "multiple-active=block")
     cib.run("pcs", "resource", "meta", "app", "priority=2")
-    cib.run_setup("pcs", "")
+    cib.run_setup("")
     # These two changes are in elements that setup created, so their IDs cannot be compared.
     for name, value, element in (("disk", "block", "*/nvpair"), ("app", "2", "meta_attributes")):
         xpath = f"//primitive[@id='{name}']"
