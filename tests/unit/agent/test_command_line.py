@@ -78,6 +78,8 @@ def test_every_subcommand_accepts_a_configuration_file(command: str) -> None:
         "setup --q --y",
         "--ver",
         "setup --leave --quorum-device",
+        "setup --with web --leave",
+        "setup --with web --quorum-device",
         "setup --leave unknown",
         "setup --quorum-device ignore",
         "setup --option nic",

@@ -164,6 +164,16 @@ def test_ip_resource_from_a_template_is_recognized(doctor: DoctorRunner) -> None
     assert [finding.level for finding in findings if finding.check == "Resource eip"] == ["ok"]
 
 
+def test_inherited_live_migration_is_reported_unless_overridden(doctor: DoctorRunner) -> None:
+    group = f"<group id='web'>{build_meta('web', 'allow-migrate=Yes')}{{}}</group>"
+    inherited = build_cib(group.format(build_eip()))
+    assert "eip cannot migrate" in format_problems(doctor.run(inherited))
+    as_set_up = build_cib(group.format(build_eip("allow-migrate=false resource-stickiness=1")))
+    problems = format_problems(doctor.run(as_set_up.replace(DEFAULTS, "")))
+    assert "migrate" not in problems
+    assert "stickiness" not in problems
+
+
 def test_stickiness_check_uses_inherited_values(doctor: DoctorRunner) -> None:
     group = f"<group id='web'>{build_meta('web', 'resource-stickiness=100')}{build_eip()}</group>"
     for watched in ("eip", "web"):

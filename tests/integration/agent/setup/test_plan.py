@@ -290,3 +290,89 @@ def test_resource_needs_placement_regardless_of_service_name(service: str) -> No
     )
     planner = Planner(builder, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
     assert planner._needs_setup("eip", service)  # noqa: SLF001
+
+
+def plan_join(resources: str, constraints: str = "", service: str | None = None) -> str:
+    """Return the commands that set up the overlay IP `vip` while all resources run on n1."""
+    builder = make_builder(resources, vip=OVERLAY_IP)
+    running = {element.get("id", ""): "n1" for element in builder.cib.iter()}
+    builder.cib[0].append(ET.fromstring(f"<constraints>{constraints}</constraints>"))  # noqa: S314
+    return format_commands(make_planner(builder, running, service=service).plan_join().commands)
+
+
+APP = make_resource("app", "Dummy")
+STOCK_VIP = make_resource(
+    "vip", "aws-vpc-move-ip", ip="10.99.0.10", routing_table="rtb-1, rtb-2", interface="eth7"
+)
+TEMPLATE_VIP = (
+    STOCK_VIP.replace("primitive", "template").replace('"vip', '"t')
+    + '<primitive id="vip" template="t"/>'
+)
+
+
+@pytest.mark.parametrize("resources", [STOCK_VIP, TEMPLATE_VIP], ids=["direct", "template"])
+def test_stock_parameters_are_read_as_the_resource_agent_reads_them(resources: str) -> None:
+    commands = plan_join(resources)
+    assert "nic=eth7" in commands
+    assert 'provider="eip-arbiter"' in commands
+
+
+@pytest.mark.parametrize("value", ["True", "YES", "on", "y", "1", "Off"])
+def test_promotable_clone_is_recognized_in_any_spelling(value: str) -> None:
+    meta = f'<meta_attributes><nvpair name="promotable" value="{value}"/></meta_attributes>'
+    role = "" if value == "Off" else "Promoted "
+    assert f"vip with {role}c " in plan_join(f'<clone id="c">{APP}{meta}</clone>', service="app")
+
+
+def test_new_ip_follows_promoted_replica_of_bundle() -> None:
+    bundle = f'<bundle id="b"><podman promoted-max="1"/>{APP}</bundle>'
+    assert "vip with Promoted b " in plan_join(bundle, service="app")
+
+
+@pytest.mark.parametrize("taken", ["vip", "vip-local", "vip-with-app", "vip-local-then-vip"])
+def test_setup_fails_when_unrelated_resource_has_a_required_id(taken: str) -> None:
+    with pytest.raises(SetupError, match=f"The ID {taken} is already in use"):
+        plan_join(APP + make_resource(taken, "IPaddr2", ip="10.0.0.1"), service="app")
+
+
+def test_ip_follows_resource_with_default_id_only_on_request() -> None:
+    with pytest.raises(SetupError, match="setup --with vip"):
+        plan_join(make_resource("vip", "IPaddr2"))
+    assert plan_join(make_resource("vip", "IPaddr2"), service="vip") == ""
+
+
+def test_standalone_ip_does_not_join_unrelated_group_named_service() -> None:
+    commands = plan_join(f'<group id="service">{APP}</group>', service="none")
+    assert "group add vip-group vip\n" in commands
+    assert "group add service" not in commands
+
+
+def test_colocation_in_resource_set_is_not_duplicated() -> None:
+    members = '<resource_set><resource_ref id="vip"/><resource_ref id="app"/></resource_set>'
+    constraint = f'<rsc_colocation id="c" score="INFINITY">{members}</rsc_colocation>'
+    commands = plan_join(make_resource("vip", "eip") + APP, constraint, "app")
+    assert "order vip then app" in commands
+    assert "vip with app" not in commands
+
+
+@pytest.mark.parametrize(
+    ("resources", "constraints", "service", "message"),
+    [
+        (TEMPLATE_VIP, '<rsc_order id="o" first="t" then="app"/>', None, "o refers to"),
+        (STOCK_VIP + APP.replace('id="app-i"', 'id-ref="vip-i"'), "", None, "refers to vip-i"),
+        (STOCK_VIP.replace("<nvpair", "<rule/><nvpair", 1), "", None, "--option nic="),
+        (APP, "", "app-i", "no resource named app-i"),
+    ],
+    ids=["constraint on template", "shared parameters", "interface by rule", "not a resource"],
+)
+def test_unsupported_configuration_is_rejected_during_planning(
+    resources: str, constraints: str, service: str | None, message: str
+) -> None:
+    with pytest.raises(SetupError, match=message):
+        plan_join(resources, constraints, service)
+
+
+def test_resumed_setup_names_recorded_resource_that_lost_its_ip() -> None:
+    planner = make_planner(make_builder("", eip=ELASTIC_IP), {}, "9999 none eip vip")
+    with pytest.raises(SetupError, match="includes vip, which no longer has a floating IP"):
+        planner.plan_join()

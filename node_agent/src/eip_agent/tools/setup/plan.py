@@ -60,6 +60,8 @@ _DEFAULT_GROUP = "service"
 _DEFAULT_RESOURCE_IDS = ("eip", "vip")
 """The IDs that `eip-arbiter join` chooses if the operator does not name the resource."""
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
+_KEPT_TAGS = ("meta_attributes", "utilization")
+"""The sections of a resource's definition that do not depend on its resource agent."""
 
 _MARKER_ATTRIBUTE = "eip-agent-setup"
 _MARKER_XPATH = f'//nvpair[@name="{_MARKER_ATTRIBUTE}"]'
@@ -648,7 +650,8 @@ class CommandBuilder:
                     "create_local_resource", id=local_id, parameters=parameters, meta=meta
                 )
             if primitive is not None and self.get_type(name) in _STOCK_AGENTS:
-                yield _build_replace_command(_convert_to_arbiter_resource(primitive))
+                self._check_convertible(primitive)
+                yield _build_replace_command(_convert_to_arbiter_resource(primitive, self.cib))
         yield from self._allow_on_cluster_nodes()
         placement, groups = self._place_resources(service)
         yield from placement
@@ -694,6 +697,23 @@ class CommandBuilder:
         # If the route's destination is a prefix list, only the operator knows the IP.
         is_same_ip = ip == self.options.get("ip", address) or address.startswith("pl-")
         return self.get_type(local_id) == "IPaddr2" and is_same_ip
+
+    def _check_convertible(self, primitive: ET.Element) -> None:
+        """Raise `SetupError` if the CIB depends on a part of a resource that conversion removes."""
+        name, template = primitive.get("id"), primitive.get("template", "")
+        for kind in ("location", "colocation", "order", "ticket"):
+            if constraints := self._find_constraints(kind, template):
+                raise SetupError(
+                    f"Constraint {min(constraints)} refers to the template {template}, which "
+                    f"{name} can no longer use after setup.\n"
+                    "Make the constraint refer to the resources, then run this command again."
+                )
+        removed = [part for top in primitive if top.tag not in _KEPT_TAGS for part in top.iter()]
+        if shared := _find_referenced_ids(removed, self.cib):
+            raise SetupError(
+                f"Another resource refers to {min(shared)}, which setup must remove from {name}.\n"
+                "Replace that id-ref with a copy, then run this command again."
+            )
 
     def _check_id_unused(self, element_id: str) -> None:
         """Raise `SetupError` if the CIB already has an ID that setup needs for a new element."""
@@ -954,7 +974,7 @@ class CommandBuilder:
             # The cluster shell chose some of the operations, so a difference need not be a change.
             ignored_tags.add("operations")
         # Any difference from the definition that setup writes is a change by the operator.
-        converted = _convert_to_arbiter_resource(primitive)
+        converted = _convert_to_arbiter_resource(primitive, self.cib)
         for definition in (converted, current):
             definition[:] = [section for section in definition if section.tag not in ignored_tags]
         _apply_changes(converted, current, primitive)
@@ -1171,25 +1191,58 @@ def _choose_stock_agent(address: Mapping[str, Any]) -> str:
 # Resource definitions as XML
 
 
-def _convert_to_arbiter_resource(primitive: ET.Element) -> ET.Element:
+def _convert_to_arbiter_resource(primitive: ET.Element, cib: ET.Element) -> ET.Element:
     """Return an `ocf:eip-arbiter:eip` definition that replaces `primitive`.
 
     The original definition is saved in a meta attribute, so that `--leave` can restore it.
 
     The ID, the meta attributes and the utilization are kept, so that constraints and other
-    references to the resource remain valid.
+    references to the resource remain valid. A resource cannot override its template's resource
+    agent, so it gets copies of the template's meta attributes and utilization from `cib` instead.
     """
     original = copy.deepcopy(primitive)
     for element in original.iter():
         element.text = element.tail = None  # Remove the indentation.
     converted = _create_primitive(original.get("id", ""), "eip-arbiter", "eip", _ARBITER_OPERATIONS)
-    for section in original:
-        if section.tag in ("meta_attributes", "utilization"):
-            converted.append(copy.deepcopy(section))
+    converted.extend(copy.deepcopy(section) for section in original if section.tag in _KEPT_TAGS)
     encoded = base64.b64encode(ET.tostring(original)).decode()
     attributes = {**_ARBITER_META, _ORIGINAL_ATTRIBUTE: encoded}
-    _set_attributes(converted, "meta_attributes", attributes)
+    prefix = f"{_ID_PREFIX}{original.get('id')}"
+    if _has_simple_meta_attributes(original, cib):
+        _set_attributes(converted, "meta_attributes", attributes)
+    else:
+        overrides = ET.SubElement(
+            converted, "meta_attributes", id=f"{prefix}-meta", score="INFINITY"
+        )
+        for name, value in attributes.items():
+            ET.SubElement(overrides, "nvpair", id=f"{prefix}-{name}", name=name, value=value)
+    inherited = cib.iterfind(f".//template[@id='{original.get('template', '')}']/*")
+    for section in (copy.deepcopy(section) for section in inherited if section.tag in _KEPT_TAGS):
+        for element in section.iter():
+            if "id" in element.attrib:
+                element.set("id", f"{prefix}-from-{element.get('id')}")
+                section.attrib.setdefault("score", "-1")  # The resource's own sets take precedence.
+        converted.append(section)
     return converted
+
+
+def _has_simple_meta_attributes(primitive: ET.Element, cib: ET.Element) -> bool:
+    """Return True if a value in the first `meta_attributes` set always applies, and only here.
+
+    That is not the case with several sets, with rules, or with sets that other resources share.
+    """
+    parts = [part for section in primitive.iterfind("meta_attributes") for part in section.iter()]
+    return (
+        sum(part.tag != "nvpair" for part in parts) <= 1
+        and not any(part.get("id-ref") for part in parts)
+        and not _find_referenced_ids(parts, cib)
+    )
+
+
+def _find_referenced_ids(elements: Sequence[ET.Element], cib: ET.Element) -> set[str]:
+    """Return the IDs of those elements that an `id-ref` in the CIB refers to."""
+    references = {element.get("id-ref", "") for element in cib.iterfind(".//*[@id-ref]")}
+    return references.intersection(element.get("id") for element in elements)
 
 
 def _apply_changes(before: ET.Element, after: ET.Element, target: ET.Element) -> None:
