@@ -57,7 +57,7 @@ def run_probe(*arguments: str) -> str:
 def move_resource(resource: str, node: str) -> str:
     """Return a command that makes Pacemaker move a resource after `DELAY_SECONDS`.
 
-    The example cluster has infinite stickiness, so the move requires --force. That option bans the
+    Infinite stickiness would prevent the move, so the command uses --force. That option bans the
     resource from its current node until the lifetime expires.
     """
     options = f"--resource {resource} --node {node} --force --lifetime PT5M"

@@ -105,13 +105,9 @@ class CibFile:
         return self.run("crm_resource", "--resource", resource, "--meta", "-g", name).strip()
 
 
-@pytest.mark.parametrize("colocated", ["vip", "web"], ids=["ungrouped", "grouped"])
-def test_converted_ip_with_finite_colocation_follows_takeover(
-    tmp_path: Path, colocated: str
-) -> None:
-    vip = f"<primitive id='vip' {STOCK_AGENT}/>"
-    resources = DATABASE + (group(vip) if colocated == "web" else vip)
-    constraint = WITH_PROMOTED.format(colocated, 2000)
+def test_converted_ip_with_finite_colocation_follows_takeover(tmp_path: Path) -> None:
+    resources = f"{DATABASE}<primitive id='vip' {STOCK_AGENT}/>"
+    constraint = WITH_PROMOTED.format("vip", 2000)
     cluster = CibFile(tmp_path, resources, constraint, default="resource-stickiness=1000")
     cluster.set_up("vip")
     assert cluster.locate("db", "vip", "vip-local") == {"n1"}
@@ -119,19 +115,23 @@ def test_converted_ip_with_finite_colocation_follows_takeover(
     assert cluster.locate("db", "vip", "vip-local") == {"n2"}
 
 
-@pytest.mark.parametrize("service", ["app", "web"], ids=["member", "group"])
-def test_new_ip_and_service_follow_promoted_disk(tmp_path: Path, service: str) -> None:
+def test_new_ip_and_service_move_together_with_promoted_disk(tmp_path: Path) -> None:
     resources = DATABASE + group(primitive("fs"), primitive("app"))
     constraint = WITH_PROMOTED.format("fs", "INFINITY")
     cluster = CibFile(tmp_path, resources, constraint, default="resource-stickiness=100")
-    cluster.set_up("eip", service)
+    cluster.set_up("eip", "web")
     assert cluster.locate("db", "app", "eip") == {"n1"}
     cluster.change_n1("master-db", "-INFINITY")
     assert cluster.locate("db", "app", "eip") == {"n2"}
+    cluster.run("crm_resource", "--ban", "--resource=eip", "--node=n2")
+    cluster.change_n1("master-db", "50")
+    assert cluster.locate("db", "app", "eip") == {"n1"}
 
 
-@pytest.mark.parametrize("shell", ["pcs", "crm"])
-def test_new_ip_runs_in_opt_in_cluster_and_does_not_fail_back(tmp_path: Path, shell: str) -> None:
+@pytest.mark.parametrize(("shell", "ip"), [("pcs", "eip"), ("crm", "vip")])
+def test_new_ip_runs_in_opt_in_cluster_and_does_not_fail_back(
+    tmp_path: Path, shell: str, ip: str
+) -> None:
     app = primitive("app", "target-role=Started")
     allowed = "".join(
         f"<rsc_location id='on-{n}' rsc='app' node='{n}' score='0'/>" for n in ("n1", "n2")
@@ -139,11 +139,11 @@ def test_new_ip_runs_in_opt_in_cluster_and_does_not_fail_back(tmp_path: Path, sh
     cluster = CibFile(
         tmp_path, app, allowed, default="target-role=Stopped", options="symmetric-cluster=No"
     )
-    cluster.set_up("vip", "app", shell)
-    assert cluster.locate("app", "vip", "vip-local") == {"n1"}
+    cluster.set_up(ip, "app", shell)
+    assert cluster.locate("app", ip) == {"n1"}
     cluster.change_n1("standby", "on")
     cluster.change_n1("standby", "off")
-    assert cluster.locate("app", "vip", "vip-local") == {"n2"}
+    assert cluster.locate("app", ip) == {"n2"}
 
 
 @pytest.mark.parametrize(

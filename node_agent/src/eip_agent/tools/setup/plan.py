@@ -829,6 +829,10 @@ class CommandBuilder:
         The order constraint keeps the service off the side of a split-brain that lacks the IP.
         """
         service_id = service.get("id", "")
+        if service.tag == "group" and not self._can_prepend_to_group(service_id):
+            # Pacemaker does not pass a ban of the IP through a group to the colocations of its
+            # members, so the group would stop instead of moving. Follow the first member instead.
+            service_id = next(iter(self._get_members(service_id)), service_id)
         action = "colocate_with_promoted" if _is_promotable(service) else "colocate"
         yield from self._create_constraint(action, name, service_id)
         if service.tag in ("group", "primitive"):
