@@ -305,6 +305,7 @@ class Reporter:
             request=self._get_request_progress(),
             peers=peers,
             absent_peers=tuple(id_ for id_ in peers if id_ not in snapshot.membership.instance_ids),
+            unconfigured=snapshot.unconfigured[:MAX_NODES],
             corosync_cluster=snapshot.readiness.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.
             followed=snapshot.resources.externally_managed,

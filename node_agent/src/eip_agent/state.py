@@ -96,6 +96,9 @@ class ResourceStatus:
             as `awseip`.
         banned_here: The resources that a location constraint bans from this node. They are grouped
             by their outermost parent (see `top_level`).
+        not_installed: The `ocf:eip-arbiter:eip` resources that Pacemaker probed on this node before
+            the resource agent was installed.
+        is_operation_pending: Whether any operation, including a probe, is in progress here.
     """
 
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -108,6 +111,8 @@ class ResourceStatus:
     promotable: frozenset[str] = frozenset()
     externally_managed: tuple[str, ...] = ()
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
+    not_installed: frozenset[str] = frozenset()
+    is_operation_pending: bool = False
 
 
 @dataclass(frozen=True)
@@ -378,6 +383,7 @@ class NodeState:
         last_actions: The resource agent's last action, by resource.
         pending_cleanups: The resources whose start the daemon refused, or whose IP it found lost.
             Pacemaker records both as failures, which the daemon has yet to clean up.
+        unconfigured: The IDs of the arbiter's instances that are not in Corosync's node list.
     """
 
     node_name: str
@@ -394,6 +400,7 @@ class NodeState:
     errors: CallErrors = CallErrors()
     last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     pending_cleanups: frozenset[str] = frozenset()
+    unconfigured: tuple[str, ...] = ()
 
     def replace(self, **changes: Any) -> NodeState:
         """Return a shallow copy with some fields changed.

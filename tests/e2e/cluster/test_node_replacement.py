@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -11,7 +13,7 @@ from eip_arbiter.decision.models import Membership
 
 from tests.e2e.cluster.helpers import is_serving
 from tools.lab.deployment import CLUSTER_ID, START_TIMEOUT_SECONDS
-from tools.lab.environment import Environment, install, real_cluster
+from tools.lab.environment import RESOURCE_AGENT_PATH, Environment, install, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(400)]
 
@@ -55,6 +57,44 @@ def replace_instances(env: Environment, *nodes: str) -> None:
     )
     print(f"{' '.join(nodes)} replaced: served after {seconds:.1f} s")  # noqa: T201
     cluster.repair()
+
+
+def test_node_is_removed_and_added_again_with_a_stale_probe(env: Environment) -> None:
+    (active, standby, node), cluster = wait_until_verified(env), env.cluster
+    instance, started_at = env.world.nodes[node].instance_id, env.aws.journal.now()
+    conf_path = "/etc/corosync/corosync.conf"
+    conf = cluster.run(active, ["cat", conf_path]).stdout
+
+    def configure_corosync(text: str) -> None:
+        for name in (active, standby):
+            cluster.node(name).install(conf_path, text)
+        cluster.run(active, ["corosync-cfgtool", "-R"])
+
+    def diagnose() -> str:
+        time.sleep(1)  # Each call makes several requests to the emulator, which costs CPU time.
+        return str(env.aws.invoke("Api", {"action": "doctor", "cluster": CLUSTER_ID}).result)
+
+    cluster.stop(node)
+    configure_corosync(re.sub(rf"node {{\s*name: {node}\b[^}}]*}}", "", conf))
+    cluster.run(active, ["crm_node", "--force", "--remove", node])
+    command = f"remove-node {CLUSTER_ID} {instance}"
+    cluster.wait_until(lambda: command in diagnose(), "the doctor suggests remove-node", 90)
+    request = {"action": "remove-node", "cluster": CLUSTER_ID, "node": node}
+    assert env.aws.invoke("Api", request).result["outcome"] == "removed"
+    cluster.wait_until(lambda: "was removed from" in diagnose(), "the node reports again", 60)
+    assert instance not in read_membership(env).members
+
+    cluster.run(node, ["mv", RESOURCE_AGENT_PATH, "/run/eip"])
+    configure_corosync(conf)
+    cluster.start(node)
+    cluster.wait_until(lambda: "as not installed" in diagnose(), "the doctor shows the probe", 90)
+    controller = cluster.node(node).pids("pacemaker-contr")
+    cluster.run(node, ["mv", "/run/eip", RESOURCE_AGENT_PATH])
+    cluster.wait_until(lambda: "'outcome': 'ok'" in diagnose(), "the agent clears the probe", 90)
+    assert cluster.node(node).pids("pacemaker-contr") == controller != []
+    assert not env.aws.journal.moves(since=started_at)
+    cluster.move_resource("eip", node)
+    assert wait_until_verified(env)[0] == node
 
 
 def test_cloned_instance_that_never_joined_does_not_get_the_ip(env: Environment) -> None:

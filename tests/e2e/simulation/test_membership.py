@@ -84,3 +84,48 @@ def test_failover_works_between_nodes_that_were_always_partitioned(seed: int) ->
     sim.advance(90)
     sim.active.cut_power()
     assert 0 < sim.advance(30) <= 15  # As in any split-brain, the refusal lasts 10 s.
+
+
+def is_member(sim: ScriptedRun, node: Node) -> bool:
+    state = sim.world.region.store.read(node.cluster_id)
+    assert state is not None
+    return node.instance_id in state.membership.members
+
+
+def power_off_standby(sim: ScriptedRun, *, remove: bool) -> Node:
+    (standby,) = sim.others
+    standby.cut_power()
+    sim.advance(30)
+    if remove:
+        sim.world.operator_remove_node(sim.cluster, standby)
+    sim.advance(15)
+    return standby
+
+
+def test_removed_node_stays_removed_although_the_active_node_once_saw_it(seed: int) -> None:
+    sim = ScriptedRun(seed)
+    assert not is_member(sim, power_off_standby(sim, remove=True))
+
+
+@pytest.mark.variants(removed=[False, True])
+def test_standby_node_that_boots_alone_serves_unless_removed(seed: int, removed: bool) -> None:
+    """A membership that expired after a silence would cause the same outage as the removal."""
+    sim = ScriptedRun(seed)
+    standby = power_off_standby(sim, remove=removed)
+    sim.active.cut_power()
+    sim.advance(30)
+    term = sim.term
+    standby.boot()
+    sim.advance(60)
+    assert (sim.is_serving(standby), sim.term) == ((False, term) if removed else (True, term + 1))
+
+
+def test_removed_node_takes_over_after_it_shares_a_new_membership(seed: int) -> None:
+    sim = ScriptedRun(seed)
+    standby = power_off_standby(sim, remove=True)
+    sim.active.restart_agent(cleanly=True)
+    standby.boot()
+    sim.advance(40)
+    assert is_member(sim, standby)
+    sim.active.cut_power()
+    assert sim.advance(30) <= 10

@@ -85,6 +85,7 @@ def test_failover_with_invalid_node_resource_or_cluster_is_refused(
     assert [(entry["message"], entry["error"]) for entry in lines(invocation, "WARNING")] == [
         ("Request refused", expected)
     ]
+    assert lines(invocation, "WARNING")[0]["cluster"] == request["cluster"]
     assert cluster.item() == before
     assert cluster.moves(since) == []
 

@@ -62,6 +62,7 @@ class FakeTools:
             status, output = {
                 "attrd_updater": self._attrd_updater,
                 "cibadmin": self._cibadmin,
+                "corosync-cmapctl": self._cmapctl,
                 "crm_attribute": self._node.crm_attribute,
                 "crm_mon": lambda _: (0, self._crm_mon_xml(self._node.pacemaker_view())),
                 "crm_resource": self._node.crm_resource,
@@ -132,6 +133,12 @@ class FakeTools:
             f'<pacemaker-result><summary><last_change time="{self._cib_version(view)}"/></summary>'
             f'<nodes><node name="{self._node.name}"/></nodes>'
             f"<resources>{self._resources}</resources></pacemaker-result>"
+        )
+
+    def _cmapctl(self, _arguments: list[str]) -> tuple[int, str]:
+        return 0, "".join(
+            f"nodelist.node.{index}.nodeid (u32) = {peer.number}\n"
+            for index, peer in enumerate(self._node.cluster.peers.values())
         )
 
     def _quorumtool(self) -> tuple[int, str]:

@@ -112,7 +112,7 @@ class ReasonCode(Enum):
     RESOURCE_BLOCKED = "resource_blocked"
     RESOURCE_UNMANAGED = "resource_unmanaged"
     RESOURCE_FAILED = "resource_failed"
-    """The fail count on this node has reached the migration threshold."""
+    """The fail count on this node has reached the migration threshold, or a probe has failed."""
     START_RETRYING = "start_retrying"
     """A start or promotion failed, and Pacemaker keeps trying it."""
     NOT_PROMOTED = "not_promoted"

@@ -2,6 +2,7 @@
 
 - `FailureCleanup` cleans up starts that failed because this node did not get the floating IP.
 - `Reprobe` makes Pacemaker notice that a local resource has lost its floating IP.
+- `StaleProbeCleanup` clears a probe result from before the resource agent was installed.
 - `FailoverRequests` moves a resource to this node at an operator's request.
 - `NodeAttribute` shares this node's EC2 instance ID and status with the other nodes.
 - `HealthAttribute` publishes the result of this node's health checks.
@@ -22,6 +23,7 @@ from __future__ import annotations
 
 import logging
 import re
+from collections import Counter
 from dataclasses import dataclass
 
 from eip_contract.report import RequestProgress
@@ -64,6 +66,10 @@ _FAILURE_REAPPEAR_SECONDS = 60.0
 _MONITOR_GRACE_SECONDS = 20.0
 # The minimum time between probe requests for the same resource.
 _REPROBE_INTERVAL_SECONDS = 10.0
+# How long Pacemaker must be idle before each attempt to clear a "not installed" probe result.
+_STALE_PROBE_DELAY_SECONDS = 5.0
+# The most attempts per resource. If the result keeps returning, the resource agent is missing.
+_MAX_STALE_PROBE_ATTEMPTS = 3
 
 # The location constraints of a move expire unless the agent keeps renewing them.
 _CONSTRAINT_LIFETIME_SECONDS = 10
@@ -286,6 +292,39 @@ class Reprobe:
             logger.warning("Cannot request a probe", resource=resource, reason=error)
         else:
             logger.info("Requested a probe after losing the floating IP", resource=resource)
+
+
+class StaleProbeCleanup:
+    """Makes Pacemaker probe a resource again that it has recorded as "not installed" on this node.
+
+    The controller of Pacemaker 2.1.5 can exit if a refresh races with a probe. This class therefore
+    refreshes one resource at a time, and only after consecutive polls have shown an idle cluster.
+    A restart of the daemon, which every installation causes, resets the limit on attempts.
+    """
+
+    def __init__(self, crm_resource: ToolRunner) -> None:
+        self._crm_resource = crm_resource
+        self._attempts: Counter[str] = Counter()
+        self._idle_since: float | None = None
+
+    def step(self, snapshot: NodeState) -> None:
+        """Request one probe if it is due."""
+        view, stale = snapshot.pacemaker, snapshot.resources.not_installed
+        due = [name for name in stale if self._attempts[name] < _MAX_STALE_PROBE_ATTEMPTS]
+        is_busy = view.is_in_transition or view.resources.is_operation_pending
+        if not due or is_busy or view.state == "maintenance" or not is_view_current(snapshot):
+            self._idle_since = None
+        elif self._idle_since is None:
+            self._idle_since = snapshot.now
+        elif snapshot.poll.read_at - self._idle_since >= _STALE_PROBE_DELAY_SECONDS:
+            resource, self._idle_since = min(due), None
+            self._attempts[resource] += 1
+            # Without `--force`, the refresh would also erase the history of the resource's group.
+            target = ["--resource", resource, "--node", snapshot.node_name]
+            if error := self._crm_resource(["--refresh", "--force", *target]):
+                logger.warning("Cannot request a probe", resource=resource, reason=error)
+            else:
+                logger.info("Requested a probe to clear a stale result", resource=resource)
 
 
 @dataclass

@@ -14,7 +14,7 @@ from functools import partial
 
 from eip_agent.log import CallStatus
 from eip_agent.pacemaker.crm_mon import parse_quorum_mode
-from eip_agent.state import NEVER, ClusterView
+from eip_agent.state import NEVER, ClusterView, NodeState
 from eip_agent.system import (
     QUERY_TIMEOUT_SECONDS,
     REAL_SYSTEM,
@@ -233,6 +233,31 @@ def read_qdevice_node_count() -> int:
             return count_qdevice_nodes(file.read())
     except OSError:
         return 0
+
+
+def find_unconfigured(snapshot: NodeState, system: System = REAL_SYSTEM) -> tuple[str, ...]:
+    """Return the IDs of the arbiter's instances that are not in Corosync's configured node list.
+
+    The list's names are optional and can differ from Pacemaker's, so only its node IDs are used.
+    The result is empty unless every configured node can be matched with an instance. Otherwise, an
+    instance might be a configured node under another name: an agent reports its host name until it
+    has reached Pacemaker. No command runs while all instances are in the current membership.
+    """
+    nodes = snapshot.arbiter.status.nodes if snapshot.arbiter.status else {}
+    present = snapshot.membership.instance_ids
+    absent = {id_: node.name for id_, node in nodes.items() if id_ not in present}
+    if not absent or snapshot.instance_id not in present:
+        return ()
+    result = system.run(["corosync-cmapctl", "nodelist.node."], QUERY_TIMEOUT_SECONDS)
+    names = {str(node_id): name for name, node_id in snapshot.membership.node_ids.items()}
+    ids = dict(re.findall(r"node\.([0-9]+)\.nodeid \(u32\) = ([0-9]+)", result.output))
+    # An entry yields None if it has no ID, or if Pacemaker does not know its ID.
+    entries = re.findall(r"^nodelist\.node\.([0-9]+)\.", result.output, re.MULTILINE)
+    unmatched = {names.get(ids.get(entry, "")) for entry in entries}
+    unmatched -= {node.name for id_, node in nodes.items() if id_ in present}
+    if result.status != 0 or not entries or not unmatched.issubset(absent.values()):
+        return ()
+    return tuple(sorted(id_ for id_, name in absent.items() if name not in unmatched))
 
 
 def parse_votes(quorumtool_output: str) -> tuple[object, ...]:

@@ -35,6 +35,8 @@ OUTVOTED_VALUE = "outvoted"
 OUTVOTED_CONSTRAINT = "eip-arbiter-outvoted"
 """The ID of the location constraint that bans all resources from an outvoted node."""
 
+_RC_NOT_INSTALLED = 5
+"""The `rc` of an operation whose resource agent is missing."""
 _RC_PENDING = 193
 """The `rc` of an operation that is still in progress."""
 _OPERATION_KEY = re.compile(
@@ -306,6 +308,7 @@ def _parse_resources(
         if get_state_on_node(local_name, find_instance_sets_in(group, member), root) == "stopped"
     )
     promotable_clones = root.iterfind("resources/clone[@multi_state='true']")
+    pending_path = f"node_history/node[@name='{local_name}']/*/*[@rc='{_RC_PENDING}']"
     return ResourceStatus(
         roles=roles,
         running_on=running_on,
@@ -318,6 +321,24 @@ def _parse_resources(
         # The watched resources whose IP is moved by a third-party resource agent.
         externally_managed=tuple(sorted(externally_managed)),
         banned_here=banned_here,
+        not_installed=find_not_installed(root, local_name),
+        is_operation_pending=root.find(pending_path) is not None,
+    )
+
+
+def find_not_installed(root: ET.Element, node: str) -> frozenset[str]:
+    """Return the `ocf:eip-arbiter:eip` resources whose probe on a node returned "not installed".
+
+    That result bans the resource from the node, even after the agent has been installed. Pacemaker
+    2.1.5 shows it only in the operation history, without a failure or a fail count.
+    """
+    probe = f"operation_history[@task='probe'][@rc='{_RC_NOT_INSTALLED}']"
+    return frozenset(
+        get_base_name(history)
+        for history in root.iterfind(f"node_history/node[@name='{node}']/*/{probe}/..")
+        for instance in root.iterfind("resources//resource")
+        if get_base_name(instance) == get_base_name(history)
+        and instance.get("resource_agent", "").endswith(":eip-arbiter:eip")
     )
 
 

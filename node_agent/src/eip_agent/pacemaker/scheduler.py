@@ -53,6 +53,7 @@ from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
     find_group_or_self,
+    find_not_installed,
     find_primitives,
     find_running_nodes,
     find_top_level,
@@ -776,6 +777,8 @@ def _find_resource_reasons(
             is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIXES)
             code = ReasonCode.BANNED_BY_COMMAND if is_manual else ReasonCode.BANNED_BY_CONSTRAINT
             yield Reason(code, f"constraint {ban.get('id')} keeps {ban.get('resource')} off")
+    for name in sorted(names & find_not_installed(status, node)):
+        yield Reason(ReasonCode.RESOURCE_FAILED, f"Pacemaker has recorded {name} as not installed")
 
 
 def _find_promotion_reasons(top_level: ET.Element, node: str) -> Iterator[Reason]:

@@ -27,8 +27,14 @@ from eip_agent.pacemaker.actions import (
     HealthAttribute,
     NodeAttribute,
     Reprobe,
+    StaleProbeCleanup,
 )
-from eip_agent.pacemaker.corosync import CommandLinks, LibraryLinks, read_qdevice_node_count
+from eip_agent.pacemaker.corosync import (
+    CommandLinks,
+    LibraryLinks,
+    find_unconfigured,
+    read_qdevice_node_count,
+)
 from eip_agent.pacemaker.monitor import (
     ClusterMonitor,
     Controller,
@@ -49,6 +55,8 @@ logger = Logger(__name__)
 _FAST_ACTION_INTERVAL_SECONDS = 1.0
 # The interval in the steady state. It is longer to save CPU time.
 _STEADY_ACTION_INTERVAL_SECONDS = 3.0
+# The interval between comparisons of Corosync's node list with the arbiter's nodes.
+_NODE_LIST_INTERVAL_SECONDS = 20.0
 
 
 @dataclass(frozen=True)
@@ -128,6 +136,7 @@ class PacemakerSource:
             store.runtime_files, settings.resources, crm_resource, system.monotonic()
         )
         self._reprobe = Reprobe(crm_resource)
+        self._stale_probes = StaleProbeCleanup(crm_resource)
         self._failover_requests = FailoverRequests(
             crm_resource, self._build_tool_runner("crm_attribute")
         )
@@ -156,10 +165,11 @@ class PacemakerSource:
         self._monitor.poll_links()
 
     def list_poll_tasks(self) -> list[Task]:
-        """Return the tasks that poll Pacemaker and Corosync's links."""
+        """Return the tasks that poll Pacemaker and Corosync."""
         return [
             Task(self._monitor.poll_pacemaker, self._store.cluster_wake),
             Task(self._monitor.poll_links),
+            Task(self._poll_node_list),
         ]
 
     def list_action_tasks(self) -> list[Task]:
@@ -216,6 +226,13 @@ class PacemakerSource:
             device = QuorumDevice(self._store, self._settings, self._reporter)
             self._system.start_thread(device.run)
 
+    def _poll_node_list(self) -> float:
+        """Store the instances that Corosync does not list. Return the seconds to the next poll."""
+        snapshot = self._store.peek()
+        if (unconfigured := find_unconfigured(snapshot, self._system)) != snapshot.unconfigured:
+            self._store.update(unconfigured=unconfigured)
+        return _NODE_LIST_INTERVAL_SECONDS
+
     def _run_actions(self) -> float:
         """Make the changes in Pacemaker that are due. Return the seconds until the next run."""
         # The quorum device can be added to corosync.conf while the daemon is running.
@@ -229,6 +246,7 @@ class PacemakerSource:
             if pending_cleanups != self._store.peek().pending_cleanups:
                 self._store.update(pending_cleanups=pending_cleanups)
         self._reprobe.step(snapshot)
+        self._stale_probes.step(snapshot)
         if self._failover_requests.step(snapshot, self._clock.now_ms()):
             self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
+
 import pytest
 from eip_agent.tools.doctor.cluster import check_pacemaker
 
 from tests.support.agent.doctor_cibs import (
+    BAN_FROM_N2,
     DEFAULTS,
+    EIP_TYPE,
     IN_GROUP,
     MONITOR,
     START,
@@ -205,3 +209,23 @@ def test_missing_watched_resource_is_a_failure(doctor: DoctorRunner) -> None:
     assert (
         "failure: Resource web: the `resources` setting lists web, but Pacemaker has no" in output
     )
+
+
+@pytest.mark.parametrize("is_banned", [False, True])
+def test_not_installed_probe_on_another_node_fails_unless_that_node_is_banned(
+    doctor: DoctorRunner, is_banned: bool
+) -> None:
+    xml = build_cib(constraints=BAN_FROM_N2.format("b", "eip") if is_banned else "")
+    cib = ET.fromstring(xml)  # noqa: S314 - built by the test
+    key = f"1:1:7:{'a' * 36}"
+    probe = (
+        f"<lrm_resource id='eip' {EIP_TYPE}><lrm_rsc_op id='eip_last_0' operation='monitor'"
+        " operation_key='eip_monitor_0' interval='0' call-id='5' rc-code='5' op-status='7'"
+        f" transition-key='{key}' transition-magic='7:5;{key}'/></lrm_resource>"
+    )
+    (history,) = cib.findall(".//node_state[@uname='n2']//lrm_resources")
+    history.append(ET.fromstring(probe))  # noqa: S314 - built by the test
+    findings = doctor.run(ET.tostring(cib, encoding="unicode"), node="n1")
+    message = "n2 cannot take over: Pacemaker has recorded eip as not installed"
+    levels = [finding.level for finding in findings if finding.message == message]
+    assert levels == ([] if is_banned else ["failure"])

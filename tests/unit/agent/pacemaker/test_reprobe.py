@@ -1,4 +1,4 @@
-"""Tests when the agent requests a probe of a local resource that lost its floating IP."""
+"""Tests when the agent requests a probe of a local resource."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.pacemaker.actions import Reprobe
+from eip_agent.pacemaker.actions import Reprobe, StaleProbeCleanup
 from eip_agent.state import ClusterView, LastAction, NodeState
 
 from tests.support.agent.builders import (
@@ -119,3 +119,33 @@ def test_no_probe_is_requested_if_address_returned_between_reads() -> None:
     ):
         reprobe.step(with_fields(snapshot, arbiter__read_at=read_at))
     assert not pacemaker.calls
+
+
+def run_stale_probe_cleanup(*, is_polling: bool = True, **view: Any) -> list[str]:
+    """Return the commands of ten minutes in which a "not installed" result never disappears."""
+    pacemaker = FakeCrmResource()
+    cleanup = StaleProbeCleanup(pacemaker.run)
+    stale = with_view(resources__not_installed=frozenset({"eip"}), **view)
+    state = failed_start_state(0.0).replace(pacemaker=stale)
+    for now in range(0, 600, 10):
+        cleanup.step(with_fields(state, now=now, poll__read_at=now if is_polling else 0))
+    return pacemaker.calls
+
+
+def test_stale_probe_is_refreshed_at_most_three_times() -> None:
+    assert run_stale_probe_cleanup() == ["--refresh --force --resource eip --node n1"] * 3
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        {"resources__is_operation_pending": True},
+        {"is_in_transition": True},
+        {"state": "maintenance"},
+        {"state": "pending"},
+        {"is_polling": False},
+    ],
+    ids=str,
+)
+def test_stale_probe_is_kept_unless_pacemaker_is_idle(condition: dict[str, Any]) -> None:
+    assert not run_stale_probe_cleanup(**condition)

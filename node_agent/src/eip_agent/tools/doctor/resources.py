@@ -24,7 +24,9 @@ from eip_agent.pacemaker.crm_mon import (
     OUTVOTED_CONSTRAINT,
     find_assigned_nodes,
     find_group_or_self,
+    find_not_installed,
     find_primitives,
+    find_related_names,
     find_top_level,
     get_base_name,
 )
@@ -163,6 +165,7 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
         yield note(check, f"the floating IP follows {resource} without {RESOURCE_AGENT}")
     for member in sorted(ip_resources):
         yield from _check_ip_resource(cib, check, member)
+        yield from _check_installed(cib, check, member)
     for member in members:
         # Check the services that run with the IP, unless they are in a clone or a bundle.
         if member not in ip_resources and top_level.tag in ("resource", "group"):
@@ -355,6 +358,21 @@ def _count_instances(clone: ET.Element) -> int:
         if child.tag in ("resource", "group") and not is_orphan:
             count += 1
     return count
+
+
+def _check_installed(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
+    """Check that no node that may run the resource has a "not installed" probe result for it.
+
+    A node that only provides quorum needs no agent if it is banned or in standby mode.
+    """
+    names = find_related_names(cib.status, resource)
+    banned = {ban.get("node") for ban in cib.status.iter("ban") if ban.get("resource") in names}
+    for element in cib.status.iterfind("nodes/node[@type='member'][@standby='false']"):
+        node = element.get("name", "")
+        if node not in banned and resource in find_not_installed(cib.status, node):
+            message = f"{node} cannot take over: Pacemaker has recorded {resource} as not installed"
+            command = f"crm_resource --refresh --resource {resource} --node {node}"
+            yield failure(check, message, f"Start the agent there. If this remains, run: {command}")
 
 
 def _check_ip_resource(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
