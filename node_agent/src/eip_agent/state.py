@@ -259,12 +259,15 @@ class Placement:
             holder or, if there is no holder, the node that runs the resource.
         reason: A message that explains `reason_code`. It is only for display.
         reason_code: Why either prediction is negative or unknown.
+        follows: The resources that determine where this resource runs, because it is colocated with
+            them, nearest first. A failover request moves them too.
     """
 
     could_run: bool | None = None
     next_node: str | None = None
     reason: str = ""
     reason_code: ReasonCode | None = None
+    follows: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -39,11 +39,46 @@ echo "$step" >> "$KILLED_STEPS"
 kill -KILL "$PPID"
 KILLED_STEPS= "/usr/sbin/$tool" "$@" >/dev/null 2>&1
 """
-_FAKE_SYSTEMCTL = """#!/bin/sh
+FAKE_SYSTEMCTL = """#!/bin/sh
 # The lab's nodes do not run systemd, so this wrapper implements --now for the agent.
 [ "$*" != "disable --now eip-agent" ] || { pkill -x eip-agent; set -- disable eip-agent; }
 exec /usr/bin/systemctl "$@"
 """
+VIP, FOLDER = "10.99.0.10", "/etc/aws-vpc-move-ip"
+
+
+def create_vpc_move_ip_resource(env: Environment) -> None:
+    """Create the resource `vip` with `aws-vpc-move-ip` and Debian's AWS CLI.
+
+    That version of the CLI ignores AWS_ENDPOINT_URL, so a wrapper passes the URL as an option.
+    """
+    cluster, aws = env.cluster, env.aws
+    cluster.install(
+        f"{FOLDER}/aws",
+        f"#!/bin/sh\nexport AWS_CONFIG_FILE={FOLDER}/config\n"
+        f'exec /usr/bin/aws --endpoint-url "{aws.endpoint_url}" "$@"\n',
+        mode=0o755,
+    )
+    for name, node in env.world.nodes.items():
+        key, secret = aws.credentials(node.principal)
+        cluster.node(name).install(
+            f"{FOLDER}/config",
+            f"[default]\nregion = {aws.region}\n"
+            f"aws_access_key_id = {key}\naws_secret_access_key = {secret}\n",
+        )
+        # The resource agent looks up the interface in the instance metadata by its MAC address.
+        cluster.run(name, ["ip", "link", "set", "aws0", "address", node.mac])
+    options = {
+        "awscli": f"{FOLDER}/aws",
+        "ip": VIP,
+        "routing_table": ",".join(env.world.overlays["vip"].tables),
+        "interface": "aws0",
+        "lookup_type": "NetworkInterfaceId",
+    }
+    parameters = [f"{name}={value}" for name, value in options.items()]
+    timeouts = ("op", "start", "timeout=180s", "stop", "timeout=180s", "monitor", "timeout=120s")
+    agent = "ocf:heartbeat:aws-vpc-move-ip"
+    cluster.pcs("n1", "resource", "create", "vip", agent, *parameters, *timeouts)
 
 
 @dataclass
@@ -54,7 +89,7 @@ class Migration:
 
     def __post_init__(self) -> None:
         cluster = self.env.cluster
-        cluster.install("/usr/local/bin/systemctl", _FAKE_SYSTEMCTL, mode=0o755)
+        cluster.install("/usr/local/bin/systemctl", FAKE_SYSTEMCTL, mode=0o755)
         for tool in ("pcs", "crm", "crm_resource", "crm_attribute", "cibadmin"):
             cluster.install(f"/usr/local/interrupting/{tool}", _INTERRUPTING_WRAPPER, mode=0o755)
         for name in cluster.nodes:

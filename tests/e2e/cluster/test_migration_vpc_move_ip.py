@@ -10,47 +10,17 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.cluster.helpers import wait_until_running
-from tests.e2e.cluster.migration import SETUP_BLOCK, STEP_PAUSE_SECONDS, Migration
+from tests.e2e.cluster.migration import (
+    SETUP_BLOCK,
+    STEP_PAUSE_SECONDS,
+    VIP,
+    Migration,
+    create_vpc_move_ip_resource,
+)
 from tools.lab.deployment import ARBITRATION_FUNCTIONS
-from tools.lab.environment import Environment, install_agents, real_cluster
+from tools.lab.environment import install_agents, real_cluster
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(480 + 15 * STEP_PAUSE_SECONDS)]
-
-VIP, FOLDER = "10.99.0.10", "/etc/aws-vpc-move-ip"
-
-
-def create_vpc_move_ip_resource(env: Environment) -> None:
-    """Create the resource `vip` with `aws-vpc-move-ip` and Debian's AWS CLI.
-
-    That version of the CLI ignores AWS_ENDPOINT_URL, so a wrapper passes the URL as an option.
-    """
-    cluster, aws = env.cluster, env.aws
-    cluster.install(
-        f"{FOLDER}/aws",
-        f"#!/bin/sh\nexport AWS_CONFIG_FILE={FOLDER}/config\n"
-        f'exec /usr/bin/aws --endpoint-url "{aws.endpoint_url}" "$@"\n',
-        mode=0o755,
-    )
-    for name, node in env.world.nodes.items():
-        key, secret = aws.credentials(node.principal)
-        cluster.node(name).install(
-            f"{FOLDER}/config",
-            f"[default]\nregion = {aws.region}\n"
-            f"aws_access_key_id = {key}\naws_secret_access_key = {secret}\n",
-        )
-        # The resource agent looks up the interface in the instance metadata by its MAC address.
-        cluster.run(name, ["ip", "link", "set", "aws0", "address", node.mac])
-    options = {
-        "awscli": f"{FOLDER}/aws",
-        "ip": VIP,
-        "routing_table": ",".join(env.world.overlays["vip"].tables),
-        "interface": "aws0",
-        "lookup_type": "NetworkInterfaceId",
-    }
-    parameters = [f"{name}={value}" for name, value in options.items()]
-    timeouts = ("op", "start", "timeout=180s", "stop", "timeout=180s", "monitor", "timeout=120s")
-    agent = "ocf:heartbeat:aws-vpc-move-ip"
-    cluster.pcs("n1", "resource", "create", "vip", agent, *parameters, *timeouts)
 
 
 @pytest.fixture(scope="module")

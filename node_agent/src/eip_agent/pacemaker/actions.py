@@ -24,7 +24,7 @@ from __future__ import annotations
 import logging
 import re
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from eip_contract.report import RequestProgress
 from eip_contract.state import AddressStatus
@@ -44,9 +44,14 @@ from eip_agent.ownership import (
     is_running_on_holder,
     is_view_current,
 )
-from eip_agent.pacemaker.crm_mon import INSTANCE_ATTRIBUTE, OUTVOTED_VALUE, UNREACHABLE_SUFFIX
+from eip_agent.pacemaker.crm_mon import (
+    INSTANCE_ATTRIBUTE,
+    OUTVOTED_VALUE,
+    UNREACHABLE_SUFFIX,
+    parse_crm_mon,
+)
 from eip_agent.report import is_arbiter_receiving
-from eip_agent.state import NEVER, NodeState, Placement, RuntimeFiles
+from eip_agent.state import NEVER, NodeState, Placement, ResourceStatus, RuntimeFiles
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System, ToolRunner
 
 logger = Logger(__name__)
@@ -335,18 +340,19 @@ class _Request:
         progress: The progress to report to the arbiter.
         received_at: When the agent first read the request from the arbiter's status.
         last_activity_at: When Pacemaker last made progress. The idle timeout counts from then.
-        top_level: The ID to pass to `crm_resource --move`. It names the resource's outermost group
-            or clone, or the resource itself if it has no parent. Empty until known.
+        is_prepared: Whether the step that clears restrictions for `--force` has been reached.
+        follows: The other resources to move. See `Placement.follows`.
         move_requested_at: When the constraints were last created or renewed, or `NEVER`.
-        banned_nodes: The nodes from which the move has banned the resource.
+        banned_nodes: For each resource that the move has constrained, the nodes that it banned.
     """
 
     progress: RequestProgress
     received_at: float
     last_activity_at: float
-    top_level: str = ""
+    is_prepared: bool = False
+    follows: tuple[str, ...] = ()
     move_requested_at: float = NEVER
-    banned_nodes: frozenset[str] = frozenset()
+    banned_nodes: dict[str, set[str]] = field(default_factory=dict)
 
 
 class FailoverRequests:
@@ -355,6 +361,9 @@ class FailoverRequests:
     A move begins only after Pacemaker's scheduler confirms that the resource could run here. The
     move's constraints are renewed while the request is pending. They expire if this node or its
     agent dies, so no other node has to remove them. Only the arbiter ends a request.
+
+    If the resource follows a service through colocations, that service is moved too. Moving only
+    the resource would separate the two if the score is finite, and could stop both otherwise.
 
     Attributes:
         progress: The progress to include in the next report. None if there is no request.
@@ -403,9 +412,20 @@ class FailoverRequests:
         """
         now, resource = snapshot.now, address.resource
         state = get_resource_state(snapshot, resource)
-        # The outermost group or clone that contains the resource, or else the resource itself.
-        top_level = snapshot.resources.top_level.get(resource)
-        is_done = state == "started" and top_level not in snapshot.resources.incomplete_groups
+        # Pacemaker's scheduler predicts whether the resource could run here. `could_run` is True
+        # for yes, False for no, and None if the prediction is missing or inconclusive.
+        placement = snapshot.readiness.placements.get(resource, Placement())
+        # A failed prediction names no resources, so keep those of the last prediction.
+        request.follows = placement.follows or request.follows
+        # The service comes first, so that the IP stays where it is if the service cannot be moved.
+        names = *reversed(request.follows), resource
+        status = snapshot.resources
+        if request.follows:  # The snapshot has the status of only the watched resources.
+            status = parse_crm_mon(snapshot.poll.crm_mon_xml, snapshot.node_name, names).resources
+        # A resource moves with the outermost group or clone that contains it.
+        to_move = {status.top_level.get(name, name): name for name in names}
+        states = {state, *map(status.roles.get, request.follows)}
+        is_done = states == {"started"} and status.incomplete_groups.isdisjoint(to_move)
         if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
             request.last_activity_at = now
         if is_done:
@@ -415,13 +435,10 @@ class FailoverRequests:
         # blocker fails the request only when the idle timeout expires.
         blocker = _find_connection_blocker(snapshot, request.received_at)
         # Prepare the move once, as soon as AWS and Pacemaker are available.
-        if not blocker and not request.top_level:
-            request.top_level = top_level or resource
+        if not blocker and not request.is_prepared:
+            request.is_prepared = True
             if address.request_force:  # The operator used `--force`.
-                return self._clear_local_restrictions(snapshot, request.top_level)
-        # Pacemaker's scheduler predicts whether the resource could run here. `could_run` is True
-        # for yes, False for no, and None if the prediction is missing or inconclusive.
-        placement = snapshot.readiness.placements.get(resource, Placement())
+                return self._clear_local_restrictions(snapshot, status, list(to_move))
         if request.move_requested_at == NEVER:  # The move has not begun.
             # Each Pacemaker poll advances `checked_at` while the prediction is still valid. An old
             # `checked_at` therefore means that the scheduler is computing a new prediction.
@@ -438,25 +455,33 @@ class FailoverRequests:
             suffix = "" if snapshot.membership.quorate else ", and has no quorum"
             return blocker or f"Pacemaker has been idle for {_IDLE_TIMEOUT_SECONDS:.0f} s{suffix}"
         is_due = now - request.move_requested_at >= _CONSTRAINT_RENEWAL_SECONDS
-        return self._move(snapshot, resource, request) if is_due and not blocker else ""
+        # The generator is lazy, so no command runs unless it is due, or after the first error.
+        errors = (self._move(snapshot, status, name, request) for name in to_move.values())
+        return next(filter(None, errors), "") if is_due and not blocker else ""
 
-    def _clear_local_restrictions(self, snapshot: NodeState, top_level: str) -> str:
+    def _clear_local_restrictions(
+        self, snapshot: NodeState, status: ResourceStatus, top_levels: list[str]
+    ) -> str:
         """Clear this node's failures, bans and standby mode. Return the first error, if any."""
         node_option = ["--node", snapshot.node_name]
-        errors = [self._crm_resource(["--cleanup", "--resource", top_level, *node_option])]
-        # `top_level` is the outermost resource to move. Its members can have their own bans.
-        banned = sorted(snapshot.resources.banned_here.get(top_level, ()))
-        errors += [
-            self._crm_resource(["--clear", "--resource", name, *node_option]) for name in banned
-        ]
+        errors = []
+        for top_level in top_levels:
+            errors.append(self._crm_resource(["--cleanup", "--resource", top_level, *node_option]))
+            # `top_level` is an outermost resource to move. Its members can have their own bans.
+            banned = sorted(status.banned_here.get(top_level, ()))
+            errors += [
+                self._crm_resource(["--clear", "--resource", name, *node_option]) for name in banned
+            ]
         if snapshot.pacemaker.state == "standby":
             for lifetime in ("forever", "reboot"):
                 arguments = ["--delete", "--name", "standby", "--lifetime", lifetime, *node_option]
                 errors.append(self._crm_attribute(arguments))
         return next((error for error in errors if error), "")
 
-    def _move(self, snapshot: NodeState, resource: str, request: _Request) -> str:
-        """Create or renew the constraints of the move. Return the error message, if any.
+    def _move(
+        self, snapshot: NodeState, status: ResourceStatus, resource: str, request: _Request
+    ) -> str:
+        """Create or renew the constraints that move one resource. Return the error, if any.
 
         `--move` adds a preference for this node. `--force` also bans the old node, which is
         necessary because infinite stickiness outweighs any preference.
@@ -466,35 +491,34 @@ class FailoverRequests:
         request.move_requested_at = snapshot.now
         self._set_progress(request, "moving", "waiting for Pacemaker to move the resource")
         lifetime = f"PT{_CONSTRAINT_LIFETIME_SECONDS}S"
-        options = ["--resource", request.top_level, "--lifetime", lifetime]
+        top_level = status.top_level.get(resource, resource)
+        banned_nodes = request.banned_nodes.setdefault(top_level, set())
+        options = ["--resource", top_level, "--lifetime", lifetime]
         move_here = ["--move", *options, "--node", snapshot.node_name]
         # Avoid a ban for a promotable clone: a ban with a lifetime stops the old instance instead
         # of demoting it, even with `--promoted`. Fall back on a ban if the plain `--move` fails or
         # Pacemaker ignores it. Once this move has created a ban, keep using bans.
         idle_seconds = snapshot.now - request.last_activity_at
-        needs_ban = request.banned_nodes or idle_seconds >= _PREFERENCE_TIMEOUT_SECONDS
-        if request.top_level in snapshot.resources.promotable and not needs_ban:
+        needs_ban = banned_nodes or idle_seconds >= _PREFERENCE_TIMEOUT_SECONDS
+        if top_level in status.promotable and not needs_ban:
             error = self._crm_resource(move_here)
             if not error:
                 return ""
         # Renew the bans explicitly. `--force` bans a node only while the resource runs there, but
         # the ban must last until the resource's dependencies have stopped too.
-        for node in sorted(request.banned_nodes):
+        for node in sorted(banned_nodes):
             self._crm_resource(["--ban", *options, "--node", node])
         # Remember the nodes that `--force` is about to ban, to renew and remove those bans later.
-        running_on = snapshot.resources.running_on.get(resource, frozenset())
-        request.banned_nodes |= running_on - {snapshot.node_name}
+        banned_nodes.update(status.running_on.get(resource, frozenset()) - {snapshot.node_name})
         return self._crm_resource([*move_here, "--force"])
 
     def _clear_constraints(self, snapshot: NodeState, request: _Request) -> None:
-        """Remove the location constraints that `_move` created for the request.
-
-        A failed request is skipped, because `step` removed its constraints when it failed.
-        """
-        if request.move_requested_at > NEVER and request.progress.state != "failed":
+        """Remove the location constraints that `_move` created for the request."""
+        while request.banned_nodes:
+            top_level, banned_nodes = request.banned_nodes.popitem()
             # Without `--node`, the command would also remove an operator's bans on other nodes.
-            for node in (*sorted(request.banned_nodes), snapshot.node_name):
-                self._crm_resource(["--clear", "--resource", request.top_level, "--node", node])
+            for node in (*sorted(banned_nodes), snapshot.node_name):
+                self._crm_resource(["--clear", "--resource", top_level, "--node", node])
 
     def _set_progress(self, request: _Request, state: str, detail: str) -> None:
         """Store and log a new progress state. If the state is unchanged, `detail` is ignored."""

@@ -275,8 +275,12 @@ def _parse_resources(
     partially_started: dict[str, str] = {}
     # For each top-level resource, the resources in it that a constraint bans from this node.
     banned_here: dict[str, frozenset[str]] = {}
-    bans = {ban.get("resource", "") for ban in root.iterfind(f"bans/ban[@node='{local_name}']")}
     other_ip_agents, externally_managed = find_other_ip_agents(root), set()
+    bans: set[str] = set()
+    for ban in root.iterfind(f"bans/ban[@node='{local_name}']"):
+        # A ban of a clone's primitive is listed under the clone. Only its ID names the primitive.
+        name_in_id = ban.get("id", "").removeprefix("cli-ban-").removesuffix(f"-on-{local_name}")
+        bans |= {ban.get("resource", ""), name_in_id}
     for name in watched:
         instance_sets = []
         for element in root.iterfind("resources/*"):

@@ -179,9 +179,9 @@ class _PlacementForecast:
         could_run, local_reason = self._predict_could_run(name)
         next_node, failover_reason = self._predict_next_node(name)
         reason = local_reason or failover_reason
-        if reason is None:
-            return Placement(could_run, next_node)
-        return Placement(could_run, next_node, _sanitize(reason.message), reason.code)
+        code, message = reason or (None, "")
+        follows = self._graph.find_followed(name)
+        return Placement(could_run, next_node, _sanitize(message), code, follows)
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
         """Return a resource, its group, and the other top-level resources that must move with it.
@@ -604,6 +604,7 @@ class ServiceGraph:
     Attributes:
         _together: Pairs (a, b) in which b belongs on the node that runs a.
         _needs: Pairs (a, b) in which Pacemaker does not run a without b.
+        _follows: Pairs (a, b) in which b must move for a to move.
     """
 
     def __init__(self, cib: Cib) -> None:
@@ -618,6 +619,7 @@ class ServiceGraph:
             if rule.get("kind", "Mandatory") == "Mandatory" and rule.get("score") != "0":
                 pairs = self._list_pairs(rule, "then", "first")
                 self._needs += ((then, first) for (then, _), (first, _) in pairs)
+        self._follows = list(self._together)
         self._add_colocations()
 
     def find_service(self, name: str) -> list[str]:
@@ -635,6 +637,12 @@ class ServiceGraph:
                 if instance.get("target_role", "").capitalize() in ("Stopped", *_UNPROMOTED_ROLES):
                     return part
         return None
+
+    def find_followed(self, name: str) -> tuple[str, ...]:
+        """Return the other top-level resources that determine a resource's node, nearest first."""
+        parts = _find_reachable(self.expand(name), self._follows)
+        elements = dict.fromkeys(find_top_level(self._cib.status, part) for part in parts)
+        return tuple(get_base_name(element) for element in elements if element is not None)[1:]
 
     def _add_colocations(self) -> None:
         """Record the colocations that place resources on the same node."""
@@ -660,6 +668,8 @@ class ServiceGraph:
             # Resources that depend on the same clone can use different instances of it.
             is_shared = len(find_running_nodes(status, primary)) > 1
             is_shared |= primary in cloned and role not in _PROMOTED_ROLES
+            if not is_shared:
+                self._follows.append((dependent, primary))
             if is_mandatory and not (is_shared or self._allows_replica(dependent, dependent_role)):
                 self._together.append((primary, dependent))
 
