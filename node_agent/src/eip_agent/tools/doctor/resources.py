@@ -26,7 +26,6 @@ from eip_agent.pacemaker.crm_mon import (
     find_group_or_self,
     find_not_installed,
     find_primitives,
-    find_related_names,
     find_top_level,
     get_base_name,
 )
@@ -365,7 +364,8 @@ def _check_installed(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
 
     A node that only provides quorum needs no agent if it is banned or in standby mode.
     """
-    names = find_related_names(cib.status, resource)
+    top_level = find_top_level(cib.status, resource)
+    names = set() if top_level is None else set(map(get_base_name, top_level.iter()))
     banned = {ban.get("node") for ban in cib.status.iter("ban") if ban.get("resource") in names}
     for element in cib.status.iterfind("nodes/node[@type='member'][@standby='false']"):
         node = element.get("name", "")
