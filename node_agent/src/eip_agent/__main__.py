@@ -116,6 +116,10 @@ def _add_setup_command(commands: Subparsers) -> None:
         ],
     )
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--dry-run", action="store_true", help="simulate, but change nothing")
+    parser.add_argument(
+        "--accept-unknown", action="store_true", help="continue if the simulation is inconclusive"
+    )
     parser.add_argument(
         "--option",
         action="append",
@@ -180,7 +184,7 @@ def _run_setup(arguments: argparse.Namespace) -> int:
     exit_status = run_setup(settings, arguments)
     # `leave` is None only if `--leave` was not given; `--leave` without a value yields "".
     is_removal = arguments.leave is not None or arguments.quorum_device == "off"
-    if exit_status == os.EX_OK and not is_removal:
+    if exit_status == os.EX_OK and not is_removal and not arguments.dry_run:
         # Run `eip-agent doctor` for information only. Its result does not affect the exit status.
         run_doctor(arguments.config, read_environment_credentials(), as_json=False, verbose=False)
     return exit_status

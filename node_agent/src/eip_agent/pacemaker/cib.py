@@ -27,7 +27,7 @@ from eip_agent.pacemaker.crm_mon import (
     get_cluster_options,
     is_true,
 )
-from eip_agent.system import CommandError, CommandResult, check_command
+from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, check_command
 
 _MAX_TRANSITIONS = 4
 """A failover can take several transitions, for example to start, promote and start dependents."""
@@ -64,7 +64,10 @@ class Cib:
     Attributes:
         settings: The agent's settings, which name this node and the resources that it watches.
         path: The file, `<folder>/<name>.xml`. The constructor writes `root` to it, if given.
+        timeout_seconds: The time limit for each tool. Copies of this CIB inherit it.
     """
+
+    timeout_seconds = QUERY_TIMEOUT_SECONDS
 
     def __init__(
         self, settings: Settings, folder: str, name: str, root: ET.Element | None = None
@@ -80,8 +83,7 @@ class Cib:
     def copy_live(cls, settings: Settings, folder: str) -> Cib:
         """Copy the live CIB. If it is large, omit resources unrelated to `settings.resources`."""
         root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
-        if _count_primitives(root) > _PRUNE_ABOVE_PRIMITIVES:
-            _prune_unrelated_resources(root, settings.resources)
+        _prune_unrelated_resources(root, settings.resources)
         return cls(settings, folder, "cib", root)
 
     @cached_property
@@ -108,7 +110,12 @@ class Cib:
         """Run a Pacemaker tool on this copy. See `check_command` for the arguments and errors."""
         variables = {"CIB_file": self.path, "CIB_shadow_dir": self._folder, "TMPDIR": self._folder}
         return check_command(
-            program, *arguments, success_statuses=success_statuses, environment=variables
+            program,
+            *arguments,
+            success_statuses=success_statuses,
+            timeout_seconds=self.timeout_seconds,
+            # An operator's shadow CIB would take precedence over `CIB_file`.
+            environment={**variables, "CIB_shadow": ""},
         )
 
     def get_option(self, name: str) -> str:
@@ -135,13 +142,50 @@ class Cib:
         root = copy.deepcopy(self.root)
         for node, attributes in values.items():
             _set_node_attributes(root, node, attributes, set_id=f"eip-agent-{name}-{node}")
-        return Cib(self.settings, self._folder, name, root)
+        return self.save_as(name, root)
 
-    def simulate(self, failed_nodes: Iterable[str] = (), quorate: bool = True) -> Iterator[Cib]:
+    def save_as(self, name: str, root: ET.Element | None) -> Cib:
+        """Return the CIB `<name>.xml` in the same folder. Write `root` to it, unless it is None."""
+        cib = Cib(self.settings, self._folder, name, root)
+        cib.timeout_seconds = self.timeout_seconds
+        return cib
+
+    def prune(self, resources: Iterable[str]) -> Cib:
+        """Return a copy of this CIB. If it is large, omit everything unrelated to `resources`."""
+        root = copy.deepcopy(self.root)
+        _prune_unrelated_resources(root, resources)
+        return self.save_as("pruned", root)
+
+    def run_transition(self, name: str, options: Iterable[str] = (), quorate: bool = True) -> Cib:
+        """Run `crm_simulate` once with additional `options`, and save the result as `<name>.xml`.
+
+        There is no size limit, because a transition with few actions is fast in any cluster.
+        """
+        after = self.save_as(name, None)
+        outputs = f"--save-output={after.path}", f"--save-graph={after.path}.graph"
+        inputs = f"--quorum={'true' if quorate else 'false'}", f"--xml-file={self.path}"
+        self.run("crm_simulate", "--simulate", *inputs, *outputs, *options)
+        return after
+
+    def converge(self, options: Iterable[str]) -> Cib:
+        """Simulate transitions until no resource action remains. See `simulate` for `options`.
+
+        Use only `root` and `status` of the result, because the next simulation overwrites its file.
+        """
+        for result in self.simulate(options=options):
+            if result.read_graph().find("synapse/action_set/rsc_op") is None:
+                _ = result.root, result.status  # Fill both caches.
+                return result
+        raise CommandError("crm_simulate did not reach a stable state")
+
+    def simulate(
+        self, failed_nodes: Iterable[str] = (), quorate: bool = True, options: Iterable[str] = ()
+    ) -> Iterator[Cib]:
         """Simulate node failures, and yield the CIB after each resulting transition.
 
         `quorate` is whether the remaining nodes have quorum. Read each yielded CIB before
-        requesting the next, because later transitions overwrite its file.
+        requesting the next, because later transitions overwrite its file. `options` are additional
+        arguments for `crm_simulate` in the first transition.
 
         Raises:
             ClusterTooLargeError: The simulation would take too long.
@@ -151,17 +195,12 @@ class Cib:
                 "the cluster is too large to ask Pacemaker's scheduler: "
                 f"{count} resources are related, and the limit is {_MAX_SIMULATED_PRIMITIVES}"
             )
-        before = self
-        failure_options = [f"--node-fail={node}" for node in sorted(failed_nodes)]
-        options = "--simulate", f"--quorum={'true' if quorate else 'false'}"
+        cib = self
+        options = [*options, *(f"--node-fail={node}" for node in sorted(failed_nodes))]
         for number in range(_MAX_TRANSITIONS):
-            after = Cib(self.settings, self._folder, f"after-{number % 2}")
-            file_options = f"--xml-file={before.path}", f"--save-output={after.path}"
-            graph_option = f"--save-graph={after.path}.graph"
-            before.run("crm_simulate", *options, *file_options, graph_option, *failure_options)
-            yield after
-            before = after
-            failure_options = []  # The nodes fail only in the first transition.
+            cib = cib.run_transition(f"after-{number % 2}", options, quorate)
+            yield cib
+            options = []  # The nodes fail only in the first transition.
 
     def read_graph(self) -> ET.Element:
         """Return the graph of the transition that produced this CIB. Use on `simulate` results."""
@@ -233,10 +272,7 @@ class Simulation:
         """Simulate a scenario. Standby mode and bans are applied by setting node attributes."""
         attributes = {node: {"standby": "on"} for node in scenario.standby_nodes}
         for name, node in scenario.banned:
-            # An infinite fail count for the start bans the resource from the node.
-            attributes.setdefault(node, {})[f"fail-count-{name}#start_0"] = "INFINITY"
-            # Use the current time, so that `failure-timeout` does not expire the failure.
-            attributes[node][f"last-failure-{name}#start_0"] = str(int(time.time()))
+            attributes.setdefault(node, {}).update(build_ban_attributes(name))
         # "supposed" is only the file name of the modified copy.
         initial = self.cib.with_attributes("supposed", attributes) if attributes else self.cib
         final, fenced = self._run_until_stable(initial, scenario)
@@ -291,6 +327,13 @@ class Simulation:
         return {
             name: find_running_nodes(status, name) - scenario.failed for name in self._resources
         }
+
+
+def build_ban_attributes(resource: str) -> dict[str, str]:
+    """Return the node attributes of a failed start, which ban a resource from the node."""
+    # Use the current time, so that `failure-timeout` does not expire the failure.
+    now = str(int(time.time()))
+    return {f"fail-count-{resource}#start_0": "INFINITY", f"last-failure-{resource}#start_0": now}
 
 
 def parse_xml(text: str, command: str) -> ET.Element:
@@ -382,6 +425,8 @@ def _count_primitives(cib: ET.Element) -> int:
 
 def _prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
     """Remove the resources, constraints and tags that cannot affect the watched resources."""
+    if _count_primitives(cib) <= _PRUNE_ABOVE_PRIMITIVES:
+        return
     if cib.find("configuration/nodes//utilization") is not None:
         return  # All resources compete for node capacity, so they are all related.
     sections = [

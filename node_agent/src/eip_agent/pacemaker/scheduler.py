@@ -81,7 +81,7 @@ _STONITH_ADMIN_TIMEOUT_SECONDS = _FENCER_TIMEOUT_SECONDS + 3.0
 _WATCHDOG_DEVICE = "watchdog"
 _ZERO_OR_UNSET_DURATION = re.compile(r"0*[a-z]*\Z")
 _LIST_SEPARATOR = re.compile(r"[\s,;]+")
-_PROMOTED_ROLES = ("Promoted", "Master")
+PROMOTED_ROLES = ("Promoted", "Master")
 _UNPROMOTED_ROLES = ("Unpromoted", "Slave")
 _RESOURCE_TAGS = ("resource", "group", "clone", "bundle")
 _COMMAND_CONSTRAINT_PREFIXES = ("cli-ban-", "cli-prefer-")
@@ -649,7 +649,7 @@ class ServiceGraph:
         colocations = [
             (score >= _INFINITY, *dependent, *primary)
             for rule in self._cib.root.iterfind("configuration/constraints/rsc_colocation")
-            if (score := _parse_score(rule.get("score", ""))) > 0
+            if (score := parse_score(rule.get("score", ""))) > 0
             # With another attribute, the resources only share a site or a similar set of nodes.
             and rule.get("node-attribute", "#uname") == "#uname"
             for dependent, primary in self._list_pairs(rule, "rsc", "with-rsc")
@@ -661,13 +661,13 @@ class ServiceGraph:
         for is_mandatory, dependent, dependent_role, primary, role in colocations:
             if is_mandatory:
                 self._needs.append((dependent, primary))
-            follows_promoted = role in _PROMOTED_ROLES and dependent not in readers
+            follows_promoted = role in PROMOTED_ROLES and dependent not in readers
             if self._allows_replica(primary, role) or not (is_mandatory or follows_promoted):
                 continue
             self._together.append((dependent, primary))
             # Resources that depend on the same clone can use different instances of it.
             is_shared = len(find_running_nodes(status, primary)) > 1
-            is_shared |= primary in cloned and role not in _PROMOTED_ROLES
+            is_shared |= primary in cloned and role not in PROMOTED_ROLES
             if not is_shared:
                 self._follows.append((dependent, primary))
             if is_mandatory and not (is_shared or self._allows_replica(dependent, dependent_role)):
@@ -679,7 +679,7 @@ class ServiceGraph:
         # `crm_mon` does not mark a bundle as promotable, so check the roles of its replicas.
         replicas = self._cib.status.iterfind(f"resources/bundle[@id='{name}']//resource")
         is_promotable = name in map(get_base_name, promotable) or any(map(is_unpromoted, replicas))
-        return is_promotable and role not in _PROMOTED_ROLES
+        return is_promotable and role not in PROMOTED_ROLES
 
     def _list_pairs(
         self, rule: ET.Element, *attributes: str
@@ -780,7 +780,7 @@ def _find_resource_reasons(
         name = get_base_name(history)
         count = history.get("fail-count", "0")
         threshold = history.get("migration-threshold") or "INFINITY"
-        if name in names and _parse_score(count) >= _parse_score(threshold):
+        if name in names and parse_score(count) >= parse_score(threshold):
             yield Reason(ReasonCode.RESOURCE_FAILED, f"{name} has failed (fail count {count})")
     for ban in status.iterfind(f"bans/ban[@node='{node}']"):
         if ban.get("resource") in names:
@@ -800,7 +800,7 @@ def _find_promotion_reasons(top_level: ET.Element, node: str) -> Iterator[Reason
             )
 
 
-def _parse_score(text: str) -> float:
+def parse_score(text: str) -> float:
     """Convert a Pacemaker score or fail count to a number. Return 0 if the text is invalid."""
     return min(float(text), _INFINITY) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0
 

@@ -71,6 +71,7 @@ class FakeNode:
     def run_setup(self, policy: str = "freeze") -> tuple[int, str]:
         """Run `setup --quorum-device POLICY --yes`, and return its exit code and output."""
         arguments = Namespace(shell="pcs", leave=None, yes=True, quorum_device=policy)  # noqa: S604
+        arguments.dry_run = False
         status = main.run_setup(Settings(), arguments)
         return status, "".join(self._capsys.readouterr())
 

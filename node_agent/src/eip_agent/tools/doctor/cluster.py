@@ -40,6 +40,7 @@ from eip_agent.tools.doctor.resources import (
     check_alerts,
     check_placement,
     check_resource,
+    check_takeovers,
     try_predict_placements,
 )
 
@@ -270,6 +271,7 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
             f"Resource {resource}", check_resource(cib, resource, view.resources.failed_here)
         )
         yield check_placement(resource, placement, cib.settings.node_name, view.membership.node_ids)
+    yield from _warn_on_error("Takeovers", check_takeovers(cib))
 
 
 def _warn_on_error(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:

@@ -26,10 +26,12 @@ from eip_agent.pacemaker.crm_mon import (
     find_group_or_self,
     find_not_installed,
     find_primitives,
+    find_running_nodes,
     find_top_level,
     get_base_name,
 )
 from eip_agent.pacemaker.scheduler import build_unknown_placements, predict_placements
+from eip_agent.pacemaker.takeover import EventKind, Takeovers
 from eip_agent.state import Placement
 from eip_agent.system import CommandError
 from eip_agent.tools.doctor.findings import (
@@ -116,6 +118,31 @@ def check_placement(  # noqa: PLR0911 - one return per outcome
         message = f"the failover target is {target}, a remote node, which cannot have a floating IP"
         return failure(check, message, f"Run: pcs constraint location {resource} avoids {target}")
     return ok(check, f"{node} could run {resource}; the failover target is {target}")
+
+
+def check_takeovers(cib: Cib) -> Iterator[Finding]:
+    """Check that each floating IP's service would run wherever a simulated event leaves the IP.
+
+    Resources that are stopped already are ignored, because the arbiter reports them as a problem.
+    """
+    takeovers = Takeovers(cib)
+    for ip in cib.settings.resources:
+        check, initial = f"Service of {ip}", takeovers.initial.status
+        service = takeovers.graph.find_service(ip)
+        service = [name for name in service if name != ip and find_running_nodes(initial, name)]
+        for event in takeovers.list_events(ip) if service else ():
+            status = takeovers.simulate(event).status
+            nodes = find_running_nodes(status, ip)
+            missing = [name for name in service if not nodes & find_running_nodes(status, name)]
+            if nodes and missing:
+                message = f"if {event}, {ip} would run on {min(nodes)} without {', '.join(missing)}"
+                remediation = f"Check the scores and stickiness. Run: crm_resource --stack -r {ip}"
+                # Finite scores and `critical=false` exist so that a single failed resource does not
+                # move the others, so a separation after a ban can be intended.
+                if event.kind is not EventKind.BAN:
+                    yield failure(check, message, remediation)
+                    break
+                yield note(check, message)
 
 
 # Resource configuration

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import copy
 import difflib
 import fcntl
 import os
@@ -50,6 +49,7 @@ from eip_agent.pacemaker.crm_mon import (
     list_cluster_nodes,
     parse_crm_mon,
 )
+from eip_agent.pacemaker.takeover import Verdict, compare_takeovers
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
 from eip_agent.tools.break_glass import ALLOCATION_ID_REGEX, IP_OR_PREFIX_LIST_REGEX
 from eip_agent.tools.doctor.cluster import (
@@ -93,8 +93,9 @@ def run_setup(settings: Settings, arguments: argparse.Namespace) -> int:
 
     Args:
         settings: The agent's settings.
-        arguments: The parsed options: `leave`, `option`, `quorum_device`, `service`, `shell` and
-            `yes`. `leave` is None without `--leave`, and "" for `--leave` without a value.
+        arguments: The parsed options: `accept_unknown`, `dry_run`, `leave`, `option`,
+            `quorum_device`, `service`, `shell` and `yes`. `leave` is None without `--leave`, and
+            "" for `--leave` without a value.
 
     Returns:
         0 if the changes were made or none were needed, and otherwise one of the `EXIT_` codes.
@@ -147,7 +148,14 @@ class Setup:
         # Before setup enables maintenance mode, wait for pending stops, moves and probes.
         if plan.maintenance_commands and not is_in_maintenance_mode(self._read_cib().root):
             _retry(lambda: self._check_no_disruption(plan.running_resources))
-        if not self._confirm(plan):
+            # An operator must always be able to leave, and to resume an interrupted setup.
+            if not self._is_leaving:
+                self._check_takeovers(plan)
+        _print_plan(plan)
+        if self._arguments.dry_run:
+            _print("Nothing was changed, because this is a dry run.")
+            return 0
+        if not self._confirm():
             _print("Nothing was changed. To run these commands without a prompt, pass --yes.")
             return EXIT_NOT_CONFIRMED
         # Only `--leave` has replacements. They use awseip or aws-vpc-move-ip, so check that those
@@ -196,7 +204,9 @@ class Setup:
     def _read_cib(self) -> Cib:
         """Return a complete copy of the live CIB."""
         root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
-        return Cib(self._settings, self._temp_dir, "cib", root)
+        cib = Cib(self._settings, self._temp_dir, "cib", root)
+        cib.timeout_seconds = _CHECK_TIMEOUT_SECONDS
+        return cib
 
     def _query_agent_status(self) -> Mapping[str, Any]:
         """Return the status response of the eip-agent daemon.
@@ -275,12 +285,11 @@ class Setup:
             CommandError: Pacemaker would stop, demote or migrate any resource, would start one of
                 `running_resources`, or has not probed a resource yet.
         """
-        root = copy.deepcopy(Cib.copy_live(self._settings, self._temp_dir).root)
-        for nvpair in root.iterfind(MAINTENANCE_MODE_XPATH):
+        cib = self._read_cib().prune(self._settings.resources)
+        for nvpair in cib.root.iterfind(MAINTENANCE_MODE_XPATH):
             nvpair.set("value", "false")
-        managed_cib = Cib(self._settings, self._temp_dir, "managed", root)
         # The graph of the first simulated transition lists the actions that Pacemaker would take.
-        graph = next(managed_cib.simulate()).read_graph()
+        graph = cib.save_as("managed", cib.root).run_transition("next").read_graph()
         for action in graph.iterfind("synapse/action_set/rsc_op"):
             operation = action.get("operation", "")
             key = action.get("operation_key", "")  # RESOURCE_OPERATION_INTERVAL
@@ -293,12 +302,39 @@ class Setup:
                     "Run: crm_mon -1"
                 )
 
-    def _confirm(self, plan: Plan) -> bool:
-        """Print the plan, and return True if the operator passed `--yes` or accepts the prompt."""
-        if plan.preamble:
-            _print(plan.preamble)
-        _print("The following commands do not stop or move any running resource:\n")
-        _print("".join(f"    {shlex.join(command)}\n" for command in plan.commands))
+    def _check_takeovers(self, plan: Plan) -> None:
+        """Simulate takeovers with and without the plan, and print each result as it arrives.
+
+        Raises:
+            SetupError: The plan is harmful, or a result is unknown without `--accept-unknown`.
+        """
+        _print("Simulating takeovers with and without the changes, on a copy of the CIB:\n")
+        node = check_command("crm_node", "--name").output.strip()
+        verdicts = set()
+        try:
+            for verdict, text in compare_takeovers(
+                self._read_cib(), plan.maintenance_commands, node
+            ):
+                verdicts.add(verdict)
+                _print(f"    {verdict.name.lower():8} {text}")
+        except (CommandError, OSError) as error:
+            verdicts.add(Verdict.UNKNOWN)
+            _print(f"    unknown  {error}")
+        _print("")
+        if Verdict.HARMFUL in verdicts:
+            raise SetupError(
+                "Setup would disrupt a resource now or at a takeover. Nothing was changed.\n"
+                "Check the constraints and the stickiness of the resources in the harmful results, "
+                "then run this command again."
+            )
+        if Verdict.UNKNOWN in verdicts and not self._arguments.accept_unknown:
+            raise SetupError(
+                "It is unknown whether takeovers would still work. Nothing was changed.\n"
+                "To continue anyway, pass --accept-unknown, and test a switchover afterward."
+            )
+
+    def _confirm(self) -> bool:
+        """Return True if the operator passed `--yes` or accepts the prompt."""
         if self._arguments.yes:
             return True
         if not sys.stdin.isatty():
@@ -717,6 +753,13 @@ def _find_default_nic() -> str:
     """Return the network interface of the default route, or "" if there is none."""
     match = re.search(r" dev (\S+)", run_command(["ip", "route", "show", "default"], 5).output)
     return match[1] if match else ""
+
+
+def _print_plan(plan: Plan) -> None:
+    if plan.preamble:
+        _print(plan.preamble)
+    _print("The following commands do not stop or move any running resource:\n")
+    _print("".join(f"    {shlex.join(command)}\n" for command in plan.commands))
 
 
 def _print(text: str, end: str = "\n") -> None:
