@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import click
 from rich.console import RenderableType
 
-from eip_arbiter_cli import client, debug, output
+from eip_arbiter_cli import client, output
 from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -141,7 +141,7 @@ def _store_option(click_context: click.Context, parameter: click.Parameter, valu
         click_context.ensure_object(Context).options[parameter.name] = value
     # Click sets `resilient_parsing` during shell completion, where a log would garble the prompt.
     if value and parameter.name == "debug" and not click_context.resilient_parsing:
-        debug.enable_logging()
+        client.enable_logging()
 
 
 def combine(*decorators: Callable[[Any], Any]) -> Callable[[Command], Command]:

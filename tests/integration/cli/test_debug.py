@@ -11,8 +11,7 @@ from typing import Any
 import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
-from eip_arbiter_cli.client import ExitCode
-from eip_arbiter_cli.debug import logger
+from eip_arbiter_cli.client import ExitCode, logger
 
 from tests.support.cli_fixtures import Run
 from tests.support.cluster_driver import Cluster
