@@ -10,6 +10,7 @@ nodes have quorum, and that replicas can be promoted.
 
 from __future__ import annotations
 
+import copy
 import re
 import time
 from collections.abc import Iterator, Sequence
@@ -175,17 +176,19 @@ def compare_takeovers(
     Raises:
         CommandError: No event could be simulated.
     """
-    planned = _apply_commands(current, commands)
+    ips = current.settings.resources
+    # Keep every resource that a command names. crmsh writes a role as `RESOURCE:ROLE`.
+    related = current.prune([*ips, *(word.split(":")[0] for c in commands for word in c)])
+    planned = _apply_commands(related, commands)
     # Pacemaker's probes will find the resources that setup starts by force.
     started = [command[-1] for command in commands if "--force-start" in command]
     probes = [f"--op-inject={name}_monitor_0@{node}=0" for name in started]
-    ips = current.settings.resources
-    new = Takeovers(planned.prune(ips), probes)
-    old = Takeovers(current.prune(_locate_instances(new.initial)))
+    old, new = Takeovers(related), Takeovers(planned, probes)
 
     # Check the complete CIB too, because Pacemaker also balances unrelated resources across nodes.
     running = {**_locate_instances(current), **{name: [("Started", node)] for name in started}}
-    for outcome in (new.initial, planned.run_transition("complete", probes)):
+    complete = _restore_unrelated(planned, related, current)
+    for outcome in (new.initial, complete.run_transition("next", probes)):
         for name, instances in _locate_instances(outcome).items():
             if not set(running.get(name, ())) <= set(instances):
                 change = _describe_change(name, running[name], instances)
@@ -215,6 +218,23 @@ def _apply_commands(current: Cib, commands: Sequence[Sequence[str]]) -> Cib:
     for history in root.iter("lrm_resources"):
         history[:] = [entry for entry in history if entry.get("id") not in refreshed]
     return current.save_as("planned", root)
+
+
+def _restore_unrelated(planned: Cib, related: Cib, current: Cib) -> Cib:
+    """Return `planned` with the entries of `current` that pruning omitted from `related`."""
+    root = copy.deepcopy(planned.root)
+    for path in ("*/resources", "*/constraints", "*/tags", "status//lrm_resources"):
+        for target, kept, source in zip(
+            *(r.findall(path) for r in (root, related.root, current.root))
+        ):
+            kept_ids = {entry.get("id") for entry in kept}
+            target.extend([entry for entry in source if entry.get("id") not in kept_ids])
+            # The order of resources breaks ties in their placement. Added entries come last.
+            positions = {entry.get("id"): number for number, entry in enumerate(source)}
+            target[:] = sorted(
+                target, key=lambda entry: positions.get(entry.get("id"), len(source))
+            )
+    return planned.save_as("complete", root)
 
 
 def _compare_event(old: Takeovers, new: Takeovers, event: Event) -> tuple[Verdict, list[str]]:

@@ -22,3 +22,6 @@ eip_agent_pacemaker: true
 
 # The resource or group that needs the address, or none. Set it if `eip-agent setup` asks for --with.
 eip_agent_with: ""
+
+# Continue if the takeover simulation of `eip-agent setup` is inconclusive. Test a switchover afterward.
+eip_agent_accept_unknown: false

@@ -45,3 +45,6 @@ argument_specs:
       eip_agent_with:
         description: The Pacemaker resource or group that needs the address, or none.
         type: str
+      eip_agent_accept_unknown:
+        description: Whether setup continues if its takeover simulation is inconclusive.
+        type: bool

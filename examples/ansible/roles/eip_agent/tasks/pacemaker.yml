@@ -3,7 +3,9 @@
 # with 0 if there is nothing to change, and with 75 on a node that does not run the service.
 - name: Run eip-agent setup
   vars:
-    eip_agent_setup_options: "{{ '--with ' ~ (eip_agent_with | quote) if eip_agent_with else '' }}"
+    eip_agent_setup_options: >-
+      {{ '--with ' ~ (eip_agent_with | quote) if eip_agent_with else '' }}
+      {{ '--accept-unknown' if eip_agent_accept_unknown | bool else '' }}
   ansible.builtin.shell: |
     plan=$(eip-agent setup {{ eip_agent_setup_options }} < /dev/null)
     status=$?
