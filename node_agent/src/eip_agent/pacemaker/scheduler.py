@@ -632,11 +632,15 @@ class ServiceGraph:
 
     def find_disabled(self, name: str) -> str | None:
         """Return the resource, or a prerequisite of it, that an operator has stopped or demoted."""
-        for part in self.find_prerequisites(name):
-            for instance in find_primitives(self._cib.status, part):
-                if instance.get("target_role", "").capitalize() in ("Stopped", *_UNPROMOTED_ROLES):
-                    return part
-        return None
+        status = self._cib.status
+        disabled = {
+            get_base_name(part)
+            for part in (*status.iter("resource"), *status.iter("bundle"))
+            for instance in part.iter("resource")
+            if instance.get("target_role", "").capitalize() in ("Stopped", *_UNPROMOTED_ROLES)
+        }
+        prerequisites = self.find_prerequisites(name) if disabled else ()
+        return next((part for part in prerequisites if part in disabled), None)
 
     def find_followed(self, name: str) -> tuple[str, ...]:
         """Return the other top-level resources that determine a resource's node, nearest first."""
