@@ -64,7 +64,8 @@ class ClusterView:
     def started_on(self, resource_id: str) -> tuple[str, ...]:
         """Return the nodes that run a resource, or () if it is starting, stopping or failed."""
         resource = self.resource(resource_id)
-        if resource is None or resource.pending is not None or resource.failed:
+        # The first monitor is briefly pending after each start, while the resource already runs.
+        if resource is None or resource.pending not in (None, "Monitoring") or resource.failed:
             return ()
         return resource.running_on if resource.role == "Started" else ()
 
