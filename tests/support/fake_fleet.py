@@ -132,7 +132,7 @@ def build_unhealthy_clusters() -> list[ClusterRecord]:
     banned: dict[str, Any] = {
         "could_run": False,
         "next_node": "",
-        "reason": "constraint cli-ban-eip keeps eip off",
+        "reason": "constraint cli-ban-eip bans eip",
         "reason_code": ReasonCode.BANNED_BY_COMMAND,
     }
     return [
@@ -195,7 +195,7 @@ def build_fleet_after_failover() -> FakeFleet:
         standing_by(2, ago_ms=NOW - at_ms + 40, state="starting"),
     )
     facts = HistoryFacts(node="n2", previous_node="n1", reason="n1 stopped reporting (3.1 s)")
-    text = f"n2 gets 203.0.113.10 (eip) under term 8: {facts.reason}"
+    text = f"n2 gets 203.0.113.10 (eip): {facts.reason}"
     entries = (
         HistoryEntry("web", 41, "eip", 8, at_ms, "grant", text, reports, "R070", facts),
         HistoryEntry(

@@ -54,7 +54,7 @@ VARIANTS = {
     "random": None,
     "failure": "eip has failed (fail count 1)",
     "standby mode": "the node is in standby",
-    "manual ban": "constraint cli-ban-eip-on-n2 keeps eip off",
+    "manual ban": "constraint cli-ban-eip-on-n2 bans eip",
     "missing resource": "Pacemaker has no resource eip",
     "completed request": "served by n2: failover request ops-1 ended: served by n2 after 1.0 s",
     "rule prefix": "failover: R070: n1 gets it; nothing was done; use `force` to override",

@@ -15,7 +15,7 @@ ReportOverrides = Mapping[str, Any] | None
 _OFF = {"could_run": False, "next_node": ""}
 _BANNED = {
     **_OFF,
-    "reason": "constraint cli-ban-eip-on-n2 keeps eip off",
+    "reason": "constraint cli-ban-eip-on-n2 bans eip",
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 _FAILED = {

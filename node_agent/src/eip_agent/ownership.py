@@ -230,7 +230,7 @@ def _decide_monitor_on_holder(
     reply = snapshot.get_reply(resource)
     if reply is not None and reply.reason == EC2_DENIED:
         return Decision("lost", snapshot.format_reply(address, reply), address.term)
-    reason = f"this node has the IP in term {address.term}"
+    reason = "this node has the IP"
     return Decision("holds", reason, address.term, snapshot.last_actions[resource].public_ip)
 
 

@@ -244,10 +244,7 @@ class TestMoveIp:
         local.wait(60)  # `move-ip` does not require recent reports.
         assert (move_ip(web, local, by="alice")["outcome"], web.world.holder()) == ("moved", "n2")
         _, entry = (entry["message"]["S"] for entry in web.history())
-        assert (
-            entry
-            == f"move-ip: n2 gets {web.public_ip} (eip) under term 2: moved manually (by alice)"
-        )
+        assert entry == f"move-ip: n2 gets {web.public_ip} (eip): moved manually (by alice)"
         local.deliver(web.stands_by("n2"))
         assert web.world.holder() == "n2"
         local.deliver(web.claims("n1", lost=()))

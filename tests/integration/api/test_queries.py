@@ -34,8 +34,7 @@ class TestHistory:
         assert (completed["rule"], completed["kind"], completed["term"]) == ("R020", "update", 2)
         assert (moved["rule"], moved["kind"], moved["term"]) == ("R020", "grant", 2)
         assert moved["message"] == (
-            f"n2 gets {cluster.public_ip} (eip) under term 2: "
-            "an operator requested it (request ops-1)"
+            f"n2 gets {cluster.public_ip} (eip): an operator requested it (request ops-1)"
         )
         assert (first["rule"], first["term"], first["resource"]) == ("R050", 1, "eip")
         assert completed["at"] > moved["at"] > first["at"]

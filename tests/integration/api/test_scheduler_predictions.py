@@ -12,7 +12,7 @@ from eip_contract.report import ReasonCode
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
 
-BAN = "constraint cli-ban-eip-on-n2 keeps eip off"
+BAN = "constraint cli-ban-eip-on-n2 bans eip"
 BANNED = {
     "could_run": False,
     "next_node": "",

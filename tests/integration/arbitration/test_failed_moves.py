@@ -122,7 +122,7 @@ def test_throttled_move_is_resumed_under_the_same_grant_after_two_seconds(
     assert moved_once_to(cluster, "n2", since)
     first, second = (entry["message"]["S"] for entry in cluster.history("grant"))
     assert first.startswith("R050: ")
-    assert second.startswith(f"R070: n2 gets {cluster.public_ip} (eip) under term 2: n1 stopped")
+    assert second.startswith(f"R070: n2 gets {cluster.public_ip} (eip): n1 stopped")
     assert second.endswith(" s) (move delayed: RequestLimitExceeded)"), (
         "Resuming must keep the cause"
     )

@@ -354,7 +354,7 @@ class TestLateCallAfterNewerMove:
         ]
         assert targets[-2:] == [cluster.instance("n2"), cluster.instance("n1")]
         message = cluster.history("update")[-1]["message"]["S"]
-        assert message.endswith("but a late EC2 call from term 2 moved it away; moving it back")
+        assert message.endswith("a late EC2 call from an earlier move displaced it; moving it back")
         assert cluster.granted_terms() == [1, 2, 3]
         assert cluster.snapshot.outbox == ()
 
@@ -419,4 +419,4 @@ class TestLateCallDuringNewerMove:
         assert (cluster.holder, cluster.world.holder()) == ("n1", "n1")
         assert (cluster.address.term, cluster.address.phase) == (3, Phase.SETTLED)
         message = cluster.history("update")[-1]["message"]["S"]
-        assert message.endswith("moved it away; the current move will be repeated")
+        assert message.endswith("displaced it; the current move will be repeated")

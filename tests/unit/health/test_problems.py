@@ -38,7 +38,7 @@ CHECKER = HealthChecker(POLICY, lambda: NOW)
 BANNED: dict[str, Any] = {
     "could_run": False,
     "next_node": "",
-    "reason": "constraint cli-ban-eip keeps eip off",
+    "reason": "constraint cli-ban-eip bans eip",
     "reason_code": ReasonCode.BANNED_BY_COMMAND,
 }
 NO_FENCING: dict[str, Any] = {

@@ -43,7 +43,7 @@ def get_remediation(**reason: Any) -> str:
 
 @pytest.mark.parametrize("name", ["avoid-slow-host", "avoid-failed-host"])
 def test_alert_recommends_doctor_for_a_configured_constraint_of_any_name(name: str) -> None:
-    message = f"constraint {name} keeps eip off"
+    message = f"constraint {name} bans eip"
     command = get_remediation(reason_code=ReasonCode.BANNED_BY_CONSTRAINT, reason=message)
     assert command == "eip-arbiter doctor web"
 

@@ -7,7 +7,7 @@
          awaiting: [eip], lost: {n1: 3.5 s}, challenging_for: 3.5 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R010, kind: keep}
-  message: "paused for 300 s more; otherwise R070 would apply: n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.5 s)"
+  message: "paused for 300 s more; otherwise R070 would apply: n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.5 s)"
 
 - name: pause-has-ended
   description: The failover happens in the millisecond in which the pause ends.
@@ -15,7 +15,7 @@
   changes: {paused_for: 0 s}
   near_miss_of: R010
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.5 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.5 s)"
 
 - name: failover-request-while-paused
   description: An operator requests a failover in a paused cluster. A pause does not block requests.
@@ -23,7 +23,7 @@
   changes: {addresses.eip.request: {target: n2}}
   near_miss_of: R010
   expect: {rule: R020, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: an operator requested it (request ops-1)"
+  message: "n2 gets 203.0.113.10 (eip): an operator requested it (request ops-1)"
 
 - name: a-move-from-before-the-pause
   description: A move was granted before the pause, and has to finish.
@@ -54,11 +54,11 @@
     n3: {next_within: 500 ms, resources: {eip: starting for 500 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1, request: {target: n2, issued: 1 s ago}}}
   expect: {rule: R010, kind: keep}
-  message: "paused for 300 s more; otherwise R061 would apply: n3 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource"
+  message: "paused for 300 s more; otherwise R061 would apply: n3 gets 203.0.113.10 (eip): n1 is not running the resource"
 
 - name: drift-while-paused
   description: Drift is not repaired during a pause.
   extends: steady-state-while-paused
   changes: {nodes.n1.public_ips: []}
   expect: {rule: R010, kind: keep}
-  message: "paused for 300 s more; otherwise R080 would apply: n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "paused for 300 s more; otherwise R080 would apply: n1 gets 203.0.113.10 (eip): it had been moved away from n1"

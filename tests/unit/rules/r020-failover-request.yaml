@@ -7,7 +7,7 @@
     n2: {resources: {eip: starting for 500 ms}}
   addresses: {eip: {holder: n1, request: {target: n2}}}
   expect: {rule: R020, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: an operator requested it (request ops-1)"
+  message: "n2 gets 203.0.113.10 (eip): an operator requested it (request ops-1)"
 
 - name: request-waits-for-pacemaker
   description: A failover request does not move the address until the target claims it.
@@ -118,7 +118,7 @@
   extends: request-during-a-move
   changes: {addresses.eip.deadline: 0 ms ago}
   expect: {rule: R020, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: an operator requested it (request ops-1)"
+  message: "n2 gets 203.0.113.10 (eip): an operator requested it (request ops-1)"
 
 - name: forced-request-target-is-stopping
   description: A forced request ends if the target's instance is shutting down.

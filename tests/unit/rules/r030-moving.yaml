@@ -36,7 +36,7 @@
     n2: {received: 12 s ago, resources: {eip: starting for 1 s}, awaiting: [eip]}
   addresses: {eip: {holder: n2, term: 8, phase: moving, granted: 12 s ago, deadline: 2 s ago}}
   expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (9.0 s)"
 
 - name: the-new-holder-reports-during-its-move
   description: n2 has just reported, so its move continues.
@@ -54,7 +54,7 @@
   changes: {paused_for: 5 min}
   near_miss_of: R070
   expect: {rule: R010, kind: keep}
-  message: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (9.0 s)"
+  message: "paused for 300 s more; otherwise R070 would apply: n1 gets 203.0.113.10 (eip): n2 stopped reporting (9.0 s)"
 
 - name: the-target-stopped-before-the-move-finished
   description: >-

@@ -5,7 +5,7 @@
     n2: {}
   addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: no-node-claims
   description: The cluster is up, but the service is stopped on every node.
@@ -20,7 +20,7 @@
   extends: first-start-of-the-cluster
   changes: {nodes.n1.received: 3 s ago}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: claim-that-is-no-longer-fresh
   description: One millisecond later, the claim has expired. n1 may have given up or died.
@@ -35,7 +35,7 @@
   extends: first-start-of-the-cluster
   changes: {nodes.n1.late: 30 s}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: claim-that-came-too-late
   description: A claim that is delayed by more than 30 s does not show what the node runs now.
@@ -71,7 +71,7 @@
          awaiting: [eip], lost: {n1: 3 s, n2: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: priority-among-equal-claimants
   description: Two nodes claim, and one has a higher priority by its tag.
@@ -80,14 +80,14 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip], priority: 5}
   addresses: {eip: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n2 gets 203.0.113.10 (eip): it had no active node"
 
 - name: earliest-of-equal-claimants
   description: Two nodes claim. The one that began first gets the address.
   extends: priority-among-equal-claimants
   changes: {nodes.n2.priority: 0}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: promotable-clone-is-promoted
   description: >-
@@ -98,7 +98,7 @@
     n2: {resources: {pgsql-clone: stopped for 2 h}}
   addresses: {pgsql-clone: {holder: none, term: 0}}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (pgsql-clone) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (pgsql-clone): it had no active node"
 
 - name: second-address-of-a-cluster
   description: >-
@@ -110,7 +110,7 @@
          next_within: 500 ms}
   addresses: {eip: {holder: n1}, vip: {holder: none, term: 3}}
   expect: {rule: R050, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.11 (vip) under term 4: it had no active node"
+  message: "n2 gets 203.0.113.11 (vip): it had no active node"
 
 - name: claim-for-another-address
   description: >-
@@ -136,39 +136,39 @@
   extends: first-start-of-the-cluster
   changes: {nodes.n1.resources.eip: started for 60 s, nodes.n1.awaiting: []}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: only-claimant-has-its-own-elastic-ip
   description: The move replaces the Elastic IP that n1 already has, but no other node claims.
   extends: first-start-of-the-cluster
   changes: {nodes.n1.own_elastic_ip: 198.51.100.7}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: preferred-claimant-has-its-own-elastic-ip
   description: n2 would lose its own Elastic IP, which outweighs its higher priority.
   extends: priority-among-equal-claimants
   changes: {nodes.n2.own_elastic_ip: 198.51.100.7}
   expect: {rule: R050, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: second-node-claimed-first
   description: The earlier claim wins regardless of the order of the nodes.
   extends: earliest-of-equal-claimants
   changes: {nodes.n2.resources.eip: starting for 901 ms}
   expect: {rule: R050, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n2 gets 203.0.113.10 (eip): it had no active node"
 
 - name: earlier-claimant-has-no-quorum
   description: Quorum outweighs an earlier claim.
   extends: earliest-of-equal-claimants
   changes: {nodes.n1.quorate: false}
   expect: {rule: R050, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n2 gets 203.0.113.10 (eip): it had no active node"
 
 - name: earlier-claimant-has-fewer-members
   description: A larger partition outweighs an earlier claim.
   extends: earliest-of-equal-claimants
   changes: {nodes.n1.members: [n1]}
   expect: {rule: R050, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 1: it had no active node"
+  message: "n2 gets 203.0.113.10 (eip): it had no active node"

@@ -7,7 +7,7 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R060, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: EC2 reports that n1 is stopping"
+  message: "n2 gets 203.0.113.10 (eip): EC2 reports that n1 is stopping"
 
 - name: holder-instance-runs
   description: The latest EC2 event shows that the holder's instance is running.
@@ -56,21 +56,21 @@
           awaiting: [eip]}
   addresses: {eip: {holder: old}}
   expect: {rule: R060, kind: grant, to: new}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: EC2 reports that n1 is terminated"
+  message: "n1 gets 203.0.113.10 (eip): EC2 reports that n1 is terminated"
 
 - name: holder-instance-is-stopped
   description: The holder's instance has finished stopping.
   extends: holder-instance-is-stopping
   changes: {nodes.n1.ec2.state: stopped}
   expect: {rule: R060, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: EC2 reports that n1 is stopped"
+  message: "n2 gets 203.0.113.10 (eip): EC2 reports that n1 is stopped"
 
 - name: holder-instance-is-shutting-down
   description: The holder's instance is being terminated.
   extends: holder-instance-is-stopping
   changes: {nodes.n1.ec2.state: shutting-down}
   expect: {rule: R060, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: EC2 reports that n1 is shutting-down"
+  message: "n2 gets 203.0.113.10 (eip): EC2 reports that n1 is shutting-down"
 
 - name: silent-holder-instance-runs
   description: An EC2 event for a running instance does not shorten the challenge.

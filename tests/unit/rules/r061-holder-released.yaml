@@ -5,7 +5,7 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource"
+  message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource"
 
 - name: pacemaker-does-not-know-the-resource
   description: >-
@@ -22,7 +22,7 @@
   extends: planned-stop-of-the-holder
   changes: {nodes.n1.resources: {eip: failed for 200 ms}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 reports the resource as failed"
+  message: "n2 gets 203.0.113.10 (eip): n1 reports the resource as failed"
 
 - name: holder-is-unhealthy
   description: The service runs on n1, but a health check fails there.
@@ -31,7 +31,7 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 is unhealthy: its agent reports \u201cchronyd.service\u201d"
+  message: "n2 gets 203.0.113.10 (eip): n1 is unhealthy: its agent reports \u201cchronyd.service\u201d"
 
 - name: pacemaker-stopped-on-the-holder
   description: The cluster software was shut down on n1.
@@ -40,7 +40,7 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 does not run Pacemaker"
+  message: "n2 gets 203.0.113.10 (eip): n1 does not run Pacemaker"
 
 - name: holder-rejoins-after-a-partition
   description: >-
@@ -76,7 +76,7 @@
          awaiting: [eip]}
   addresses: {eip: {holder: n1}, vip: {holder: n1, term: 3}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource"
+  message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource"
 
 - name: the-other-address-stays
   description: n1 keeps the address whose resource it still runs.
@@ -91,11 +91,11 @@
   extends: pacemaker-stopped-on-the-holder
   changes: {nodes.n1.resources: {}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 does not run Pacemaker"
+  message: "n2 gets 203.0.113.10 (eip): n1 does not run Pacemaker"
 
 - name: failover-by-another-resource-agent
   description: awseip moves the IP itself, so the grant only records the new holder.
   extends: planned-stop-of-the-holder
   changes: {nodes.n2.moved_externally: [eip]}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 is not running the resource; another resource agent moves the IP"
+  message: "n2 gets 203.0.113.10 (eip): n1 is not running the resource; another resource agent moves the IP"

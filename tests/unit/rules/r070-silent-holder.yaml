@@ -7,7 +7,7 @@
          lost: {n1: 3.5 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: one-millisecond-left-to-respond
   description: The challenge times out in one millisecond.
@@ -28,7 +28,7 @@
     n3: {received: 25 s ago}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (9.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (9.0 s)"
 
 - name: holder-is-suspected-after-another-node
   description: >-
@@ -50,7 +50,7 @@
          challenging_for: 12 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (11.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (11.0 s)"
 
 - name: member-holder-is-not-yet-overdue
   description: One millisecond earlier, the holder's response to this challenge is still valid.
@@ -68,7 +68,7 @@
          lost: {n1: 25 s}, challenging_for: 25 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (4.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (4.0 s)"
 
 - name: claim-delayed-by-eventbridge
   description: >-
@@ -118,7 +118,7 @@
     n2: {received: 15 s ago, late: 6 s, resources: {eip: starting for 1 s}, awaiting: [eip]}
   addresses: {eip: {holder: n2, term: 8, granted: 15 s ago}}
   expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (12.0 s)"
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (12.0 s)"
 
 - name: start-has-not-waited-12-seconds-for-the-new-active-node
   description: >-
@@ -137,7 +137,7 @@
   changes: {nodes.n1.resources.eip: starting for 6 s, nodes.n2.received: 23 s ago,
             addresses.eip.granted: 23 s ago}
   expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (3.0 s)"
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (3.0 s)"
 
 - name: holder-that-is-not-registered
   description: >-
@@ -148,7 +148,7 @@
          challenging_for: 3 s}
   addresses: {eip: {holder: i-0000000000000beef, term: 0}}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 1: i-0000000000000beef stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): i-0000000000000beef stopped reporting (3.0 s)"
 
 - name: former-holders-heartbeat-comes-late
   description: >-
@@ -168,7 +168,7 @@
     n2: {received: 12 s ago, resources: {eip: started for 20 s}}
   addresses: {eip: {holder: n2, term: 8, granted: 40 s ago}}
   expect: {rule: R070, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 9: n2 stopped reporting (12.0 s)"
+  message: "n1 gets 203.0.113.10 (eip): n2 stopped reporting (12.0 s)"
 
 - name: minority-partition-waits-twice-as-long
   description: >-
@@ -200,7 +200,7 @@
     nodes.n1.pacemaker: unknown
     nodes.n1.resources.eip: unknown for 2.8 s
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: holder-that-could-not-read-its-pacemaker-once
   description: A single failed Pacemaker query does not show whether the service is running.
@@ -219,7 +219,7 @@
     nodes.n1.received: 200 ms ago
     nodes.n1.resources: {vip: started for 60 s}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: claimant-that-cannot-read-its-pacemaker
   description: >-
@@ -228,7 +228,7 @@
   extends: power-loss-of-the-holder
   changes: {nodes.n2.pacemaker: unknown}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: holder-reported-just-under-3-seconds-ago
   description: During a long challenge, silence is measured from the holder's last report.
@@ -255,7 +255,7 @@
     nodes.n1.pacemaker: unknown
     nodes.n1.resources.eip: unknown for 3 s
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: holder-state-is-unknown-for-just-under-3-seconds
   description: The holder has one millisecond left to read its state.
@@ -269,21 +269,21 @@
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.pacemaker: online}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: holder-cannot-confirm-a-started-resource
   description: A started resource is not a claim while the node cannot query Pacemaker.
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.resources.eip: started for 60 s}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: holder-cannot-confirm-a-long-start
   description: Without Pacemaker's status, a start is a claim for 5 s, which ended 3 s ago.
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.resources.eip: starting for 7.8 s}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: restarted-holder-omits-the-resource
   description: >-
@@ -292,7 +292,7 @@
   extends: holder-responded-and-then-fell-silent
   changes: {nodes.n1.received: 0 s ago, nodes.n1.resources: {}, nodes.n1.agent_started: 4 s ago}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: recently-restarted-holder-omits-the-resource
   description: The agent started one second later, so the holder still has time to report.
@@ -334,7 +334,7 @@
   extends: new-holder-reported-right-after-the-move
   changes: {nodes.n1.received: 3.1 s ago, nodes.n1.late: 800 ms}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.1 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.1 s)"
 
 - name: new-holder-started-the-service-and-then-died
   description: >-
@@ -342,7 +342,7 @@
   extends: new-holder-reconnected-and-then-died
   changes: {nodes.n1.late: 1.9 s, nodes.n1.resources.eip: started for 1 s}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.1 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.1 s)"
 
 - name: new-holder-ran-the-service-before-the-move
   description: A service that started before the move does not show that n1 has reconnected.
@@ -371,4 +371,4 @@
     nodes.n1.received: 23.1 s ago
     nodes.n2.challenging_for: 23 s
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"

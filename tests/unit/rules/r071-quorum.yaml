@@ -10,7 +10,7 @@
     n3: {members: [n2, n3], lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R071, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: only its partition has quorum, and n1 is in another partition"
+  message: "n2 gets 203.0.113.10 (eip): only its partition has quorum, and n1 is in another partition"
 
 - name: holder-on-the-quorate-side
   description: The holder also has quorum, for example because a third node can reach both nodes.
@@ -58,7 +58,7 @@
          awaiting: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1}}
   expect: {rule: R071, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: only its partition has quorum, and n1 is in another partition"
+  message: "n2 gets 203.0.113.10 (eip): only its partition has quorum, and n1 is in another partition"
 
 - name: neither-partition-has-quorum
   description: A claimant without quorum does not take the IP from a holder that reports.

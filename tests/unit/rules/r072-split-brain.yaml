@@ -25,7 +25,7 @@
   changes: {nodes.n1.received: 3 s ago}
   near_miss_of: R072
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip) under term 8: n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
 
 - name: report-just-before-the-challenge
   description: The holder has not reported since the link failed, but still has time to respond.

@@ -6,7 +6,7 @@
     n2: {}
   addresses: {eip: {holder: n1, granted: 90 s ago}}
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: address-is-on-the-holder
   description: The metadata service shows the address, among others.
@@ -38,7 +38,7 @@
   extends: the-metadata-service-lags
   changes: {addresses.eip.granted: 15.001 s ago}
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: drift-after-a-withdrawn-claim
   description: n2 lost contact with the holder, but does not run the service.
@@ -47,7 +47,7 @@
     n2: {next_within: 500 ms, awaiting: [eip], lost: {n1: 3 s}, challenging_for: 3 s}
   addresses: {eip: {holder: n1, granted: 90 s ago}}
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: drift-during-a-challenge
   description: >-
@@ -56,7 +56,7 @@
   extends: drift-after-a-withdrawn-claim
   changes: {nodes.n2.resources: {eip: starting for 500 ms}}
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: another-resource-agent-moves-the-ip
   description: The arbiter does not undo a move by another resource agent, such as awseip.
@@ -77,14 +77,14 @@
   extends: delayed-report-was-sent-during-the-lag
   changes: {nodes.n1.late: 4.999 s}
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: drift-while-a-nofailover-node-claims
   description: The claim of an ineligible node does not delay the repair.
   extends: drift-during-a-challenge
   changes: {nodes.n2.nofailover: true}
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: drift-before-the-holder-responds
   description: The holder may be dead, and a repair would keep the claimant waiting.

@@ -13,7 +13,7 @@
   changes: {nodes.n1.public_ips: []}
   near_miss_of: R999
   expect: {rule: R080, kind: grant, to: n1}
-  message: "n1 gets 203.0.113.10 (eip) under term 8: it had been moved away from n1"
+  message: "n1 gets 203.0.113.10 (eip): it had been moved away from n1"
 
 - name: all-nodes-are-silent
   description: No reports arrive, for example because EventBridge is down. The address stays.

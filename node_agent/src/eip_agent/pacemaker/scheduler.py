@@ -790,7 +790,7 @@ def _find_resource_reasons(
         if ban.get("resource") in names:
             is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIXES)
             code = ReasonCode.BANNED_BY_COMMAND if is_manual else ReasonCode.BANNED_BY_CONSTRAINT
-            yield Reason(code, f"constraint {ban.get('id')} keeps {ban.get('resource')} off")
+            yield Reason(code, f"constraint {ban.get('id')} bans {ban.get('resource')}")
     for name in sorted(names & find_not_installed(status, node)):
         yield Reason(ReasonCode.RESOURCE_FAILED, f"Pacemaker has recorded {name} as not installed")
 

@@ -56,7 +56,7 @@ def build_colocated_cib(
                 constraints=COLOCATED.format("rsc='site' with-rsc='eip' score='INFINITY'")
                 + BAN_ON_N2.format("site"),
             ),
-            "colocated resource site: constraint avoid keeps site off",
+            "colocated resource site: constraint avoid bans site",
         ),
         (
             build_colocated_cib(

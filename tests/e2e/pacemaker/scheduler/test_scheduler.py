@@ -70,18 +70,18 @@ ELIGIBLE = {
     ),
 }
 INELIGIBLE = {
-    "a ban": (cib(EIP, constraints=BAN_ON_N2.format("eip")), "constraint avoid keeps eip off"),
+    "a ban": (cib(EIP, constraints=BAN_ON_N2.format("eip")), "constraint avoid bans eip"),
     "a negative score": (
         cib(EIP, constraints=BAN_ON_N2.format("eip").replace("-INFINITY", "-100")),
-        "constraint avoid keeps eip off",
+        "constraint avoid bans eip",
     ),
     "a rule about a node and the time": (
         cib(EIP, constraints=location("eip", ban("-INFINITY", NOW))),
-        "constraint by-time keeps eip off",
+        "constraint by-time bans eip",
     ),
     "a group's ban": (
         cib(IN_GROUP, nodes=BOTH_RAN, constraints=BAN_ON_N2.format("web")),
-        "constraint avoid keeps web off",
+        "constraint avoid bans web",
     ),
     "opt-in cluster without n2": (
         cib(
@@ -135,7 +135,7 @@ INELIGIBLE = {
             nodes={"n1": op_history("eip") + op_history("db"), "n2": ""},
             constraints=EIP_WITH_DB + BAN_ON_N2.format("db"),
         ),
-        "colocated resource db: constraint avoid keeps db off",
+        "colocated resource db: constraint avoid bans db",
     ),
 }
 

@@ -300,7 +300,7 @@ def move_ip(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         reason = f"moved manually{move.audit_suffix}"
         # Use this IP's context for the history facts, so that they name this IP's active node.
         facts = replace(replace(move, context=context).facts, reason=reason)
-        message = f"{target.name} gets {label} under term {address.term + 1}: {reason}"
+        message = f"{target.name} gets {label}: {reason}"
         # The empty tuple is the list of node reports that the grant depends on.
         grant = Grant(MANUAL_RULE, message, (), target.instance_id, facts=facts)
         state = deps.arbiter.commit(state, address, grant)

@@ -473,7 +473,7 @@ class Arbiter:
             self.telemetry.info("Move superseded before it was confirmed", **fields)
             state = self._remove_from_outbox(state, flushed)
             return self._repair_after_late_call(state, address, reason) if may_repair else state
-        details = f"{history.describe_placement(state, confirmed)} under term {confirmed.term}"
+        details = history.describe_placement(state, confirmed)
         fields = build_log_fields(state, confirmed, address.rule, details)
         self.telemetry.info("Move confirmed", step="settled", **fields)
         # Count and announce the move only if this invocation changed the association in EC2.
@@ -616,8 +616,8 @@ class Arbiter:
             if not is_in_progress and self._is_move_blocked(latest, displaced):
                 address, next_step = displaced, "it will be moved back when the service restarts"
             message = (
-                f"{history.describe_placement(latest, address)} under term {address.term}, but a "
-                f"late EC2 call from term {superseded.term} moved it away; {next_step}"
+                f"{history.describe_placement(latest, address)}, but a late EC2 call "
+                f"from an earlier move displaced it; {next_step}"
             )
             new_state = self._commit_repair(latest, address, message)
             if new_state and is_in_progress:

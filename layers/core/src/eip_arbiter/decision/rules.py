@@ -380,8 +380,7 @@ def _build_grant(context: RuleContext, rule: str, node: Node, reason: str) -> Gr
         previous_node=_holder_name(context) if context.address.holder else "",
         reason=reason,
     )
-    term = context.address.term + 1
-    message = f"{node.name} gets {_describe_address(context)} under term {term}: {reason}"
+    message = f"{node.name} gets {_describe_address(context)}: {reason}"
     grant = Grant(rule, message, context.read_set, node.instance_id, facts=facts)
     return replace(grant, assumed_interface_id=assumed_id)
 
