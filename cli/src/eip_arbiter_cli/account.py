@@ -148,7 +148,6 @@ class Account:
         control_plane: The client for the stack.
         node_policy_arn: The ARN of the stack's node policy.
         status: The arbiter's `status` response for the cluster, before any change.
-        member_ids: The IDs of the instances that the arbiter accepts as the cluster's nodes.
     """
 
     context: Context
@@ -160,7 +159,6 @@ class Account:
         self.node_policy_arn = self.control_plane.outputs["NodePolicyArn"]
         self._get_client = cache(self.control_plane.create_client)
         self.status = self.control_plane.find_status(self.cluster)
-        self.member_ids = {node["instance"] for node in self.status["nodes"]}
 
     def call(
         self, service: str, operation: str, *, none_if: str = "", empty_if: str = "", **params: Any

@@ -134,7 +134,7 @@ def _find_nodes(
             part of the result has the cluster's tag.
     """
     tagged = account.find_instances({f"tag:{TAG_CLUSTER}": [account.cluster]})
-    accepted_ids = {*account.member_ids, *instance_ids}
+    accepted_ids = {member["instance"] for member in account.status["nodes"]}.union(instance_ids)
     instances = tagged + account.find_instances_by_id(accepted_ids)
     nodes = {node["InstanceId"]: node for node in instances}
     if missing := [instance_id for instance_id in instance_ids if instance_id not in nodes]:
@@ -216,7 +216,7 @@ class _JoinPlanner:
         Raises:
             CommandError: The arguments are inconsistent, or a check failed.
         """
-        self._load_addresses()
+        self.load_addresses()
         # Convert each --address value to the key that identifies the address: the public IP of an
         # Elastic IP, or the route destination of an overlay IP.
         public_ips = {item.get("AllocationId"): ip for ip, item in self.elastic_ips.items()}
@@ -267,8 +267,12 @@ class _JoinPlanner:
             "resources": " ".join(sorted(self.resources.values())),
         }
 
-    def _load_addresses(self) -> None:
-        """Read the Elastic IPs and route tables, and record the cluster's tagged addresses."""
+    def load_addresses(self) -> None:
+        """Read the Elastic IPs and route tables, and record the cluster's tagged addresses.
+
+        Raises:
+            PreconditionError: An address belongs to another stack or has an invalid tag.
+        """
         account = self.account
         self.elastic_ips = account.find_elastic_ips()
         vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in self.nodes})}
@@ -684,6 +688,10 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
         raise CommandError(f"{error}. {hint}", error.exit_code) from error
     if instance_id not in registered:
         instances = [item for item in instances if get_tags(item).get(TAG_CLUSTER) == cluster]
+    if instances and not account.status["addresses"]:
+        # Refuse if the cluster's addresses belong to another stack, because only that stack's
+        # arbiter knows whether the instance is the active node.
+        _JoinPlanner(account, instances).load_addresses()
     # The arbiter goes first, because it refuses to remove a node that the cluster depends on. It
     # also refuses an unknown or ambiguous name.
     if instance_id in registered or not instances:

@@ -158,3 +158,13 @@ def test_remove_node_uninstalls_a_reporting_node_and_keeps_what_the_active_node_
     assert set(read_setup(web)) == {"n1-interface", "eip", "policy"}
     assert (tmp_path / "last-call").read_text() == "-r eip-agent\n"
     assert set(web.snapshot.nodes) == {web.instance("n1")}
+
+
+def test_remove_node_refuses_a_node_of_a_cluster_in_another_stack(run: Run, web: Cluster) -> None:
+    run(*join_args(web))
+    tags = [{"Key": "eip-arbiter:stack", "Value": "production"}]
+    ec2(web).create_tags(Resources=[web.world.addresses["eip"].allocation_id], Tags=tags)
+    since = web.aws.journal.now()
+    result = run("remove-node", web.id, web.instance("n1"), "-y")
+    assert (result.status, list_writes(web.aws, since)) == (ExitCode.REFUSED, [])
+    assert "--stack production" in result.err
