@@ -292,3 +292,13 @@ def test_member_missing_from_the_active_nodes_list_is_a_problem_but_stays_a_memb
     assert n2 in cluster.snapshot.membership.members
     local.call_api({"action": "remove-node", "cluster": cluster.id, "node": n2})
     assert not list_commands()
+
+
+def test_former_node_that_stopped_reporting_raises_only_one_alert(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    local.wait(600)
+    local.deliver(cluster.runs("n1", unconfigured=(cluster.instance("n2"),)))
+    problems = local.query("status", cluster)["problems"]
+    assert "node" in [item["kind"] for item in problems]
+    assert [item["kind"] for item in problems if not item["cause"]] == ["former-node"]

@@ -405,12 +405,14 @@ def _find_root_cause(problem: Problem, by_key: dict[str, Problem], cause_kinds: 
     """Return the key of the problem that ultimately caused `problem`, or "" if there is none.
 
     `by_key` contains all of the cluster's problems. The first candidates are the problems whose
-    kind is in `cause_kinds` and, according to `_EFFECTS_BY_CAUSE`, can cause `problem`. The last
-    candidate is the problem that `problem.cause` already names.
+    kind is in `cause_kinds` and, according to `_EFFECTS_BY_CAUSE`, can cause `problem`. For a
+    node's problem, the next candidate is that node's removal from Corosync. The last candidate is
+    the problem that `problem.cause` already names.
     """
     kinds = [kind for kind in cause_kinds if problem.kind in _EFFECTS_BY_CAUSE[kind]]
     candidates = (other for kind in kinds for other in by_key.values() if other.kind == kind)
-    for cause in filter(None, (*candidates, by_key.get(problem.cause))):
+    former_key = replace(problem, kind="former-node").key if problem.kind == "node" else ""
+    for cause in filter(None, (*candidates, by_key.get(former_key), by_key.get(problem.cause))):
         # An effect gets no alert of its own, so a wrong cause would hide a new problem. Accept a
         # candidate unless it is much older than `problem` and is either a node problem or silenced.
         is_much_older = problem.since_ms - cause.since_ms > SAME_FAULT_WINDOW_MS
