@@ -54,8 +54,13 @@ def test_forced_failover_moves_the_ip_in_a_split_brain(seed: int) -> None:
 def test_manual_move_works_while_the_resource_is_disabled(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # This check does not model `move-ip`, which is the only grant that needs no claim (I3).
-    monkeypatch.setattr(evidence, "check_grant_has_fresh_claim", lambda *_: None)
+    # `move-ip` is the only grant that needs no claim (I3). All other grants are still checked.
+    check = evidence.check_grant_has_fresh_claim
+    monkeypatch.setattr(
+        evidence,
+        check.__name__,
+        lambda observer, after: None if after.rule == "move-ip" else check(observer, after),
+    )
     sim = make_migrating_cluster(seed)
     sim.cluster.pacemaker.disable(WEB)
     sim.advance(30)

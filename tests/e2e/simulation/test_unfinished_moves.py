@@ -120,6 +120,12 @@ def test_ip_stays_when_the_service_returned_to_a_node_without_an_agent(
     assert measure_misplaced_seconds(sim, 130) == 0
 
 
+def test_move_waits_when_the_service_returned_to_a_node_without_an_agent(seed: int) -> None:
+    sim = make_web_cluster(seed)
+    fail_over_and_back_without_ec2(sim)
+    assert measure_misplaced_seconds(sim, 130) == 0
+
+
 def test_invariant_rejects_a_move_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RuleContext, "move_blocked_by", None)
     sim = make_web_cluster(1)

@@ -341,7 +341,6 @@ class _Request:
         received_at: When the agent first read the request from the arbiter's status.
         last_activity_at: When Pacemaker last made progress. The idle timeout counts from then.
         is_prepared: Whether the step that clears restrictions for `--force` has been reached.
-        follows: The other resources to move. See `Placement.follows`.
         move_requested_at: When the constraints were last created or renewed, or `NEVER`.
         banned_nodes: For each resource that the move has constrained, the nodes that it banned.
     """
@@ -350,7 +349,6 @@ class _Request:
     received_at: float
     last_activity_at: float
     is_prepared: bool = False
-    follows: tuple[str, ...] = ()
     move_requested_at: float = NEVER
     banned_nodes: dict[str, set[str]] = field(default_factory=dict)
 
@@ -415,16 +413,14 @@ class FailoverRequests:
         # Pacemaker's scheduler predicts whether the resource could run here. `could_run` is True
         # for yes, False for no, and None if the prediction is missing or inconclusive.
         placement = snapshot.readiness.placements.get(resource, Placement())
-        # A failed prediction names no resources, so keep those of the last prediction.
-        request.follows = placement.follows or request.follows
         # The service comes first, so that the IP stays where it is if the service cannot be moved.
-        names = *reversed(request.follows), resource
+        names = *reversed(placement.follows), resource
         status = snapshot.resources
-        if request.follows:  # The snapshot has the status of only the watched resources.
+        if placement.follows:  # The snapshot has the status of only the watched resources.
             status = parse_crm_mon(snapshot.poll.crm_mon_xml, snapshot.node_name, names).resources
         # A resource moves with the outermost group or clone that contains it.
         to_move = {status.top_level.get(name, name): name for name in names}
-        states = {state, *map(status.roles.get, request.follows)}
+        states = {state, *map(status.roles.get, placement.follows)}
         is_done = states == {"started"} and status.incomplete_groups.isdisjoint(to_move)
         if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
             request.last_activity_at = now

@@ -38,6 +38,7 @@ from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
 from eip_agent.pacemaker.corosync import parse_votes
 from eip_agent.pacemaker.scheduler import (
     build_unknown_placements,
+    find_followed_resources,
     find_missing_services,
     predict_placements,
 )
@@ -88,11 +89,14 @@ class CibCopy:
             It raises `CommandError` or `OSError` if a tool fails.
         find_missing_services: A function that finds the resources that run on this node without a
             part of their service. It raises the same errors.
+        find_followed_resources: A function that returns `Placement.follows` for each resource. It
+            raises the same errors.
     """
 
     root: ET.Element
     forecast: Callable[[Mapping[str, str]], dict[str, Placement]]
     find_missing_services: Callable[[], dict[str, MissingService]] = dict
+    find_followed_resources: Callable[[], dict[str, tuple[str, ...]]] = dict
 
 
 def copy_cib(settings: Settings) -> CibCopy:
@@ -101,7 +105,12 @@ def copy_cib(settings: Settings) -> CibCopy:
     _remove_directory(folder)
     os.makedirs(folder, mode=0o700)
     cib = Cib.copy_live(settings, folder)
-    return CibCopy(cib.root, partial(predict_placements, cib), partial(find_missing_services, cib))
+    return CibCopy(
+        cib.root,
+        partial(predict_placements, cib),
+        partial(find_missing_services, cib),
+        partial(find_followed_resources, cib),
+    )
 
 
 def _remove_directory(path: str) -> None:
@@ -156,6 +165,8 @@ class ReadinessCheck:
         self._max_age_seconds = _DEFAULT_MAX_AGE_SECONDS
         self._cooldown_until = NEVER
         self._should_retry = False
+        # A forced failover needs these without a prediction, so they outlast a failed forecast.
+        self._follows: dict[str, tuple[str, ...]] = {}
 
         # The resources that run here without their service, including those in the grace period.
         self._missing: dict[str, MissingService] = {}
@@ -317,7 +328,8 @@ class ReadinessCheck:
             cib = self._copy_cib(settings)
             self._store.update_record("readiness", cluster_name=_get_cluster_name(cib.root))
             cib_xml = ET.tostring(cib.root, "unicode")
-            # This comes first, because it also works if the cluster is too large to simulate.
+            # These come first, because they also work if the cluster is too large to simulate.
+            self._follows = cib.find_followed_resources()
             self._missing = cib.find_missing_services()
             placements = cib.forecast(self._holders)
         except (CommandError, OSError) as error:
@@ -327,6 +339,8 @@ class ReadinessCheck:
         else:
             self._should_retry = False
             self._call_status.record_success()
+        for name, follows in self._follows.items():
+            placements[name] = dataclasses.replace(placements[name], follows=follows)
         finished_at = self._system.monotonic()
         cooldown_seconds = min(_COOLDOWN_FACTOR * (finished_at - started_at), _MAX_COOLDOWN_SECONDS)
         self._cooldown_until = finished_at + cooldown_seconds

@@ -180,28 +180,21 @@ class _PlacementForecast:
         next_node, failover_reason = self._predict_next_node(name)
         reason = local_reason or failover_reason
         code, message = reason or (None, "")
-        follows = self._graph.find_followed(name)
-        return Placement(could_run, next_node, _sanitize(message), code, follows)
+        return Placement(could_run, next_node, _sanitize(message), code)
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
-        """Return a resource, its group, and the other top-level resources that must move with it.
+        """Return a resource, its group, and the other parts of its service that must move with it.
 
-        A part of the service that is already stopped counts only if the resource depends on it.
+        A part that is disabled, or that is already stopped outside the group, counts only if the
+        resource depends on it.
         """
-        status, prerequisites = self._status, self._graph.find_prerequisites(name)
-        nodes = find_running_nodes(status, name)
-        others = {
-            get_base_name(top_level)
-            for part in self._graph.find_service(name)
-            if (top_level := find_top_level(status, part)) is not None
-            and top_level is not find_top_level(status, name)
-            if part in prerequisites or nodes & find_running_nodes(status, get_base_name(top_level))
-        }
-        group = find_group_or_self(status, name)
-        # A group that waits for a disabled resource is incomplete on every node, on purpose.
-        members = self._graph.expand(group)
-        enabled = [part for part in members if not self._graph.find_disabled(part)]
-        return name, *([group] if enabled == members else enabled), *sorted(others)
+        graph, status = self._graph, self._status
+        nodes, service = find_running_nodes(status, name), graph.find_service(name)
+        running = [part for part in service if nodes & find_running_nodes(status, part)]
+        members = graph.expand(find_group_or_self(status, name))
+        enabled = [part for part in (*members, *running) if not graph.find_disabled(part)]
+        prerequisites = [part for part in graph.find_prerequisites(name) if part in service]
+        return tuple(dict.fromkeys((name, *enabled, *prerequisites)))
 
     def _predict_could_run(self, name: str) -> tuple[bool | None, Reason | None]:
         """Predict whether this node could take over a resource.
@@ -234,13 +227,14 @@ class _PlacementForecast:
         reasons = {resource: _explain_stopped(self._status, resource, node) for resource in stopped}
         # Prefer a specific reason to the generic LEFT_STOPPED. In `min`, False sorts before True.
         cause = min(stopped, key=lambda resource: reasons[resource].code is ReasonCode.LEFT_STOPPED)
-        if find_top_level(self._status, cause) is find_top_level(self._status, name):
+        top_level = find_top_level(self._status, cause)
+        if top_level is None or top_level is find_top_level(self._status, name):
             return False, reasons[cause]
         # The cause is a colocated resource outside the group, so the reason names that resource.
         code, message = reasons[cause]
         if code is ReasonCode.BANNED_BY_COMMAND:
             code = ReasonCode.DEPENDENCY_BANNED_BY_COMMAND
-        return False, Reason(code, f"colocated resource {cause}: {message}")
+        return False, Reason(code, f"colocated resource {get_base_name(top_level)}: {message}")
 
     def _predict_next_node(self, name: str) -> tuple[str | None, Reason | None]:
         """Predict which node would run a resource if the node with its floating IP failed.
@@ -538,13 +532,10 @@ def _matches_target_pattern(pattern: str, node: str) -> bool:
         return True  # Pacemaker may accept a pattern that Python rejects, so assume a match.
 
 
-def find_service_resources(cib: Cib, name: str) -> list[str]:
-    """Return the primitives and bundles that must run on the same node as the resource `name`.
-
-    The result includes the resource itself. The service is complete on a node if
-    `find_running_nodes` returns that node for each name. See `ServiceGraph` for the rules.
-    """
-    return ServiceGraph(cib).find_service(name)
+def find_followed_resources(cib: Cib) -> dict[str, tuple[str, ...]]:
+    """Return the value of `Placement.follows` for each watched resource."""
+    graph = ServiceGraph(cib)
+    return {name: graph.find_followed(name) for name in cib.settings.resources}
 
 
 def find_missing_services(cib: Cib) -> dict[str, MissingService]:
@@ -616,9 +607,10 @@ class ServiceGraph:
             self._needs += zip(members[1:], members)
             self._together += (*zip(members[1:], members), *zip(members, members[1:]))
         for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
-            if rule.get("kind", "Mandatory") == "Mandatory" and rule.get("score") != "0":
+            is_mandatory = rule.get("kind", "Mandatory") == "Mandatory" and rule.get("score") != "0"
+            if is_mandatory and rule.get("first-action") not in ("stop", "demote"):
                 pairs = self._list_pairs(rule, "then", "first")
-                self._needs += ((then, first) for (then, _), (first, _) in pairs)
+                self._needs += ((then, first) for (then, _), (first, _), _ in pairs)
         self._follows = list(self._together)
         self._add_colocations()
 
@@ -653,10 +645,10 @@ class ServiceGraph:
         colocations = [
             (score >= _INFINITY, *dependent, *primary)
             for rule in self._cib.root.iterfind("configuration/constraints/rsc_colocation")
-            if (score := parse_score(rule.get("score", ""))) > 0
             # With another attribute, the resources only share a site or a similar set of nodes.
-            and rule.get("node-attribute", "#uname") == "#uname"
-            for dependent, primary in self._list_pairs(rule, "rsc", "with-rsc")
+            if rule.get("node-attribute", "#uname") == "#uname"
+            for dependent, primary, score in self._list_pairs(rule, "rsc", "with-rsc")
+            if score > 0
         ]
         status = self._cib.status
         cloned = set(map(get_base_name, status.iterfind("resources/clone//resource")))
@@ -687,11 +679,12 @@ class ServiceGraph:
 
     def _list_pairs(
         self, rule: ET.Element, *attributes: str
-    ) -> Iterator[tuple[tuple[str, str], ...]]:
-        """Yield ((dependent, role), (primary, role)) for each dependency in a constraint.
+    ) -> Iterator[tuple[tuple[str, str], tuple[str, str], float]]:
+        """Yield ((dependent, role), (primary, role), score) for each dependency in a constraint.
 
         `attributes` name the dependent and the primary in a constraint that has no resource sets.
         """
+        score = rule.get("score", "")
         sets = [
             [(name, rule.get(f"{key}-role", "")) for name in self.expand(rule.attrib[key])]
             for key in attributes
@@ -701,11 +694,12 @@ class ServiceGraph:
             names = (name for entry in element for name in self.expand(entry.get("id", "")))
             members = [(name, element.get("role", "")) for name in names]
             if element.get("sequential") not in ("false", "0"):
-                yield from zip(members[1:], members)
+                set_score = parse_score(element.get("score", score))
+                yield from zip(members[1:], members, itertools.repeat(set_score))
             # A colocated set depends on the next set, but an ordered set on the previous one.
             sets.insert(0 if rule.tag == "rsc_order" else len(sets), members)
         for dependents, primaries in zip(sets, sets[1:]):
-            yield from itertools.product(dependents, primaries)
+            yield from itertools.product(dependents, primaries, [parse_score(score)])
 
     def expand(self, name: str) -> list[str]:
         """Return the primitives and bundles that a resource, a tag or a template stands for."""

@@ -20,8 +20,9 @@ import os
 import re
 import shlex
 import sys
+import tempfile
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus
 from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN
@@ -30,9 +31,12 @@ from eip_agent.arbiter import CachedStatus, get_cache_path, read_cached_status
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient, Interface
 from eip_agent.config import REGION_PATTERN, Settings
+from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError
 from eip_agent.pacemaker.monitor import CrmMonCommand
+from eip_agent.pacemaker.scheduler import find_followed_resources
 from eip_agent.state import ClusterView
+from eip_agent.system import CommandError
 from eip_agent.tools.status import (
     AgentUnavailableError,
     format_duration,
@@ -94,10 +98,15 @@ def run_break_glass(settings: Settings, *, as_json: bool) -> int:
         _print_cache_error(cache_path, settings.cluster_id)
         return os.EX_UNAVAILABLE
 
-    view = _read_cluster_view(settings, cache)
+    follows = _read_followed_resources(settings)
+    watched = tuple(set(settings.resources).union(*follows.values()))
+    view = _read_cluster_view(dataclasses.replace(settings, resources=watched), cache)
     links = _read_links(settings, view)
     local_ips = {ip for interface in interfaces or () for ip in interface.public}
-    plans = [plan_failover(cache, view, links, name, local_ips) for name in settings.resources]
+    plans = [
+        plan_failover(cache, view, links, name, local_ips, follows=follows[name])
+        for name in follows
+    ]
     age_seconds = max(0, int(time.time()) - cache.read_at)
     if as_json:
         result = {
@@ -204,6 +213,16 @@ def _read_cluster_view(settings: Settings, cache: CachedStatus) -> ClusterView:
     return dataclasses.replace(view, node_name=view.node_name or fallback_name)
 
 
+def _read_followed_resources(settings: Settings) -> dict[str, tuple[str, ...]]:
+    """Return `Placement.follows` for each watched resource. Warn if the CIB cannot be read."""
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            return find_followed_resources(Cib.copy_live(settings, folder))
+    except (CommandError, OSError) as error:
+        print_error(f"cannot read the constraints, so the steps may not move the service: {error}")
+        return dict.fromkeys(settings.resources, ())
+
+
 def _read_links(settings: Settings, view: ClusterView) -> Mapping[int, bool]:
     """Return a mapping from each Corosync node ID to whether that node is reachable.
 
@@ -222,6 +241,8 @@ def plan_failover(
     links: Mapping[int, bool],
     resource: str,
     local_ips: Collection[str] = (),
+    *,
+    follows: Sequence[str] = (),
 ) -> FailoverPlan:
     """Return the steps that move a resource and its floating IP to this node.
 
@@ -231,6 +252,7 @@ def plan_failover(
         links: Whether Corosync can reach each node, by Corosync node ID.
         resource: The name of the floating IP's Pacemaker resource.
         local_ips: The public IPs that instance metadata currently shows on this node.
+        follows: The other resources to move. See `Placement.follows`.
     """
     address = cache.status.addresses.get(resource)
     if address is None:
@@ -255,7 +277,7 @@ def plan_failover(
     private_ips = this_node.private_ips or ()
     # An Elastic IP is associated with one of the interface's private IPs, selected by index.
     private_ip = "" if is_overlay else private_ips[address.private_ip_index]
-    pacemaker_command, clear_command = _build_pacemaker_commands(view, resource)
+    pacemaker_command, clear_command = _build_pacemaker_commands(view, resource, follows)
     return FailoverPlan(
         resource,
         address.ip,
@@ -315,28 +337,33 @@ def _describe_last_active_node(name: str, *, is_reachable: bool | None) -> str:
     return f"Corosync cannot reach {name}. If that node is still up, it serves until the IP moves."
 
 
-def _build_pacemaker_commands(view: ClusterView, resource: str) -> tuple[str, str]:
+def _build_pacemaker_commands(
+    view: ClusterView, resource: str, follows: Sequence[str]
+) -> tuple[str, str]:
     """Return a command that starts the resource on this node, and one that cleans up afterward.
 
-    If another node runs the resource, the first command bans the resource from that node, and the
-    second command removes the ban. A command is "" if it is not needed.
+    If another node runs the resource, the first command moves it together with the resources that
+    it `follows`, and the second command removes the bans. A command is "" if it is not needed.
     """
     if view.resources.roles.get(resource) in ("starting", "started"):
         return "", ""
-    peer = _find_running_peer(view, resource)
-    if not peer:
+    if not _find_running_peer(view, resource):
         # No node runs the resource, typically because its start failed without the arbiter.
         # Cleaning up that failure makes Pacemaker try again.
         cleanup = ["crm_resource", "--cleanup", "--resource", resource, "--node", view.node_name]
         return shlex.join(cleanup), ""
-    # `top_level` maps a resource to the outermost group or clone that contains it. That parent
-    # must move as a whole.
-    top_level = view.resources.top_level.get(resource, resource)
-    move = ["crm_resource", "--move", "--resource", top_level, "--node", view.node_name]
-    # `--force` also bans the resource from the peer, for ten minutes or until `clear` is run.
-    move += ["--lifetime", "PT10M", "--force"]
-    clear = ["crm_resource", "--clear", "--resource", top_level, "--node", peer]
-    return shlex.join(move), shlex.join(clear)
+    moves, clears = [], []
+    for name in (*reversed(follows), resource):
+        if peer := _find_running_peer(view, name):
+            # The outermost group or clone that contains a resource must move as a whole.
+            target = ["--resource", view.resources.top_level.get(name, name), "--node"]
+            moves.append(["crm_resource", "--move", *target, view.node_name, "--lifetime", "PT10M"])
+            # `--force` also bans the resource from the peer, for ten minutes or until the ban is
+            # cleared. Such a ban would stop a promoted instance instead of demoting it.
+            if name not in view.resources.promotable:
+                moves[-1].append("--force")
+                clears.append(["crm_resource", "--clear", *target, peer])
+    return " && ".join(map(shlex.join, moves)), " && ".join(map(shlex.join, clears))
 
 
 def build_move_command(

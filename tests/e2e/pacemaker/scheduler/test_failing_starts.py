@@ -29,8 +29,7 @@ def test_placement_is_unknown_while_failed_start_is_retried(
     for node in ("n1", "n2"):
         placement = cluster.predict(text, node)
         reason = f"a start or promotion of db failed on {node} (fail count 57) and is being retried"
-    follows = ("db",) if EIP_WITH_DB in text else ()
-    assert placement == Placement(None, None, reason, ReasonCode.START_RETRYING, follows)
+        assert placement == Placement(None, None, reason, ReasonCode.START_RETRYING)
 
 
 def test_placement_is_unknown_while_failed_promotion_is_retried(cluster: OfflineCluster) -> None:

@@ -53,7 +53,7 @@ def test_placement_is_unknown_if_it_depends_on_unknown_promotion(cluster: Offlin
     text = cib(
         SINGLE_INSTANCE_DB + EIP, nodes=nodes, constraints=WITH_PROMOTED, transient=both_scores
     )
-    assert cluster.predict(text) == Placement(could_run=True, next_node="n2", follows=("c",))
+    assert cluster.predict(text) == Placement(could_run=True, next_node="n2")
     banned = cib(
         SINGLE_INSTANCE_DB + EIP,
         nodes=nodes,

@@ -13,12 +13,13 @@ from typing import Any
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.pacemaker.crm_mon import parse_crm_mon
+from eip_agent.pacemaker.crm_mon import find_running_nodes, parse_crm_mon
 from eip_agent.pacemaker.readiness import SERVICE_GRACE_SECONDS, ReadinessCheck, copy_cib
 from eip_agent.pacemaker.scheduler import find_missing_services
 from eip_agent.report import with_placement
-from eip_agent.state import StateStore
+from eip_agent.state import NodeState, StateStore
 from eip_agent.system import REAL_SYSTEM
+from eip_agent.tools.break_glass import _build_pacemaker_commands, _read_followed_resources
 from eip_agent.tools.status import _find_resource_problems
 from eip_arbiter.aws.codec import _decode_report, encode_report
 from eip_arbiter.health.models import CheckResult
@@ -101,6 +102,17 @@ CASES = {
         "app stopped",
     ),
     "independent set": (build_cib(EIP + APP, colocate_sets("app eip", sequential="false")), ""),
+    "set with its own score": (
+        build_cib(EIP + APP, colocate_sets("eip app").replace("'s0'", "'s0' score='-INFINITY'")),
+        "",
+    ),
+    "after the stop of a disabled resource": (
+        build_cib(
+            group(EIP, APP) + DISABLED_FS,
+            "<rsc_order id='o' first='fs' first-action='stop' then='eip' then-action='start'/>",
+        ),
+        "app stopped",
+    ),
     "tag": (
         build_cib(EIP + APP, colocate("t", "eip")).replace(
             "</constraints>", "</constraints><tags><tag id='t'><obj_ref id='app'/></tag></tags>"
@@ -137,8 +149,8 @@ def test_missing_service_matches_the_configuration(cluster: OfflineCluster, case
     assert " ".join(find_missing_services(open_cib(cluster, text)).get("eip", ())) == expected
 
 
-def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
-    """Return the JSON report of the agent on n1 after the grace period."""
+def run_readiness_check(cluster: OfflineCluster, text: str) -> NodeState:
+    """Return the state of the agent on n1 after the grace period."""
     (cluster.folder / "cib").write_text(text)
     (cluster.folder / "quorum").write_text(TWO_NODES)
     now = time.monotonic()
@@ -153,7 +165,13 @@ def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
     check.step()
     now += SERVICE_GRACE_SECONDS + 1
     check.step()
-    state = with_placement(store.snapshot(), "eip", ResourceState(view.resources.roles["eip"], 0))
+    return store.snapshot()
+
+
+def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
+    """Return the JSON report of the agent on n1 after the grace period."""
+    snapshot = run_readiness_check(cluster, text)
+    state = with_placement(snapshot, "eip", ResourceState(snapshot.resources.roles["eip"], 0))
     return builders.node_report(resources={"eip": state}).to_detail()
 
 
@@ -209,8 +227,19 @@ def test_ip_left_behind_by_takeover_is_alerted(cluster: OfflineCluster, text: st
     [
         build_cib(group(EIP, APP) + DISABLED_FS, APP_AFTER_FS),
         build_cib(EIP + DISABLED_FS, colocate("eip", "fs"), running=""),
+        build_cib(
+            EIP + group(primitive("lvm"), DISABLED_FS, APP),
+            colocate("eip", "lvm"),
+            running="eip lvm",
+        ),
+        build_cib(
+            EIP + group(primitive("lvm"), APP) + DISABLED_FS,
+            colocate("eip", "lvm"),
+            APP_AFTER_FS,
+            running="eip lvm",
+        ),
     ],
-    ids=["group member waits", "IP waits"],
+    ids=["group member waits", "IP waits", "in the followed group", "followed group waits"],
 )
 def test_disabled_resource_is_not_alerted(cluster: OfflineCluster, text: str) -> None:
     health, alerts = check_health(build_report(cluster, text))
@@ -231,3 +260,32 @@ def test_forecast_names_the_service_that_the_ip_follows(
         ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
     )
     assert cluster.predict(text.replace(ban, ""), holder="n1").could_run is True
+
+
+def test_followed_service_is_known_although_the_simulation_fails(cluster: OfflineCluster) -> None:
+    cluster.commands.install("crm_simulate", "exit 1")
+    snapshot = run_readiness_check(cluster, build_takeover("", FOLLOWS_DB))
+    placement = snapshot.readiness.placements["eip"]
+    assert (placement.could_run, placement.follows) == (None, ("c",))
+
+
+@pytest.mark.parametrize("service", ["app", "db"])
+def test_break_glass_moves_the_service_with_its_ip(cluster: OfflineCluster, service: str) -> None:
+    database = clone(primitive("db", kind="Stateful"), "promotable=true")
+    promoted = op_history("db", task="promote", kind="Stateful")
+    text = cib(
+        EIP + primitive("app", "resource-stickiness=INFINITY") + database,
+        constraints=FOLLOWS_DB if service == "db" else colocate("eip", "app"),
+        nodes={
+            "n1": op_history("eip") + op_history("app") + promoted,
+            "n2": op_history("db", kind="Stateful"),
+        },
+        transient={"n1": "master-db=10000", "n2": "master-db=100"},
+    )
+    (cluster.folder / "cib").write_text(text)
+    before = open_cib(cluster, text)
+    follows = _read_followed_resources(before.settings)["eip"]
+    view = parse_crm_mon(before.crm_mon, "n2", ("eip", *follows))
+    before.run("sh", "-c", _build_pacemaker_commands(view, "eip", follows)[0])
+    status = before.run_transition("after").status
+    assert find_running_nodes(status, "eip") == find_running_nodes(status, service) == {"n2"}

@@ -36,6 +36,7 @@ class Harness:
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
         monkeypatch.setattr("eip_agent.pacemaker.readiness.predict_placements", self._predict)
         monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
+        monkeypatch.setattr("eip_agent.pacemaker.readiness.find_followed_resources", lambda _: {})
         self.missing: dict[str, MissingService] = {}
         monkeypatch.setattr(
             "eip_agent.pacemaker.readiness.find_missing_services", lambda _: self.missing
