@@ -185,8 +185,10 @@ class ReadinessCheck:
             if self._is_forecast_due(now):
                 self._update_forecast()
             elif self._forecast_at > self._changed_at and not self._call_status.error:
-                # The last forecast succeeded and no input has changed, so mark it as still valid.
-                self._store.update_record("readiness", checked_at=now)
+                # The last forecast succeeded and no input has changed, so it was still valid at the
+                # last poll. The configuration might have changed since that poll.
+                checked_at = max(self._forecast_at, snapshot.poll.read_at)
+                self._store.update_record("readiness", checked_at=checked_at)
             self._publish_missing_services(now)
         return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
 

@@ -100,10 +100,20 @@ def test_forecast_runs_hourly_in_steady_state(harness: Harness) -> None:
     assert harness.run_for(7200) == pytest.approx([3545, 7146], abs=12)
 
 
+def test_only_a_newer_poll_confirms_the_forecast(harness: Harness) -> None:
+    """Otherwise, a failover request could follow a constraint that was just deleted."""
+    harness.run_for(30)
+    assert harness.store.snapshot().readiness.checked_at == harness.forecast_times[-1]
+    harness.set_crm_mon("steady")
+    harness.check.step()
+    assert harness.store.snapshot().readiness.checked_at == harness.now
+
+
 def test_forecast_stays_valid_while_inputs_are_unchanged(harness: Harness) -> None:
     harness.run_for(10)
     stopped = ResourceState("stopped", 5)
     for _ in range(120):
+        harness.set_crm_mon("steady")
         harness.run_for(60)
         assert with_placement(harness.store.snapshot(), "eip", stopped).could_run
     harness.now += PLACEMENT_MAX_AGE_SECONDS + 1  # The check no longer runs.
