@@ -173,7 +173,9 @@ class Cib:
         Use only `root` and `status` of the result, because the next simulation overwrites its file.
         """
         for result in self.simulate(options=options):
-            if result.read_graph().find("synapse/action_set/rsc_op") is None:
+            actions = result.read_graph().iterfind("synapse/action_set/rsc_op")
+            # `crm_simulate` leaves a canceled monitor in the history, so it cancels it in each run.
+            if all(action.get("operation") == "cancel" for action in actions):
                 _ = result.root, result.status  # Fill both caches.
                 return result
         raise CommandError("crm_simulate did not reach a stable state")

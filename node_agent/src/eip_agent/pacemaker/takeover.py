@@ -90,8 +90,7 @@ class Takeovers:
 
     def find_partners(self, ip: str) -> set[str]:
         """Return an IP resource's service, and resources that a finite score keeps with it."""
-        service = set(self.graph.find_service(ip))
-        partners = set(service)
+        partners = set(self.graph.find_service(ip))
         for rule in self.initial.root.iterfind("configuration/constraints/rsc_colocation"):
             ids = {part.get(key) for part in rule.iter() for key in ("id", "rsc", "with-rsc")}
             found = (find_primitives(self.initial.status, name) for name in ids if name)
@@ -99,6 +98,16 @@ class Takeovers:
             if ip in names and parse_score(rule.get("score", "")) > 0:
                 partners |= names
         return partners
+
+    def is_managed(self, ip: str) -> bool:
+        """Return False if any part of an IP resource's service is unmanaged or in maintenance."""
+        unmanaged = self.initial.status.iterfind("resources//resource[@managed='false']")
+        return set(map(get_base_name, unmanaged)).isdisjoint(self.graph.find_service(ip))
+
+    def has_moved(self, ip: str) -> bool:
+        """Return True if an event that was simulated so far moved an IP resource."""
+        locations = {find_running_nodes(cib.status, ip) for cib in self._outcomes.values()}
+        return len(locations - {frozenset()}) > 1
 
     def list_events(self, ip: str) -> Iterator[Event]:
         """Yield the events that can move an IP resource or a resource that is tied to it."""
@@ -201,6 +210,12 @@ def compare_takeovers(
         except CommandError as error:
             verdict, details = Verdict.UNKNOWN, [str(error)]
         yield verdict, f"If {event}: {'; '.join(details) or 'no difference'}"
+    # Equal outcomes prove nothing if no takeover is possible, with or without the plan.
+    for ip in sorted(set(ips).intersection(started)):
+        if not new.is_managed(ip):
+            yield Verdict.UNKNOWN, f"The service of {ip} is unmanaged or in maintenance mode"
+        elif not new.has_moved(ip):
+            yield Verdict.UNKNOWN, f"No node would take over {ip}. Check for standby mode and bans"
 
 
 def _apply_commands(current: Cib, commands: Sequence[Sequence[str]]) -> Cib:

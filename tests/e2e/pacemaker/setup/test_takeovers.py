@@ -77,7 +77,10 @@ def build_cluster(
 
 
 APP, EIP, FS = primitive("app"), build_stock_ip("eip"), primitive("fs")
-DB = clone(primitive("db", kind="Stateful"), "promotable=true")
+# Real databases have one monitor for each role, which Pacemaker cancels when the role changes.
+DB = clone(primitive("db", kind="Stateful"), "promotable=true").replace(
+    "</operations>", "<op id='db-main' name='monitor' interval='9s' role='Promoted'/></operations>"
+)
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"
 VIP_RULE = colocate("vip", "c", "2000", "Promoted")
 DRBD_RULES = (
@@ -214,6 +217,22 @@ def test_healthy_cluster_is_accepted(runner: SetupRunner, name: str) -> None:
     status, output = runner.run(service=service)
     assert (status, len(runner.applied)) == (0, 1), output
     assert "passed   If n1 returns from standby mode" in output
+
+
+def test_result_is_unknown_if_no_node_can_take_over(runner: SetupRunner) -> None:
+    live = runner.start(build_cluster(EIP))
+    live.with_attributes("live", {"n2": {"standby": "on"}})
+    status, output = runner.run()
+    assert "unknown  No node would take over eip" in output
+    assert (status, runner.applied) == (main.EXIT_FAILED, [])
+
+
+def test_service_in_maintenance_is_unknown_but_not_a_fault(runner: SetupRunner) -> None:
+    live = runner.start(build_cluster(DB + EIP, colocate("eip", "c", "2000", "Promoted")))
+    meta = live.root.findall(".//clone/meta_attributes")[0]
+    ET.SubElement(meta, "nvpair", id="maintenance", name="maintenance", value="true")
+    assert not list(check_takeovers(live.save_as("live", live.root)))
+    assert "unknown  The service of eip is unmanaged" in runner.run()[1]
 
 
 def test_dry_run_with_400_resources_takes_under_ten_cpu_seconds(runner: SetupRunner) -> None:

@@ -124,9 +124,10 @@ def check_takeovers(cib: Cib) -> Iterator[Finding]:
     """Check that each floating IP's service would run wherever a simulated event leaves the IP.
 
     Resources that are stopped already are ignored, because the arbiter reports them as a problem.
+    A service in maintenance is skipped, because Pacemaker would move only its managed parts.
     """
     takeovers = Takeovers(cib)
-    for ip in cib.settings.resources:
+    for ip in filter(takeovers.is_managed, cib.settings.resources):
         check, initial = f"Service of {ip}", takeovers.initial.status
         service = takeovers.graph.find_service(ip)
         service = [name for name in service if name != ip and find_running_nodes(initial, name)]

@@ -456,13 +456,10 @@ class Planner:
         )
 
     def _describe_placement(self, resources: list[str], service: str) -> str:
-        """Return a message about where the resources created by setup will run.
-
-        Return "" if all of `resources` existed before setup first ran.
-        """
+        """Return a message about where the IP resources will run."""
         names = ", ".join(filter(self.builder.is_new, resources))
         if not names:
-            return ""
+            return "Existing IP resources keep their groups and constraints, regardless of --with."
         if service == _NO_SERVICE:
             return (
                 f"{names} will not be colocated with a service. "
