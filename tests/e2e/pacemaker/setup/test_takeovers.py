@@ -103,6 +103,14 @@ READ_REPLICA = build_cluster(
     DB + EIP + build_stock_ip("read"),
     colocate("eip", "c", "2000", "Promoted") + colocate("read", "c", "2000", "Unpromoted"),
 )
+BUNDLE = build_cluster(
+    "<bundle id='b'><docker image='db' replicas='2' promoted-max='1'/>"
+    f"<network control-port='3123'/>{primitive('db', kind='Stateful')}</bundle>"
+).replace(
+    "</nodes>",
+    "<node id='b-0' uname='b-0' type='remote'><instance_attributes id='guest'>"
+    "<nvpair id='score' name='master-db' value='9'/></instance_attributes></node></nodes>",
+)
 
 # Each entry has the CIB, the IP resources and the value of `--with`.
 HEALTHY = {
@@ -110,6 +118,7 @@ HEALTHY = {
     "drbd": (DRBD, "eip", "app"),
     "opt-in": (OPT_IN, "eip", "app"),
     "promotable": (build_cluster(DB), "eip", "c"),
+    "bundle": (BUNDLE, "eip", "b"),
     "fencing": (build_cluster(group(EIP, APP) + FENCE, "", "stonith-enabled=true"), "eip", None),
     "three-nodes": (build_cluster(group(FS, APP), nodes=3, stickiness=0), "eip", "web"),
     "resource-set": (build_cluster(FS + EIP + APP, SET_RULE), "eip", None),

@@ -37,7 +37,7 @@ from typing import Any, NamedTuple
 
 from eip_contract.validation import NAME_PATTERN
 
-from eip_agent.pacemaker.crm_mon import find_assigned_nodes, get_base_name
+from eip_agent.pacemaker.crm_mon import find_assigned_nodes, find_running_nodes, get_base_name
 from eip_agent.tools.doctor.resources import ALERT_AGENT, TRUE_VALUES
 
 Command = list[str]
@@ -372,6 +372,9 @@ class Planner:
 
     def _find_nodes(self, name: str) -> frozenset[str]:
         """Return the nodes that run a resource, not counting unpromoted clone instances."""
+        # The containers of a bundle are also active on the nodes of its unpromoted replicas.
+        if self.crm_mon.find(f"resources/bundle[@id='{name}']") is not None:
+            return find_running_nodes(self.crm_mon, name)
         return find_assigned_nodes(self.crm_mon, name)
 
     def _select_resources(self, marker: SetupMarker | None, nodes: Mapping[str, str]) -> list[str]:
