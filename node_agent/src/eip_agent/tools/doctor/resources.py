@@ -539,7 +539,7 @@ def check_alerts(alerts: ET.Element | None, socket_path: str) -> Finding:
     """
     findings = [
         _check_alert(alert, socket_path)
-        for alert in alerts or ()
+        for alert in (() if alerts is None else alerts)
         if alert.tag == "alert" and alert.get("path", "").endswith("/eip-agent-alert")
     ]
     if not findings:
