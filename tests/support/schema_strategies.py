@@ -47,7 +47,8 @@ def _allowed_by(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
         ),
         "object": lambda: _object(schema),
     }
-    return strategies[schema["type"]]()
+    types = schema["type"] if isinstance(schema["type"], list) else [schema["type"]]
+    return st.one_of([strategies[name]() for name in types])
 
 
 def _object(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
