@@ -11,8 +11,10 @@ HANDLERS := $(wildcard functions/*/handler.py) examples/probe/function/handler.p
 FAST_TESTS := tests/simulation tests/integration tests/unit
 SLOW_TESTS := tests/e2e tests/tools
 JOBS ?= 4
+# The slow tests spend more time waiting, so they need more workers to keep two cores busy.
+SLOW_JOBS ?= 5
 PYTEST := $(PY) -m pytest
-PARALLEL := -n $(JOBS) --dist loadfile --no-loadscope-reorder
+PARALLEL := --dist loadfile --no-loadscope-reorder
 HAS_TEST_PATHS := $(if $(filter --ignore --deselect,$(ARGS)),,$(filter tests/%,$(ARGS)))
 MINUTES ?= 60
 
@@ -29,11 +31,11 @@ demo: $(VENV)/.lab ## Watch failovers on this machine, without root or AWS (ARGS
 	@$(PY) -m tools.lab demo $(ARGS)
 
 test: $(VENV)/.dev ## Run the unit, integration and simulation tests (one file: ARGS=tests/...)
-	@$(PYTEST) $(if $(HAS_TEST_PATHS),,$(PARALLEL) $(FAST_TESTS)) $(ARGS)
+	@$(PYTEST) $(if $(HAS_TEST_PATHS),,-n $(JOBS) $(PARALLEL) $(FAST_TESTS)) $(ARGS)
 
 test-all: .venv-sam/.ok .venv-e2e/.ok tests/support/iam/node_modules test ## Run all tests; real clusters need root and tools/install-packages.sh
 ifeq ($(HAS_TEST_PATHS),)
-	@$(PYTEST) $(PARALLEL) $(SLOW_TESTS) $(ARGS)
+	@$(PYTEST) -n $(SLOW_JOBS) $(PARALLEL) $(SLOW_TESTS) $(ARGS)
 	@$(PY) -m tools.planted_bugs
 endif
 

@@ -41,6 +41,11 @@ def _is_mostly_waiting(item: pytest.Item) -> bool:
     )
 
 
+def _get_timeout_seconds(item: pytest.Item) -> float:
+    marker = item.get_closest_marker("timeout")
+    return float(marker.args[0]) if marker else 0.0
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Start a new process session for each worker.
 
@@ -87,6 +92,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """
     files = [list(tests) for _, tests in groupby(items, key=lambda item: item.path)]
     waiting = [file for file in files if _is_mostly_waiting(file[0])]
+    # A long timeout indicates a long test, which would prolong the run if it started late.
+    waiting.sort(key=lambda file: -_get_timeout_seconds(file[0]))
     others = [file for file in files if not _is_mostly_waiting(file[0])]
     positions = [(index / len(others), file) for index, file in enumerate(others)]
     # Start the last of them early, so that the run does not end with idle CPUs.
