@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import boto3
@@ -38,6 +39,7 @@ class FakeAws:
 
     def __init__(self, clusters: int) -> None:
         self.cluster_ids = [f"c{number}" for number in range(clusters)]
+        self.meta = SimpleNamespace(region_name="eu-central-1")
         self.calls = Counter[str]()
         holder = builders.holding(public_ips=(builders.PUBLIC_IP,))
         snapshot = builders.snapshot(holder, builders.standing_by(public_ips=()))

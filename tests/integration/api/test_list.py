@@ -71,6 +71,8 @@ def test_listing_300_clusters_takes_seven_dynamodb_calls(
     worst, healthy, *_ = response["clusters"]
     assert (worst["cluster"], worst["state"]) == ("c123", "down")
     assert (healthy["cluster"], healthy["state"], healthy["problems"]) == ("c000", "ok", [])
+    zones = {node["node"]: node["zone"] for node in healthy["instances"]}
+    assert zones == {"n1": "eu-central-1a", "n2": "eu-central-1b"}
 
 
 def test_missing_or_malformed_cluster_is_listed_as_down_with_the_reason(
@@ -99,6 +101,7 @@ class ThrottledTable:
 
     def __init__(self, client: Any, times: int) -> None:
         self.client, self.times, self.batch_sizes = client, times, list[int]()
+        self.meta = client.meta
 
     def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's parameter name
         ((table, request),) = RequestItems.items()

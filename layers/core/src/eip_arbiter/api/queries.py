@@ -239,7 +239,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
 
     `severity` is the severity of the worst problem, or None if there are no problems. The two
     `paused_until` fields are None unless the cluster is paused. `instances` lists all
-    registered instances, including unverified ones.
+    registered instances, including unverified ones. An instance's `zone` is None if unknown.
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
@@ -254,7 +254,10 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "problems": [problem.to_json() for problem in cluster.problems],
         "paused_until": format_timestamp(until_ms) if until_ms else None,
         "paused_until_ms": until_ms,
-        "instances": [{"node": node.name, "instance": node.instance_id} for node in nodes],
+        "instances": [
+            {"node": node.name, "instance": node.instance_id, "zone": node.zone or None}
+            for node in nodes
+        ],
         "addresses": [_format_address(health) for health in cluster.addresses],
     }
 

@@ -61,6 +61,8 @@ not appended to the lists in `RESOURCE_DETAILS`, because an older release would 
 lists after a rollback."""
 MISSING_SERVICES = "ms"
 """In a report's record, the key of `ResourceState.missing_service`, by resource name."""
+REGION_PLACEHOLDER = "~"
+"""Replaces the table's Region in a node's stored zone, so that "eu-central-1a" takes two bytes."""
 
 T = TypeVar("T")
 
@@ -167,6 +169,7 @@ NODE = Codec(
     tag_errors=key.TAG_ERRORS,
     source_dest_check_off=key.SOURCE_DEST_CHECK_OFF,
     has_multiple_interfaces="si",
+    zone="z",
     registered_incarnation="ri",
 )
 _REPORT = Codec(
@@ -261,8 +264,11 @@ _CLUSTER = Codec(
 )
 
 
-def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
-    """Build a cluster's state from its state item. Sort the outbox and tombstones oldest first."""
+def decode_state(cluster_id: str, item: Mapping[str, Any], region: str = "") -> ClusterState:
+    """Build a cluster's state from its state item. Sort the outbox and tombstones oldest first.
+
+    `region` is the table's Region, which completes the names of the nodes' zones.
+    """
     removed = item.get(key.TOMBSTONES, {})
     tombstones = [(instance_id, _TOMBSTONE.decode(raw)) for instance_id, raw in removed.items()]
     # Each pair is (instance ID, tombstone). Sort by time, and then by instance ID.
@@ -273,24 +279,25 @@ def decode_state(cluster_id: str, item: Mapping[str, Any]) -> ClusterState:
     return _CLUSTER.decode(
         item,
         cluster_id=cluster_id,
-        nodes={instance_id: _decode_node(instance_id, item) for instance_id in item[key.NODES]},
+        nodes={instance: _decode_node(instance, item, region) for instance in item[key.NODES]},
         addresses={name: _ADDRESS.decode(raw, resource=name) for name, raw in addresses.items()},
         outbox=tuple(sorted(outbox, key=lambda entry: entry.version)),
         tombstones=dict(tombstones),
     )
 
 
-def _decode_node(instance_id: str, item: Mapping[str, Any]) -> Node:
+def _decode_node(instance_id: str, item: Mapping[str, Any], region: str) -> Node:
     """Build a node from its entries in the state item's `NODE_MAPS`."""
     report = item[key.REPORTS].get(instance_id)
     event = item[INSTANCE_EVENTS].get(instance_id)
-    return NODE.decode(
+    node = NODE.decode(
         item[key.NODES][instance_id],
         instance_id=instance_id,
         report=None if report is None else _decode_report(report),
         challenge_since_ms=item[CHALLENGES].get(instance_id),
         ec2_event=None if event is None else INSTANCE_EVENT.decode(event),
     )
+    return replace(node, zone=node.zone.replace(REGION_PLACEHOLDER, region))
 
 
 def _decode_report(record: Mapping[str, Any]) -> LastReport:

@@ -32,6 +32,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -106,7 +107,7 @@ class Table:
     """
 
     def __init__(self, client: DynamoDBClient, table_name: str) -> None:
-        self._client, self._table = client, table_name
+        self._client, self._table, self._region = client, table_name, client.meta.region_name
 
     def _get_item(self, partition_key: str, sort_key: str) -> Item:
         """Read an item with strong consistency. Return an empty item if it does not exist."""
@@ -172,7 +173,7 @@ class DynamoDbStore(Table):
     def read(self, cluster_id: str) -> ClusterState | None:
         """Read a cluster's state with one consistent GetItem."""
         item = self._get_item(key.cluster_partition_key(cluster_id), key.STATE_SORT_KEY)
-        return codec.decode_state(cluster_id, item) if item else None
+        return codec.decode_state(cluster_id, item, self._region) if item else None
 
     def write(
         self,
@@ -227,7 +228,8 @@ class DynamoDbStore(Table):
             # That would be wrong if another writer has since overwritten the change, so every
             # changed attribute must still have its new value. If this write changes no attribute,
             # the whole state must match.
-            mismatches = codec.diff_states(codec.decode_state(cluster_id, item), after)
+            stored = codec.decode_state(cluster_id, item, self._region)
+            mismatches = codec.diff_states(stored, after)
             is_in_effect = (
                 mismatches.keys().isdisjoint(state_changes) if state_changes else not mismatches
             )
@@ -237,7 +239,7 @@ class DynamoDbStore(Table):
             cluster_id, changes, conditions, is_own_write
         )
         if is_applied:
-            return Committed(codec.decode_state(cluster_id, item))
+            return Committed(codec.decode_state(cluster_id, item, self._region))
         # A stored version above `version` means that later writes have followed. If this write was
         # retried, those writes might have hidden a first attempt that succeeded.
         return Conflict(may_have_committed=was_retried and item.get(key.VERSION, 0) > version)
@@ -282,7 +284,9 @@ class DynamoDbStore(Table):
         item, is_applied, _ = self._update_item(
             state.cluster_id, changes, is_same_move, lambda item: _has_values(item, fields)
         )
-        return Committed(codec.decode_state(state.cluster_id, item)) if is_applied else Conflict()
+        if not is_applied:
+            return Conflict()
+        return Committed(codec.decode_state(state.cluster_id, item, self._region))
 
     def record_report(
         self, report: NodeReport, received_at_ms: int, late_ms: int = 0
@@ -308,7 +312,7 @@ class DynamoDbStore(Table):
             report.cluster_id, changes, conditions, lambda item: _has_values(item, record)
         )
         if is_applied:
-            return Committed(codec.decode_state(report.cluster_id, item))
+            return Committed(codec.decode_state(report.cluster_id, item, self._region))
         # A condition failed, so either the node is not registered or the report is not newer.
         stored_report = _get_nested(item, key.REPORTS, instance_id)
         latest = stored_report or _get_nested(item, key.TOMBSTONES, instance_id)
@@ -344,7 +348,7 @@ class DynamoDbStore(Table):
         conditions = [_exists(key.NODES, instance_id), is_newer]
         # An outdated event changes nothing, but the response still contains the current state.
         item = self._update_item(before.cluster_id, changes, conditions).item
-        return codec.decode_state(before.cluster_id, item) if item else None
+        return codec.decode_state(before.cluster_id, item, self._region) if item else None
 
     def register(self, cluster_id: str, node: Node, addresses: tuple[Address, ...]) -> str | None:
         """Add a node to a cluster or update the node, and create the state item if necessary.
@@ -366,6 +370,7 @@ class DynamoDbStore(Table):
         table_id = secrets.token_hex(4)
         self._put_if_absent({**state_key, **empty_maps, key.VERSION: 0, key.TABLE_ID: table_id})
 
+        node = replace(node, zone=node.zone.replace(self._region, codec.REGION_PLACEHOLDER))
         add_node = _INCREMENT_VERSION | {(key.NODES, node.instance_id): codec.NODE.encode(node)}
         add_all = add_node | codec.encode_addresses(addresses)
         has_no_addresses = [_exists("pk"), Expression("size({}) = {}", (key.ADDRESSES,), 0)]

@@ -490,6 +490,7 @@ def _parse_node(instance: InstanceTypeDef) -> tuple[str, Node] | None:
         # If EC2 omits the field, the source/destination check counts as on.
         source_dest_check_off=selected.get("SourceDestCheck") is False,
         has_multiple_interfaces=len(interfaces) > 1,
+        zone=instance.get("Placement", {}).get("AvailabilityZone", ""),
         tag_errors=validate_instance_tags(tags, interface_ids, selected["NetworkInterfaceId"]),
         own_elastic_ips={
             private_ip["PrivateIpAddress"]: _get_public_ip(private_ip["Association"])

@@ -286,7 +286,7 @@ class DynamoDbFleetStore(Table):
             if pk in unread_partitions:
                 yield ClusterRecord(cluster_id, error=reason)
             else:
-                yield _decode_cluster(cluster_id, items[pk])
+                yield _decode_cluster(cluster_id, items[pk], self._region)
 
     def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
         """Return up to `limit` of a cluster's most recent history entries, newest first.
@@ -310,7 +310,7 @@ class DynamoDbFleetStore(Table):
         return tuple(_decode_history(cluster_id, decode_item(item)) for item in response["Items"])
 
 
-def _decode_cluster(cluster_id: str, items: Mapping[str, Any]) -> ClusterRecord:
+def _decode_cluster(cluster_id: str, items: Mapping[str, Any], region: str) -> ClusterRecord:
     """Build a cluster's record from its DynamoDB items, which `items` holds by sort key.
 
     If the state item is missing or an item is malformed, the record contains the error.
@@ -319,7 +319,7 @@ def _decode_cluster(cluster_id: str, items: Mapping[str, Any]) -> ClusterRecord:
     if state_item is None:
         return ClusterRecord(cluster_id, error="the cluster is not in the table", is_missing=True)
     try:
-        state = decode_state(cluster_id, decode_item(state_item))
+        state = decode_state(cluster_id, decode_item(state_item), region)
         last_check = _decode_check_item(decode_item(items.get(key.CHECK_SORT_KEY, {})))
     except Exception as error:  # noqa: BLE001 - one malformed item must not hide other clusters
         reason = f"the stored data is malformed: {type(error).__name__}: {error}"

@@ -383,6 +383,8 @@ class Node:
         source_dest_check_off: Whether EC2's source/destination check is off, so that the interface
             receives packets for IPs other than its own.
         has_multiple_interfaces: Whether the instance has more than one network interface.
+        zone: The instance's Availability Zone, or "" if an older release registered the node and
+            the reconciler has not refreshed it yet. No failover rule uses the zone.
         registered_incarnation: The agent's incarnation when the fields above were read from EC2.
         report: The node's newest report, or None if it has never reported.
         challenge_since_ms: Since when every report of the node has suspected a peer or awaited a
@@ -399,6 +401,7 @@ class Node:
     tag_errors: str = ""
     source_dest_check_off: bool = False
     has_multiple_interfaces: bool = False
+    zone: str = ""
     registered_incarnation: int = 0
     report: LastReport | None = None
     challenge_since_ms: int | None = None
