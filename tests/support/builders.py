@@ -181,6 +181,7 @@ def node_report(
         node_name=f"n{number}",
         instance_id=instance_id(number),
         availability_zone="eu-central-1a",
+        agent_version="0.3.0",
         incarnation=incarnation,
         seq=seq,
         observed_at_ms=NOW,

@@ -53,8 +53,10 @@ class FakeFleet:
         not_found = "the cluster is not in the table"
         return [self.reads.get(each, ClusterRecord(each, error=not_found)) for each in cluster_ids]
 
-    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
-        return tuple(self.lines.get(cluster_id, ()))[:limit]
+    def read_history(
+        self, cluster_id: str, limit: int, start: str = ""
+    ) -> tuple[HistoryEntry, ...]:
+        return tuple(e for e in self.lines.get(cluster_id, ()) if e.position <= f"{start}~")[:limit]
 
     def read_last_check(self, cluster_id: str) -> CheckResult:
         return self.reads[cluster_id].last_check

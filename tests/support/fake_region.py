@@ -163,7 +163,10 @@ class Region:
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         pass
 
-    def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(
+        self, _cluster_id: str, limit: int, start: str = ""
+    ) -> tuple[HistoryEntry, ...]:
+        assert not start, "this fake has only one page"
         return (HistoryEntry("web", 1, "eip", 1, builders.NOW, "grant", "a message", "", "R050"),)[
             :limit
         ]

@@ -11,6 +11,8 @@ stays pending until it completes, fails, expires or is canceled.
 from __future__ import annotations
 
 import contextlib
+import functools
+import sys
 import time
 import uuid
 from collections.abc import Callable
@@ -43,6 +45,8 @@ before the move.
 """
 _MAX_POLL_FAILURES = 10
 """How many failed polls of a failover request are tolerated before the command gives up."""
+_HISTORY_PAGE_SIZE = 100
+"""The most history entries that the API function returns in one response."""
 _WATCH_INTERVAL_SECONDS = 2.0
 """The refresh interval of --watch."""
 _NO_PROGRESS_PRINTED = object()
@@ -184,9 +188,10 @@ def _print_query(context: Context, query: Query, *, watch: bool) -> ExitCode:
 
 @cli.command()
 @options.cluster_argument
-@click.option("--limit", type=click.IntRange(1, 100), default=20, help="Entries to show.")
+@click.option("--limit", type=click.IntRange(1), default=20, help="Entries to show.")
+@click.option("--all", "show_all", is_flag=True, help="Show all entries, regardless of --limit.")
 @common_options
-def history(context: Context, cluster: str | None, limit: int) -> None:
+def history(context: Context, cluster: str | None, limit: int, show_all: bool) -> None:
     """Show recent moves and refusals, with their reasons.
 
     \b
@@ -194,7 +199,13 @@ def history(context: Context, cluster: str | None, limit: int) -> None:
       eip-arbiter history web --limit 50
     """
     cluster = context.resolve_cluster(cluster)
-    response = context.control_plane.send("history", cluster=cluster, limit=limit)
+    read_page = functools.partial(context.control_plane.send, "history", cluster=cluster)
+    limit = sys.maxsize if show_all else limit
+    response = read_page(limit=min(limit, _HISTORY_PAGE_SIZE))
+    while response.get("next_token") and (missing := limit - len(response["entries"])):
+        page = read_page(limit=min(missing, _HISTORY_PAGE_SIZE), next_token=response["next_token"])
+        response["entries"] += page["entries"]
+        response["next_token"] = page["next_token"]
     context.print_result(response, output.render_history(response))
 
 

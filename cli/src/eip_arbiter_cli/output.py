@@ -104,7 +104,8 @@ def render_history(response: Json) -> RenderableType:
         resource = entry["resource"].replace("*", "-")
         term = str(entry["term"] or "-")
         table.add_row(format_time(entry["at"]), resource, term, entry["rule"], entry["message"])
-    return table
+    footer = "Older entries are not shown. Use --all to show them."
+    return Group(table, footer) if response.get("next_token") else table
 
 
 def render_doctor(response: Json) -> RenderableType:

@@ -36,7 +36,7 @@ from eip_contract.report import (
 )
 from eip_contract.validation import MAX_COUNTER
 
-from eip_agent import ownership
+from eip_agent import __version__, ownership
 from eip_agent import report as report_rules
 from eip_agent.aws.http import AwsError
 from eip_agent.log import Logger
@@ -306,6 +306,7 @@ class Reporter:
             peers=peers,
             absent_peers=tuple(id_ for id_ in peers if id_ not in snapshot.membership.instance_ids),
             unconfigured=snapshot.unconfigured[:MAX_NODES],
+            agent_version=__version__,
             corosync_cluster=snapshot.readiness.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.
             followed=snapshot.resources.externally_managed,

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.decision.models import HistoryEntry
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import format_time, format_timestamp
 
@@ -47,6 +48,25 @@ class TestHistory:
         assert [entry["term"] for entry in response["entries"]] == [2]
         operations = [call.operation for call in cluster.calls(since, "Api")]
         assert operations == ["GetItem", "Query"]
+
+    def test_pages_return_each_entry_once_despite_equal_times_and_new_entries(
+        self, local: LocalArbiter, cluster: Cluster
+    ) -> None:
+        local.settle_on_n1(cluster)
+        for name in ("*", "a", "a-b", "b", "c"):
+            entry = HistoryEntry(cluster.id, 9, name, 0, local.now_ms + 1, "note", name, "")
+            local.arbiter.store.append_history(entry)
+        pages = [local.query("history", cluster, limit=2)]
+        local.wait(1)
+        local.query("pause", cluster, minutes=5)
+        while token := pages[-1]["next_token"]:
+            pages.append(local.query("history", cluster, limit=2, next_token=token))
+        resources = [[entry["resource"] for entry in page["entries"]] for page in pages]
+        assert resources == [["c", "b"], ["a-b", "a"], ["*", "eip"]]
+
+    def test_history_with_an_invalid_token_is_refused(self, local: LocalArbiter) -> None:
+        with pytest.raises(RefusedError, match="next_token is"):
+            local.dispatch({"action": "history", "cluster": "web", "next_token": "state"})
 
     def test_history_of_an_unknown_cluster_is_refused(self, local: LocalArbiter) -> None:
         with pytest.raises(RefusedError, match="unknown cluster 'nowhere'"):

@@ -58,7 +58,7 @@ def test_misspelled_dry_run_field_is_refused_and_moves_nothing(
     ("action", "request_", "accepted_fields"),
     [
         ("status", {}, "cluster"),
-        ("history", {}, "cluster, limit"),
+        ("history", {}, "cluster, limit, next_token"),
         ("plan", {"node": "n1"}, "cluster, node"),
         ("doctor", {}, "cluster"),
         ("resume", {}, "by, cluster, reason"),

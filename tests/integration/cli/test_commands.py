@@ -136,6 +136,18 @@ class TestQueries:
         assert paused.out.startswith(f"{web.id}: automatic failover is paused until ")
         assert paused.status == 1
 
+    def test_history_reads_as_many_pages_as_needed(
+        self, run: Run, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        cluster.settle_on_n1()
+        cluster.local.switch_over(cluster)
+        complete = run("history", cluster.id, "--limit", "101", "--json").response
+        assert len(complete["entries"]) == 4
+        monkeypatch.setattr("eip_arbiter_cli.commands._HISTORY_PAGE_SIZE", 2)
+        assert run("history", cluster.id, "--all", "--limit", "1", "--json").response == complete
+        _, *rows, footer = run("history", cluster.id, "--limit", "3").out.splitlines()
+        assert (len(rows), "--all" in footer) == (3, True)
+
     def test_history_shows_times_in_the_local_time_zone(self, run: Run, web: Cluster) -> None:
         result = run("history", web.id, "--limit", "1")
         assert len(result.out.splitlines()) == 2

@@ -271,11 +271,14 @@ class ReconcilerStore:
         """Fail the batch read, so that each cluster is read in a separate call that can fail."""
         return [ClusterRecord(each, error="left out") for each in cluster_ids]
 
-    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(
+        self, cluster_id: str, limit: int, start: str = ""
+    ) -> tuple[HistoryEntry, ...]:
         """Return the newest history entries of a cluster, newest first."""
 
         def query() -> tuple[HistoryEntry, ...]:
             entries = [e for e in self._region.store.history.values() if e.cluster_id == cluster_id]
+            entries = [entry for entry in entries if entry.position <= f"{start}~"]
             return tuple(sorted(entries, key=lambda e: (e.at_ms, e.version), reverse=True)[:limit])
 
         return self._call_dynamodb(query)

@@ -380,3 +380,14 @@ def test_diagram_shows_each_of_three_availability_zones() -> None:
         "eu-central-1c",
     ]
     assert N3 in text(widget)
+
+
+def test_history_links_lead_to_the_oldest_entry_and_pages_survive_a_refresh() -> None:
+    entries = [HistoryEntry("web", 1, "*", 0, NOW - n, "note", f"<{n}>", "") for n in range(128)]
+    clusters = build_fleet(build_cluster("web"), lines={"web": entries})
+    pages = [page(clusters)]
+    while link := actions(pages[-1]).get("Older entries →"):
+        pages.append(page(clusters, link[0]["cluster"]))
+    assert re.findall(r"<\d+>", " ".join(map(text, pages))) == [e.message for e in entries]
+    (field,) = (node.attributes for node in pages[-1].root.walk() if node.tag == "input")
+    assert text(page(clusters, forms={"all": {field["name"]: field["value"]}})) == text(pages[-1])

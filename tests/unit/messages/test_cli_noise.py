@@ -94,7 +94,10 @@ class FakeStack:
         else:
             self.report(*step)
 
-    def read_history(self, _cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(
+        self, _cluster_id: str, limit: int, start: str = ""
+    ) -> tuple[HistoryEntry, ...]:
+        assert not start, "this fake has only one page"
         return tuple(reversed(self.store.history.values()))[:limit]
 
     def list_cluster_ids(self) -> frozenset[str]:

@@ -309,6 +309,7 @@ class NodeReport:
             confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
         followed: The resources whose IP is moved by another resource agent, such as `awseip`.
         ballot: The state of the node's quorum device, or None if the device is not configured.
+        agent_version: The release of the agent, for display. It is "" if the agent omits it.
     """
 
     cluster_id: str
@@ -334,6 +335,7 @@ class NodeReport:
     ballot: Ballot | None = None
     absent_peers: tuple[str, ...] = ()
     unconfigured: tuple[str, ...] = ()
+    agent_version: str = ""
 
     @property
     def opens_challenge(self) -> bool:
@@ -371,6 +373,7 @@ class NodeReport:
             "request": None if self.request is None else dataclasses.asdict(self.request),
             **{name: value for name, value in {**optional, "left": self.left}.items() if value},
             **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
+            **({"agent_version": self.agent_version} if self.agent_version else {}),
             **({"ballot": self.ballot._asdict()} if self.ballot else {}),
         }
 
@@ -413,6 +416,7 @@ def parse_report(detail: Any) -> NodeReport:
         absent_peers=reader.read_strings("absent_peers", INSTANCE_ID_PATTERN, MAX_NODES),
         unconfigured=reader.read_strings("unconfigured", INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
+        agent_version=reader.read_string("agent_version") if reader.has("agent_version") else "",
         left=reader.read_boolean("left"),
         followed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
         ballot=_read_ballot(reader) if "ballot" in detail else None,

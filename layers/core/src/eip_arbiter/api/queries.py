@@ -32,7 +32,7 @@ from eip_arbiter.arbitration import history
 from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
-from eip_arbiter.decision.models import ClusterState, Decision, Grant, HistoryEntry, Node
+from eip_arbiter.decision.models import ClusterState, Decision, Grant, Node
 from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, CheckResult
 from eip_arbiter.health.problems import AddressHealth, ClusterHealth
 from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
@@ -125,22 +125,30 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
     Request fields:
         limit: The maximum number of entries to return. The default is `DEFAULT_ENTRIES`.
+        next_token: The `next_token` of the previous response, to continue with older entries.
 
     Returns:
         `outcome` ("ok"), `cluster`, `entries` and `message`. `message` repeats the newest entry.
         In each entry, `rule` names the cause, which is either a rule's ID or an operator's action.
         `facts` has the information from the entry's message as separate fields, for scripts.
+        `next_token` is None if there are no older entries.
     """
     # The three numbers are the minimum, the maximum and the default.
     limit = payload.read_int("limit", 1, MAX_ENTRIES, DEFAULT_ENTRIES)
+    start = payload.read_token("next_token")
     # A new entry is first saved in `state.outbox` and later moved to the history, so both must be
     # read. If the history were read first, an entry that moved between the two reads would be in
     # neither result. Therefore, read the state first.
     state = load_cluster(deps.arbiter.store, payload)
     try:
-        entries = _merge_outbox(deps.fleet.read_history(state.cluster_id, limit), state)[:limit]
+        # The extra entry, if it exists, is the first entry of the next page.
+        stored = deps.fleet.read_history(state.cluster_id, limit + 1, start)
     except StoreError as error:
         raise RefusedError(f"cannot read the history: {error}") from error
+    # An entry is removed from the outbox only after it was copied, so it can be in both places.
+    merged = {entry.position: entry for entry in (*state.outbox, *stored)}
+    positions = sorted((key for key in merged if not start or key <= start), reverse=True)
+    entries = [merged[position] for position in positions[:limit]]
     messages = (f"{format_time(entry.at_ms)}: {entry.message}" for entry in entries)
     return {
         "outcome": "ok",
@@ -157,6 +165,7 @@ def get_history(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             }
             for entry in entries
         ],
+        "next_token": positions[limit] if len(positions) > limit else None,
         "message": next(messages, f"{state.cluster_id} has no history yet"),
     }
 
@@ -348,7 +357,8 @@ def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
     return {
         **identity,
         "report": f"{report.incarnation}.{report.seq}",
-        "report_age_ms": context.now_ms - report.sent_at_ms,
+        "agent_version": report.agent_version or None,
+        "report_age_ms": max(0, context.now_ms - report.sent_at_ms),
         "silent": unreachable_reason(context, node) is not None,
         "pacemaker": report.pacemaker_state,
         "quorate": report.quorate,
@@ -358,17 +368,6 @@ def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
         "failing": list(report.failing),
         "ec2": node.ec2_event.state if node.ec2_event else None,
     }
-
-
-def _merge_outbox(entries: tuple[HistoryEntry, ...], state: ClusterState) -> list[HistoryEntry]:
-    """Return the history entries and the state's outbox entries, newest first, without duplicates.
-
-    The outbox holds entries that were saved with a state change and wait to be copied to the
-    history. An entry is removed from the outbox only after the copy, so it can be in both places.
-    """
-    keys = {(entry.version, entry.at_ms) for entry in entries}
-    unsent = [entry for entry in state.outbox if (entry.version, entry.at_ms) not in keys]
-    return sorted([*entries, *unsent], key=lambda entry: (entry.at_ms, entry.version), reverse=True)
 
 
 # Helpers for `plan`

@@ -37,6 +37,9 @@ TEXT_FORMAT = "at most 120 printable ASCII characters"
 PROBLEM_KEY_PATTERN = re.compile(r"[\w./-]{1,160}\Z", re.ASCII)
 """Matches the key of a problem: the cluster, an optional subject and the kind, joined by "/"."""
 
+TOKEN_PATTERN = re.compile(r"\d{13}#[\w#*.-]{1,160}\Z", re.ASCII)
+"""Matches a pagination token, which is the `position` of a history entry."""
+
 MAX_LISTED_FIELDS = 3
 """How many unknown fields an error message names. The limit keeps the message short."""
 
@@ -209,6 +212,10 @@ class Payload:
         """Return a required field that contains the key of a problem, as `status` lists it."""
         example = "such as web/eip/down"
         return self._read_string(name, PROBLEM_KEY_PATTERN, "a problem key", example, None)
+
+    def read_token(self, name: str) -> str:
+        """Return a field that contains a pagination token, or "" if it is missing."""
+        return self._read_string(name, TOKEN_PATTERN, "a token", "as in the last response", "")
 
     def read_int(self, name: str, minimum: int, maximum: int, default: int | None = None) -> int:
         """Return an integer field, which must be from `minimum` to `maximum` inclusive.

@@ -189,6 +189,7 @@ _REPORT = Codec(
     failing="f",
     public_ips="ips",
     left="lf",
+    agent_version="v",
     unconfigured="uc",
     followed=key.FOLLOWED,
     ballot=Key(key.BALLOT, lambda raw: _decode_list(Ballot, raw)),

@@ -382,11 +382,9 @@ class DynamoDbStore(Table):
 
     def append_history(self, entry: HistoryEntry) -> None:
         """Write a history entry as its own item. Writing the same entry again has no effect."""
-        # The numbers are zero-padded so that the sort keys are in chronological order.
-        position = f"{entry.at_ms:013d}#{entry.version:010d}"
         item = {
             "pk": key.cluster_partition_key(entry.cluster_id),
-            "sk": f"history#{position}#{entry.resource}#{entry.term}#{entry.kind}",
+            "sk": f"history#{entry.position}",
             "kind": entry.kind,
             "rule": entry.rule,
             "facts": entry.facts.to_json(),

@@ -288,26 +288,31 @@ class DynamoDbFleetStore(Table):
             else:
                 yield _decode_cluster(cluster_id, items[pk], self._region)
 
-    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
+    def read_history(self, cluster_id: str, limit: int, start: str = "") -> Sequence[HistoryEntry]:
         """Return up to `limit` of a cluster's most recent history entries, newest first.
 
+        If `start` is the `position` of an entry, the entries that are newer than it are skipped.
         The cost of the query depends only on `limit`, not on the length of the history.
         """
         with translate_errors():
-            response = self._client.query(
+            # DynamoDB ends a response at 1 MB, which must not be mistaken for the history's end.
+            pages = self._client.get_paginator("query").paginate(
                 TableName=self._table,
-                KeyConditionExpression="pk = :pk AND begins_with(sk, :history)",
+                KeyConditionExpression="pk = :pk AND sk BETWEEN :oldest AND :newest",
                 ExpressionAttributeValues={
                     ":pk": {"S": key.cluster_partition_key(cluster_id)},
-                    ":history": {"S": "history#"},
+                    ":oldest": {"S": "history#"},
+                    # "~" sorts after every character of a sort key.
+                    ":newest": {"S": f"history#{start}~"},
                 },
                 ScanIndexForward=False,
-                Limit=limit,
+                PaginationConfig={"MaxItems": limit, "PageSize": limit},
                 # After requesting a failover, an operator reads the outcome from the history
                 # immediately. An eventually consistent read could miss that new entry.
                 ConsistentRead=True,
             )
-        return tuple(_decode_history(cluster_id, decode_item(item)) for item in response["Items"])
+            items = [item for page in pages for item in page["Items"]]
+        return [_decode_history(cluster_id, decode_item(item)) for item in items]
 
 
 def _decode_cluster(cluster_id: str, items: Mapping[str, Any], region: str) -> ClusterRecord:

@@ -128,9 +128,9 @@ class Buttons:
     widget_arn: str
     now_ms: int
 
-    def render_link(self, label: str, cluster_id: str = "") -> Element:
-        """Build a link to a cluster's page, or to the overview if `cluster_id` is empty."""
-        return _render_button(label, "link", {"cluster": cluster_id}, endpoint=self.widget_arn)
+    def render_link(self, label: str, page_id: str = "") -> Element:
+        """Build a link to a page of a cluster, or to the overview if `page_id` is empty."""
+        return _render_button(label, "link", {"cluster": page_id}, endpoint=self.widget_arn)
 
     def render_for_problem(self, problem: Problem) -> list[Element]:
         """Build the buttons that fix and silence a problem, omitting any that do not apply."""

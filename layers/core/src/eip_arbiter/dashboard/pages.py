@@ -16,13 +16,12 @@ Terms:
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any, Protocol
-
-from eip_contract.validation import NAME_PATTERN
 
 from eip_arbiter.dashboard.components import (
     SEVERITY_CLASSES,
@@ -64,6 +63,9 @@ on this function. To use the buttons, they also need it on the API function.
 """
 """The Markdown documentation that the CloudWatch console shows in the widget editor."""
 
+PAGE_ID_PATTERN = re.compile(r"\w[\w.-]{0,63}(/\d{13}#[\w#*.-]{1,160})?\Z", re.ASCII)
+"""Matches the ID of a page, which is a cluster's ID. For a page of older history entries, a slash
+and the `position` of the page's first entry follow."""
 MAX_OVERVIEW_CLUSTERS = 500
 """The most clusters that the overview lists. A Lambda response is limited to 6 MB, and a longer
 table would be too long to read."""
@@ -85,7 +87,7 @@ NODE_COLUMNS = ("Node", "Zone", "Service", "Last report", "Pacemaker")
 HISTORY_ENTRIES_SHOWN = 8
 """How many history entries a cluster's page lists."""
 HISTORY_ENTRIES_READ = 30
-"""How many history entries are read. The last move may be older than the listed entries."""
+"""How many history entries are searched for the last move, and listed on each older page."""
 MAX_MOVE_LEAD_TIME_MS = 600_000
 """How long before a grant an event can occur and still appear in the timeline of that move."""
 PROBE_STALE_AFTER_MS = 180_000
@@ -163,7 +165,7 @@ class Dashboard:
         widget_context = widget_context if isinstance(widget_context, dict) else {}
         buttons = Buttons(self.api_arn, widget_arn, self.checker.clock())
         try:
-            content = self._render_page(_get_requested_cluster(event, widget_context), buttons)
+            content = self._render_page(_get_requested_page(event, widget_context), buttons)
         except StoreError as error:
             self.telemetry.error("Table read failed", error=str(error))
             content = [
@@ -174,13 +176,19 @@ class Dashboard:
             ]
         return render_frame(*content, dark=widget_context.get("theme") == "dark")
 
-    def _render_page(self, cluster_id: str, buttons: Buttons) -> list[Element]:
-        """Render a cluster's page, or the overview if `cluster_id` is empty."""
+    def _render_page(self, page_id: str, buttons: Buttons) -> list[Element]:
+        """Render a page of one cluster (see `PAGE_ID_PATTERN`), or the overview for ""."""
+        cluster_id, _, start = page_id.partition("/")
         if cluster_id:
-            (record,) = self.reader.read_clusters([cluster_id])
             # CloudWatch sends a widget's form fields with each refresh, so this hidden field keeps
-            # the widget on the same cluster.
-            hidden_field = element("input", type="hidden", name="shown", value=cluster_id)
+            # the widget on the same page.
+            hidden_field = element("input", type="hidden", name="shown", value=page_id)
+            if start:
+                history = self.reader.read_history(cluster_id, HISTORY_ENTRIES_READ + 1, start)
+                back_link = element("nav", buttons.render_link(f"← {cluster_id}", cluster_id))
+                box = _render_history(history, HISTORY_ENTRIES_READ, buttons)
+                return [back_link, box, hidden_field]
+            (record,) = self.reader.read_clusters([cluster_id])
             back_link = element("nav", buttons.render_link("← All clusters"))
             page = self._render_cluster(self.checker.check_record(record), buttons)
             return [back_link, *page, hidden_field]
@@ -200,19 +208,19 @@ class Dashboard:
         return _render_cluster_page(cluster, buttons, zones, history, probe_results)
 
 
-def _get_requested_cluster(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
-    """Return the ID of the cluster to show, or "" to show the overview.
+def _get_requested_page(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
+    """Return the ID of the page to show, or "" to show the overview.
 
     A page link or the widget's `cluster` parameter sets `event["cluster"]`. If that key is missing,
     the ID comes from the open page's hidden form field, which is named "shown". CloudWatch sends
     the form fields when it refreshes a widget. An invalid ID results in the overview.
     """
-    cluster_id = event.get("cluster")
-    if cluster_id is None:
+    page_id = event.get("cluster")
+    if page_id is None:
         forms = widget_context.get("forms")
         fields = forms.get("all") if isinstance(forms, dict) else None
-        cluster_id = fields.get("shown") if isinstance(fields, dict) else None
-    return cluster_id if isinstance(cluster_id, str) and NAME_PATTERN.match(cluster_id) else ""
+        page_id = fields.get("shown") if isinstance(fields, dict) else None
+    return page_id if isinstance(page_id, str) and PAGE_ID_PATTERN.match(page_id) else ""
 
 
 def build_node_labels(nodes: Collection[Node]) -> dict[str, str]:
@@ -379,7 +387,7 @@ def _render_cluster_page(
     page.append(_render_box("Nodes", render_table(node_headers, node_rows, class_="responsive")))
     if last_move := _render_last_move(history, contexts):
         page.append(_render_box("Last move", *last_move))
-    return [*page, _render_box("History", _render_history(history, buttons.now_ms))]
+    return [*page, _render_history(history, HISTORY_ENTRIES_SHOWN, buttons)]
 
 
 def _render_box(title: str, *content: Element, is_wide: bool = False) -> Element:
@@ -486,14 +494,18 @@ def _describe_resource_state(health: AddressHealth, node: Node) -> str:
     return template.format(health.context.address.resource)
 
 
-def _render_history(history: Sequence[HistoryEntry], now_ms: int) -> Element:
-    """Render the newest history entries, each with its age, its time and the rule that applied."""
+def _render_history(history: Sequence[HistoryEntry], count: int, buttons: Buttons) -> Element:
+    """Render the first `count` entries with their age, time and rule, and a link to any others."""
     items = []
-    for entry in history[:HISTORY_ENTRIES_SHOWN]:
-        details = [format_age(now_ms - entry.at_ms), format_time(entry.at_ms), entry.rule]
+    for entry in history[:count]:
+        details = [format_age(buttons.now_ms - entry.at_ms), format_time(entry.at_ms), entry.rule]
         footer = element("div", ", ".join(filter(None, details)), class_="dim")
         items.append(element("li", entry.message, footer))
-    return element("ul", *items) if items else element("p", "No history yet.")
+    if len(history) > count:
+        page_id = f"{history[count].cluster_id}/{history[count].position}"
+        items.append(element("li", buttons.render_link("Older entries →", page_id)))
+    content = element("ul", *items) if items else element("p", "No history yet.")
+    return _render_box("History", content)
 
 
 # The cluster diagram

@@ -161,6 +161,8 @@ class LastReport:
         followed: The resources whose IP is moved by another resource agent, such as awseip.
         ballot: The state of the node's quorum device, if it has one.
         unconfigured: The IDs of the instances that are not in the node's Corosync node list.
+        agent_version: The release of the agent, for display. It is "" if the agent omits it, and
+            while the node awaits a grant.
     """
 
     received_at_ms: int
@@ -183,6 +185,7 @@ class LastReport:
     followed: tuple[str, ...] = ()
     ballot: Ballot | None = None
     unconfigured: tuple[str, ...] = ()
+    agent_version: str = ""
 
     @property
     def sent_at_ms(self) -> int:
@@ -210,6 +213,8 @@ class LastReport:
             request=report.request,
             delay_ms=delay_ms,
             left=report.left,
+            # Claims are the largest and most frequent reports, and each KB costs a write unit.
+            agent_version="" if report.awaiting else report.agent_version,
             followed=report.followed,
             ballot=report.ballot,
             unconfigured=report.unconfigured,
@@ -632,6 +637,11 @@ class HistoryEntry:
     evidence: str
     rule: str = ""
     facts: HistoryFacts = NO_FACTS
+
+    @property
+    def position(self) -> str:
+        """Return the entry's unique key in the history. The keys sort in chronological order."""
+        return f"{self.at_ms:013d}#{self.version:010d}#{self.resource}#{self.term}#{self.kind}"
 
     @property
     def prefixed_message(self) -> str:

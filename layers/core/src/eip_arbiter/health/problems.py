@@ -256,8 +256,11 @@ class FleetReader(Protocol):
         The result is empty if no probe is deployed.
         """
 
-    def read_history(self, cluster_id: str, limit: int) -> tuple[HistoryEntry, ...]:
-        """Return at most `limit` entries of the cluster's history, newest first."""
+    def read_history(self, cluster_id: str, limit: int, start: str = "") -> Sequence[HistoryEntry]:
+        """Return at most `limit` entries of the cluster's history, newest first.
+
+        If `start` is the `position` of an entry, the entries that are newer than it are skipped.
+        """
 
 
 @dataclass(frozen=True, slots=True)
