@@ -18,9 +18,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
-from eip_contract.report import NodeReport, ResourceState
+from eip_contract.report import MAX_RESOURCES, NodeReport, ReasonCode, ResourceState
 from eip_contract.state import SETTLED, AddressStatus
-from eip_contract.validation import NAME_PATTERN
+from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.config import Settings
@@ -79,7 +79,7 @@ def is_running_here_and_on_holder(
 
 
 def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
-    """Return the reasons why this node is unhealthy.
+    """Return the reasons why this node is unhealthy: its failing checks, or Pacemaker's reason.
 
     The result is empty if the last cluster poll failed, because the data is then outdated. It is
     also empty if Pacemaker tolerates the failures, through `allow-unhealthy-nodes` or
@@ -92,7 +92,9 @@ def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
         snapshot.now - snapshot.readiness.checked_at <= PLACEMENT_MAX_AGE_SECONDS
         and failures == snapshot.readiness.ignored_health_problems
     )
-    return () if is_tolerated else failures
+    # A URL's query string can contain a secret, and a report allows 120 characters for each name.
+    names = tuple(name.partition("?")[0][:120] for name in snapshot.failing_checks[:MAX_RESOURCES])
+    return () if is_tolerated or not failures else names or failures
 
 
 def choose_report_interval(
@@ -256,12 +258,17 @@ def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> 
     if placement is None or is_expired or snapshot.pacemaker.state not in SETTLED_STATES:
         return state
     missing = snapshot.readiness.missing_services.get(resource)
+    subject = placement.reason_subject
+    if placement.reason_code is ReasonCode.NODE_UNHEALTHY:
+        checks = (name.partition(" ") for name in snapshot.failing_checks)
+        subject = next((target for kind, _, target in checks if kind == "unit"), "")
     return dataclasses.replace(
         state,
         could_run=placement.could_run,
         next_node=placement.next_node,
         reason=placement.reason,
         reason_code=placement.reason_code,
+        reason_subject=subject if SUBJECT_PATTERN.match(subject) else "",
         missing_service=missing if snapshot.pacemaker.state == "online" else None,
     )
 

@@ -52,9 +52,6 @@ class RoleSource(Protocol):
     def list_pending_cleanups(self) -> list[str]:
         """Return the resources that were passed to `on_failure` and still need a cleanup."""
 
-    def list_failing_checks(self) -> list[str]:
-        """Return the names of the local health checks that are failing."""
-
     def get_request_progress(self) -> RequestProgress | None:
         """Return the progress of an operator's request to fail over to this node, if any."""
 

@@ -261,6 +261,7 @@ class Placement:
         reason_code: Why either prediction is negative or unknown.
         follows: The resources that determine where this resource runs, because it is colocated with
             them, nearest first. A failover request moves them too.
+        reason_subject: The resource or constraint that makes `could_run` False, or "".
     """
 
     could_run: bool | None = None
@@ -268,6 +269,7 @@ class Placement:
     reason: str = ""
     reason_code: ReasonCode | None = None
     follows: tuple[str, ...] = ()
+    reason_subject: str = ""
 
 
 @dataclass(frozen=True)
@@ -387,6 +389,7 @@ class NodeState:
         pending_cleanups: The resources whose start the daemon refused, or whose IP it found lost.
             Pacemaker records both as failures, which the daemon has yet to clean up.
         unconfigured: The IDs of the arbiter's instances that are not in Corosync's node list.
+        failing_checks: The names of the local health checks that are failing.
     """
 
     node_name: str
@@ -404,6 +407,7 @@ class NodeState:
     last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     pending_cleanups: frozenset[str] = frozenset()
     unconfigured: tuple[str, ...] = ()
+    failing_checks: tuple[str, ...] = ()
 
     def replace(self, **changes: Any) -> NodeState:
         """Return a shallow copy with some fields changed.

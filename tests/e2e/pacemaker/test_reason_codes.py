@@ -31,6 +31,11 @@ CIBS = {
     ReasonCode.RESOURCE_DISABLED: cib(primitive("eip", "target-role=Stopped")),
     ReasonCode.RESOURCE_UNMANAGED: cib(primitive("eip", "is-managed=false")),
 }
+SUBJECTS = {
+    ReasonCode.BANNED_BY_COMMAND: "eip",
+    ReasonCode.BANNED_BY_CONSTRAINT: "cli-gateway-failed-host",
+    ReasonCode.RESOURCE_FAILED: "eip",
+}
 
 
 @pytest.mark.parametrize("code", CIBS, ids=lambda code: code.value)
@@ -39,3 +44,15 @@ def test_agent_reports_the_code_that_matches_the_cib(
 ) -> None:
     result = OfflineCluster(tmp_path, monkeypatch).predict(CIBS[code])
     assert (result.could_run, result.reason_code) == (False, code)
+    assert result.reason_subject == SUBJECTS.get(code, "")
+
+
+def test_constraint_with_a_rule_is_not_offered_for_deletion(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    constraint = (
+        '<rsc_location id="online" rsc="eip"><rule id="rule" score="-INFINITY">'
+        '<expression id="ping" attribute="pingd" operation="not_defined"/></rule></rsc_location>'
+    )
+    result = OfflineCluster(tmp_path, monkeypatch).predict(cib(EIP, constraints=constraint))
+    assert (result.reason_code, result.reason_subject) == (ReasonCode.BANNED_BY_CONSTRAINT, "")

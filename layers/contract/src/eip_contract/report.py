@@ -26,6 +26,7 @@ from eip_contract.validation import (
     INSTANCE_ID_PATTERN,
     IPV4_PATTERN,
     NAME_PATTERN,
+    SUBJECT_PATTERN,
     TEXT_PATTERN,
     FieldReader,
     format_untrusted,
@@ -206,6 +207,9 @@ class ResourceState:
         missing_service: A part of the service that is not running on this node although the IP's
             resource is, or a disabled resource that keeps the IP's resource stopped. None if there
             is no such resource or if that is unknown. No decision uses it.
+        reason_subject: The name of the object that keeps the resource off this node, or "" if it is
+            unknown. It is a resource for `RESOURCE_FAILED` and for a ban by command, a constraint
+            for `BANNED_BY_CONSTRAINT`, and a systemd unit for `NODE_UNHEALTHY`.
     """
 
     state: str
@@ -217,6 +221,14 @@ class ResourceState:
     group: str = ""
     reason_code: ReasonCode | None = None
     missing_service: MissingService | None = None
+    reason_subject: str = ""
+
+    @property
+    def failed_resource(self) -> str:
+        """Return the untrusted name of the resource that has failed on this node, or ""."""
+        if self.missing_service and self.missing_service.state == "failed":
+            return self.missing_service.resource
+        return self.reason_subject if self.reason_code is ReasonCode.RESOURCE_FAILED else ""
 
     def to_detail(self) -> dict[str, Any]:
         """Return the resource's JSON object for a report, without the fields that are not set."""
@@ -229,6 +241,8 @@ class ResourceState:
             detail["reason_code"] = self.reason_code.value
         if self.reason:
             detail["reason"] = self.reason
+        if self.reason_subject:
+            detail["reason_subject"] = self.reason_subject
         if self.claim is not None:
             detail["claim"] = self.claim
         if self.group:
@@ -294,8 +308,8 @@ class NodeReport:
         resources: The state of each floating IP's resource on this node, by resource name.
         awaiting: The resources that are starting or running here, but whose IP has not been granted
             to this node as far as the agent knows.
-        failing: The reasons why Pacemaker considers this node unhealthy, taken from its `#health`
-            node attributes. The agent's local checks share one attribute and are not named here.
+        failing: The reasons why Pacemaker considers this node unhealthy, for display. They are the
+            names of the agent's failing health checks, if there are any.
         public_ips: The instance's public IPs according to the instance metadata service, or None
             if that service did not respond.
         request: The progress of a failover request to this node, if there is one.
@@ -478,6 +492,8 @@ def _read_resource(resource: FieldReader) -> ResourceState:
     code = resource.read_string("reason_code") if resource.has("reason_code") else None
     # `next_node` is null if it is unknown, and "" if no node would run the resource.
     next_node = resource.values.get("next_node")
+    has_subject = resource.has("reason_subject")
+    subject = resource.read_string("reason_subject", SUBJECT_PATTERN) if has_subject else ""
     return ResourceState(
         state=resource.read_choice("state", RESOURCE_STATES),
         for_ms=resource.read_integer("for_ms", high=MAX_DURATION_MS),
@@ -488,6 +504,7 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         group=resource.read_string("group") if resource.has("group") else "",
         reason_code=None if code is None else ReasonCode.parse(code),
         missing_service=_read_service(resource) if resource.has("missing_service") else None,
+        reason_subject=subject,
     )
 
 

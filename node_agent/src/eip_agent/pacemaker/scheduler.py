@@ -106,10 +106,12 @@ class Reason(NamedTuple):
     Attributes:
         code: The reason, for programs.
         message: The reason, for display.
+        subject: The resource or constraint that is responsible, or "".
     """
 
     code: ReasonCode
     message: str
+    subject: str = ""
 
 
 FenceResult = tuple[Optional[bool], Optional[Reason]]
@@ -178,9 +180,13 @@ class _PlacementForecast:
         """Predict whether a resource could run on this node, and where it would fail over."""
         could_run, local_reason = self._predict_could_run(name)
         next_node, failover_reason = self._predict_next_node(name)
-        reason = local_reason or failover_reason
-        code, message = reason or (None, "")
-        return Placement(could_run, next_node, _sanitize(message), code)
+        code, message, subject = local_reason or failover_reason or (None, "", "")
+        # Alerts suggest deleting the constraint that is named here. That would be wrong for a rule,
+        # which bans the node because of another fault, such as lost connectivity.
+        fixed_ids = (each.get("id") for each in self._cib.root.iterfind(".//rsc_location[@node]"))
+        if code is ReasonCode.BANNED_BY_CONSTRAINT and subject not in fixed_ids:
+            subject = ""
+        return Placement(could_run, next_node, _sanitize(message), code, reason_subject=subject)
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
         """Return a resource, its group, and the other parts of its service that must move with it.
@@ -231,10 +237,11 @@ class _PlacementForecast:
         if top_level is None or top_level is find_top_level(self._status, name):
             return False, reasons[cause]
         # The cause is a colocated resource outside the group, so the reason names that resource.
-        code, message = reasons[cause]
+        code, message, subject = reasons[cause]
         if code is ReasonCode.BANNED_BY_COMMAND:
             code = ReasonCode.DEPENDENCY_BANNED_BY_COMMAND
-        return False, Reason(code, f"colocated resource {get_base_name(top_level)}: {message}")
+        message = f"colocated resource {get_base_name(top_level)}: {message}"
+        return False, Reason(code, message, subject)
 
     def _predict_next_node(self, name: str) -> tuple[str | None, Reason | None]:
         """Predict which node would run a resource if the node with its floating IP failed.
@@ -779,14 +786,17 @@ def _find_resource_reasons(
         count = history.get("fail-count", "0")
         threshold = history.get("migration-threshold") or "INFINITY"
         if name in names and parse_score(count) >= parse_score(threshold):
-            yield Reason(ReasonCode.RESOURCE_FAILED, f"{name} has failed (fail count {count})")
+            message = f"{name} has failed (fail count {count})"
+            yield Reason(ReasonCode.RESOURCE_FAILED, message, name)
     for ban in status.iterfind(f"bans/ban[@node='{node}']"):
         if ban.get("resource") in names:
             is_manual = ban.get("id", "").startswith(_COMMAND_CONSTRAINT_PREFIXES)
             code = ReasonCode.BANNED_BY_COMMAND if is_manual else ReasonCode.BANNED_BY_CONSTRAINT
-            yield Reason(code, f"constraint {ban.get('id')} bans {ban.get('resource')}")
+            subject = ban.get("resource" if is_manual else "id", "")
+            yield Reason(code, f"constraint {ban.get('id')} bans {ban.get('resource')}", subject)
     for name in sorted(names & find_not_installed(status, node)):
-        yield Reason(ReasonCode.RESOURCE_FAILED, f"Pacemaker has recorded {name} as not installed")
+        message = f"Pacemaker has recorded {name} as not installed"
+        yield Reason(ReasonCode.RESOURCE_FAILED, message, name)
 
 
 def _find_promotion_reasons(top_level: ET.Element, node: str) -> Iterator[Reason]:

@@ -176,7 +176,7 @@ class PacemakerSource:
         """Return the tasks that change Pacemaker's state or query its scheduler."""
         return [
             Task(self._run_actions, self._store.action_wake),
-            Task(self._health.step),
+            Task(self._check_health),
             Task(self._readiness.step, self._store.readiness_wake),
         ]
 
@@ -196,9 +196,12 @@ class PacemakerSource:
         """Return the resources whose failure, recorded by `on_failure`, is not cleared yet."""
         return self._cleanup.resources
 
-    def list_failing_checks(self) -> list[str]:
-        """Return the names of the health checks that currently mark this node as unhealthy."""
-        return self._health.failing
+    def _check_health(self) -> float:
+        """Run the health checks, store the failing ones, and return the seconds to the next run."""
+        delay_seconds = self._health.step()
+        if (failing := tuple(self._health.failing)) != self._store.peek().failing_checks:
+            self._store.update(failing_checks=failing)
+        return delay_seconds
 
     def get_request_progress(self) -> RequestProgress | None:
         """Return the progress of a failover request that targets this node, if there is one."""

@@ -158,11 +158,11 @@ def test_failed_group_member_makes_node_ineligible(cluster: OfflineCluster) -> N
     for_group, for_member = cluster.predict(text, resource="web"), cluster.predict(text)
     reason = "app has failed (fail count 1000000)"
     assert for_group == Placement(
-        could_run=False, next_node="", reason=reason, reason_code=ReasonCode.RESOURCE_FAILED
+        False, "", reason, ReasonCode.RESOURCE_FAILED, reason_subject="app"
     )
     # Pacemaker would still start the first member, and the floating IP would follow it.
     assert for_member == Placement(
-        could_run=False, next_node="n2", reason=reason, reason_code=ReasonCode.RESOURCE_FAILED
+        False, "n2", reason, ReasonCode.RESOURCE_FAILED, reason_subject="app"
     )
 
 

@@ -63,6 +63,8 @@ MISSING_SERVICES = "ms"
 """In a report's record, the key of `ResourceState.missing_service`, by resource name."""
 REGION_PLACEHOLDER = "~"
 """Replaces the table's Region in a node's stored zone, so that "eu-central-1a" takes two bytes."""
+REASON_SUBJECTS = "rs"
+"""In a report's record, the key of `ResourceState.reason_subject`, by resource name."""
 
 T = TypeVar("T")
 
@@ -304,8 +306,8 @@ def _decode_node(instance_id: str, item: Mapping[str, Any], region: str) -> Node
 def _decode_report(record: Mapping[str, Any]) -> LastReport:
     """Build a report from its record.
 
-    The fields of each resource are spread over four maps in the record: `RESOURCE_STATES`,
-    `RESOURCE_DETAILS`, `REASON_CODES` and `MISSING_SERVICES`.
+    The fields of each resource are spread over five maps in the record: `RESOURCE_STATES`,
+    `RESOURCE_DETAILS`, `REASON_CODES`, `REASON_SUBJECTS` and `MISSING_SERVICES`.
     """
     details = record.get(RESOURCE_DETAILS, {})
     codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
@@ -314,6 +316,7 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
         status = _decode_list(ResourceState, [state, for_ms, *details.get(name, ())])
         values = record.get(MISSING_SERVICES, {}).get(name)
         missing = _decode_list(MissingService, values) if values else None
+        status = replace(status, reason_subject=record.get(REASON_SUBJECTS, {}).get(name, ""))
         resources[name] = replace(status, reason_code=codes.get(name), missing_service=missing)
     return _REPORT.decode(record, resources=resources)
 
@@ -385,6 +388,8 @@ def encode_report(report: LastReport) -> dict[str, Any]:
     details = {name: values for name, status in resources if (values := _encode_details(status))}
     codes = {name: status.reason_code.value for name, status in resources if status.reason_code}
     missing = {name: list(part) for name, status in resources if (part := status.missing_service)}
+    if subjects := {name: each.reason_subject for name, each in resources if each.reason_subject}:
+        record[REASON_SUBJECTS] = subjects
     optional = {RESOURCE_DETAILS: details, REASON_CODES: codes, MISSING_SERVICES: missing}
     return record | {name: value for name, value in optional.items() if value}
 
