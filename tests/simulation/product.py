@@ -48,6 +48,7 @@ from eip_arbiter.arbitration.discovery import Discovery
 from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.notifications import (
     ADDRESS_MOVED,
+    EVENT,
     HEARTBEAT,
     PROBLEM_OPENED,
     PROBLEM_RESOLVED,

@@ -12,3 +12,7 @@ class NullNotifier:
     def flush(self) -> bool:
         """Report that no notification was lost."""
         return True
+
+    def send(self, _notification: Notification, _channel: str) -> bool:
+        """Discard the notification, and report that it was accepted."""
+        return True

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
+from eip_arbiter.arbitration.notifications import EVENT, HEARTBEAT, Notification
 from eip_arbiter.aws.ec2 import Ec2, Providers
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.health.models import CheckResult
@@ -33,6 +33,11 @@ class RecordingNotifier:
             self.records.append(notification)
 
     def flush(self) -> bool:
+        return True
+
+    def send(self, notification: Notification, channel: str) -> bool:
+        if channel == EVENT:
+            self.enqueue(notification)
         return True
 
     @property

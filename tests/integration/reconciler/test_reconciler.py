@@ -215,27 +215,24 @@ class TestReadiness:
 
 
 class TestAwsFailures:
-    def test_alert_is_retried_after_eventbridge_error_and_counts_as_sent_despite_sns_error(
-        self, aws: AwsEmulator, local_reconciler: LocalReconciler
+    @pytest.mark.parametrize(("channel", "call"), [("event", "PutEvents"), ("email", "Publish")])
+    def test_alert_is_retried_only_via_the_channel_that_failed(
+        self, aws: AwsEmulator, local_reconciler: LocalReconciler, channel: str, call: str
     ) -> None:
         arbiter = replace(
             local_reconciler.local.arbiter, notifier=local_reconciler.local.build_notifier(aws)
         )
         local_reconciler.reconciler = replace(local_reconciler.reconciler, arbiter=arbiter)
-        aws.faults.set("error", principal="local", operation="PutEvents", status=400)
+        aws.faults.set("error", principal="local", operation=call, status=400)
         local_reconciler.run_once()
-        assert not any(
-            alert.notified_severity for alert in local_reconciler.last_check.alerts.values()
-        )
+        assert list(local_reconciler.last_check.unsent) == [channel]
         aws.faults.clear()
-        aws.faults.set("error", principal="local", operation="Publish", status=400)
+        since = aws.journal.now()
         local_reconciler.run_once()
-        assert (
-            local_reconciler.last_check.alerts[
-                f"{local_reconciler.cluster.id}/eip/down"
-            ].notified_severity
-            == "critical"
-        )
+        calls = [each.operation for each in local_reconciler.cluster.calls(since, "local")]
+        calls.remove("PutEvents")  # The heartbeat.
+        assert [each for each in calls if each in ("PutEvents", "Publish")] == [call]
+        assert not local_reconciler.last_check.unsent
 
     def test_cluster_is_counted_as_unchecked_when_the_run_is_out_of_time(
         self, local_reconciler: LocalReconciler, monkeypatch: pytest.MonkeyPatch
@@ -318,7 +315,8 @@ def test_fleet_store_returns_saved_checks_silences_and_cluster_ids(
     assert store.read_last_check(local_reconciler.cluster.id) == result
     store.save_silences(local_reconciler.cluster.id, {"a": 5, "b": 6})
     store.save_silences(local_reconciler.cluster.id, {"a": 0})
-    store.save_check(local_reconciler.cluster.id, result)
+    assert store.save_check(local_reconciler.cluster.id, replace(result, revision=1))
+    assert not store.save_check(local_reconciler.cluster.id, CheckResult(revision=1))
     assert store.read_last_check(local_reconciler.cluster.id) == replace(result, silences={"b": 6})
     assert store.read_last_check("nobody") == CheckResult()
     original_ids = store.list_cluster_ids()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from greenlet import getcurrent
@@ -12,6 +13,7 @@ from tests.simulation.model.memory_store import MemoryStore
 from tests.simulation.model.ports import ElasticIpPort, Ports
 from tests.simulation.product import (
     ELASTIC_IP,
+    EVENT,
     Address,
     Association,
     CheckResult,
@@ -200,7 +202,11 @@ class FakeNotifier:
     def flush(self) -> bool:
         """Send the queued notifications."""
         waiting, self._waiting = self._waiting, []
-        for notification in waiting:
+        return all(self.send(notification, EVENT) for notification in waiting)
+
+    def send(self, notification: Notification, channel: str) -> bool:
+        """Accept a notification. The observer sees only the events."""
+        if channel == EVENT:
             subject = notification.detail.get("resource") or notification.detail.get("key", "")
             observer, cluster_id = self._region.observer, notification.detail.get("cluster_id", "")
             observer.record("alert", cluster=cluster_id, **describe_notification(notification))
@@ -300,9 +306,16 @@ class ReconcilerStore:
         found: CheckResult = self._call_dynamodb(lambda: self._items.get(cluster_id, CheckResult()))
         return found
 
-    def save_check(self, cluster_id: str, result: CheckResult) -> None:
-        """Store the result of a cluster's check."""
-        self._call_dynamodb(lambda: self._items.__setitem__(cluster_id, result))
+    def save_check(self, cluster_id: str, result: CheckResult) -> bool:
+        """Store the result of a cluster's check, unless its revision is outdated."""
+
+        def write() -> bool:
+            if self._items.get(cluster_id, result).revision != result.revision:
+                return False
+            self._items[cluster_id] = replace(result, revision=result.revision + 1)
+            return True
+
+        return self._call_dynamodb(write)
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
         """Return no results, because the simulation has no external probe."""

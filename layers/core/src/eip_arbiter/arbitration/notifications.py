@@ -26,6 +26,9 @@ SCHEMA_VERSION = 3
 ADDRESS_MOVED, HEARTBEAT = "Address Moved", "Heartbeat"
 PROBLEM_OPENED, PROBLEM_RESOLVED = "Problem Opened", "Problem Resolved"
 
+EVENT, EMAIL = CHANNELS = ("event", "email")
+"""The delivery channels, which are EventBridge and SNS. Each works without the other."""
+
 EMAILED_FAILOVER_COUNTS = (3, 10, 100, 1_000, 10_000)
 """From the third consecutive failover on, only the failovers with these numbers are emailed.
 
@@ -45,6 +48,11 @@ class Notification:
     detail_type: str
     detail: dict[str, Any]
 
+    @property
+    def channels(self) -> tuple[str, ...]:
+        """Return the channels to deliver to. A notification marked `quiet` is not emailed."""
+        return (EVENT,) if self.detail.get("quiet") else CHANNELS
+
 
 class Notifier(Protocol):
     """Queues and sends notifications. No method raises an error if AWS is unreachable."""
@@ -54,6 +62,9 @@ class Notifier(Protocol):
 
     def flush(self) -> bool:
         """Send the queued notifications. Log the failure and return False if any were lost."""
+
+    def send(self, notification: Notification, channel: str, /) -> bool:
+        """Send a notification via one of `CHANNELS` now, and return True if AWS accepted it."""
 
 
 def build_move_notification(

@@ -20,13 +20,14 @@ import json
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from eip_contract import state as key
 from eip_contract.validation import PARSE_ERRORS
 
 from eip_arbiter.aws.codec import Changes, Codec, Key, decode_state, strip_rule_prefix
-from eip_arbiter.aws.dynamodb import Table, decode_item, translate_errors
+from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.models import (
     PROBLEM_KINDS,
@@ -134,6 +135,8 @@ _CHECK_RESULT = Codec(
     ec2=_build_map_key("ec2", _EC2_FINDINGS),
     tag_errors="tag_errors",
     alerts=_build_map_key("alerts", _ALERT_STATE),
+    unsent="unsent",
+    sending_until_ms="sending_until_ms",
 )
 
 
@@ -156,8 +159,8 @@ def decode_check_result(document: str, silences: Mapping[str, int]) -> CheckResu
 class DynamoDbFleetStore(Table):
     """Reads many clusters at a time, and stores the reconciler's results and the silences.
 
-    The writes are unconditional. The check's result and each silence are separate attributes, so
-    storing a result never overwrites a silence that an operator sets at the same time.
+    The check's result and each silence are separate attributes, so storing a result never
+    overwrites a silence that an operator sets at the same time.
 
     All methods except `read_clusters` raise `StoreError` if a call to DynamoDB fails.
     """
@@ -190,12 +193,20 @@ class DynamoDbFleetStore(Table):
         item = self._get_item(key.cluster_partition_key(cluster_id), key.CHECK_SORT_KEY)
         return _decode_check_item(item)
 
-    def save_check(self, cluster_id: str, result: CheckResult) -> None:
+    def save_check(self, cluster_id: str, result: CheckResult) -> bool:
         """Store the result of a cluster's check, leaving the silences unchanged.
 
-        The reconciler calls this method only if the cluster has a problem or the result changed.
+        Returns:
+            False if nothing was stored, because `result.revision` is no longer the stored revision.
         """
-        self._update_check_item(cluster_id, {key.FINDINGS: encode_check_result(result)})
+        document, path = encode_check_result(result), ("revision",)
+        return self._update_item(
+            cluster_id,
+            {(key.FINDINGS,): document, path: result.revision + 1},
+            [Expression("attribute_not_exists({0}) OR {0} = {1}", path, result.revision)],
+            is_own_write=lambda item: item.get(key.FINDINGS) == document,
+            sort_key=key.CHECK_SORT_KEY,
+        ).is_applied
 
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Set or remove some of a cluster's silences.
@@ -203,12 +214,7 @@ class DynamoDbFleetStore(Table):
         `until_ms` maps a problem's key to the time when its silence ends. A time of 0 removes the
         silence.
         """
-        attributes = {f"{SILENCE_PREFIX}{problem}": end_ms for problem, end_ms in until_ms.items()}
-        self._update_check_item(cluster_id, attributes)
-
-    def _update_check_item(self, cluster_id: str, attributes: Mapping[str, Any]) -> None:
-        """Set attributes of a cluster's check item. A value of 0 or "" removes the attribute."""
-        changes: Changes = {(name,): value or None for name, value in attributes.items()}
+        changes: Changes = {(SILENCE_PREFIX + name,): end or None for name, end in until_ms.items()}
         self._update_item(cluster_id, changes, sort_key=key.CHECK_SORT_KEY)
 
     def record_run(self, at_ms: int) -> int:
@@ -336,7 +342,8 @@ def _decode_check_item(item: Mapping[str, Any]) -> CheckResult:
     """Build a check's result from a cluster's check item. An empty item gives an empty result."""
     names = [name for name in item if name.startswith(SILENCE_PREFIX)]
     silences = {name.removeprefix(SILENCE_PREFIX): item[name] for name in names}
-    return decode_check_result(item.get(key.FINDINGS, "{}"), silences)
+    result = decode_check_result(item.get(key.FINDINGS, "{}"), silences)
+    return replace(result, revision=item.get("revision", 0))
 
 
 def _decode_probe_result(item: Mapping[str, Any], target: str) -> ProbeResult | None:

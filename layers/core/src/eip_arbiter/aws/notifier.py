@@ -21,6 +21,7 @@ import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
 from eip_arbiter.arbitration.notifications import (
+    EMAIL,
     PROBLEM_OPENED,
     SCHEMA_VERSION,
     SOURCE,
@@ -63,23 +64,17 @@ class AwsNotifier:
         self._queue.append(notification)
 
     def flush(self) -> bool:
-        """Send all queued notifications, and return True if EventBridge accepted all of them.
+        """Send all queued notifications, and return True if AWS accepted every event and email.
 
-        A failed email does not affect the result. Failed notifications are not queued again.
+        Failed notifications are not queued again.
         """
         notifications, self._queue = self._queue, []
         # With a generator, `all` would stop at the first failure and skip the later notifications.
-        results = [self._send(notification) for notification in notifications]
+        results = [self.send(each, channel) for each in notifications for channel in each.channels]
         return all(results)
 
-    def _send(self, notification: Notification) -> bool:
-        """Send a notification as an event and then as an email, and log any failure.
-
-        The email is skipped if the event was not accepted or the notification is marked "quiet".
-
-        Returns:
-            True if EventBridge accepted the event, even if the email failed.
-        """
+    def send(self, notification: Notification, channel: str) -> bool:
+        """Send a notification as an event or as an email, and return True if AWS accepted it."""
         event_type, settings = notification.detail_type, self._settings
         detail = {"schema_version": SCHEMA_VERSION, **notification.detail}
         cluster_id = detail.get("cluster_id", "")
@@ -92,16 +87,16 @@ class AwsNotifier:
             detail.setdefault("command", history_command)
         entry: Any = {"Source": SOURCE, "DetailType": event_type, "Detail": json.dumps(detail)}
         entry["EventBusName"] = settings.bus_name
-        is_accepted, failure = False, None
+        failure = None
         try:
-            (result,) = self._events.put_events(Entries=[entry])["Entries"]
-            is_accepted = not result.get("ErrorCode")
-            if not is_accepted:
-                failure = f"{result['ErrorCode']} {result.get('ErrorMessage', '')}"
-            elif not detail.get("quiet"):
+            if channel == EMAIL:
                 subject = detail["message"][:MAX_SUBJECT_CHARS]
                 body = format_email(event_type, detail, settings)
                 self.sns.publish(TopicArn=settings.topic_arn, Subject=subject, Message=body)
+            else:
+                (result,) = self._events.put_events(Entries=[entry])["Entries"]
+                if result.get("ErrorCode"):
+                    failure = f"{result['ErrorCode']} {result.get('ErrorMessage', '')}"
         except (ClientError, BotoCoreError) as error:
             failure = str(error)
         if failure is not None:
@@ -109,11 +104,12 @@ class AwsNotifier:
             self._telemetry.error(
                 "Notification was not sent",
                 cluster=cluster_id,
+                channel=channel,
                 event_type=event_type,
                 event_detail=detail,
                 error=failure,
             )
-        return is_accepted
+        return failure is None
 
 
 def format_email(event_type: str, detail: Mapping[str, Any], settings: Settings) -> str:

@@ -199,12 +199,20 @@ class CheckResult:
         tag_errors: Messages about tags of floating IPs that could not be applied.
         alerts: The alerting state of each current or recent problem, by problem key.
         silences: The time until which an operator has suppressed alerts, by problem key.
+        unsent: The alerts that AWS has not accepted yet, by delivery channel, oldest first. Each
+            is a pair of the notification's `detail_type` and `detail`.
+        sending_until_ms: The time until which one invocation has the sole right to send `unsent`.
+            After a failed attempt, the time of that attempt. 0 if nothing is unsent.
+        revision: How many results had been stored when this result was read.
     """
 
     ec2: Mapping[str, Ec2Findings] = field(default_factory=dict)
     tag_errors: tuple[str, ...] = ()
     alerts: Mapping[str, AlertState] = field(default_factory=dict)
     silences: Mapping[str, int] = field(default_factory=dict)
+    unsent: Mapping[str, Sequence[Sequence[Any]]] = field(default_factory=dict)
+    sending_until_ms: int = 0
+    revision: int = field(default=0, compare=False)
 
 
 class Ec2Reader(Protocol):

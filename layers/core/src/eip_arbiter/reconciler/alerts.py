@@ -1,9 +1,8 @@
-"""The logic that decides when a problem is alerted and when its alert is resolved.
+"""Decides when a problem is alerted and when its alert is resolved, and delivers the alerts.
 
-The reconciler checks each cluster once a minute, passes the current problems to `update_alerts`,
-sends the resulting notifications, and stores the new alert states for its next check. Normally,
-operators get one notification when a problem opens and one when it is resolved. This module
-performs no I/O.
+The reconciler checks each cluster once a minute and passes the current problems to `update_alerts`,
+which performs no I/O. `AlertSender` stores the new alert states and sends the notifications.
+Normally, operators get one notification when a problem opens and one when it is resolved.
 
 A problem is *flapping* if it keeps clearing and returning. A *failover request* is an operator's
 request to move the service. The *holder* is the node that a floating IP is assigned to.
@@ -14,12 +13,16 @@ is "" unless the alert is open, and `AlertState.cleared_at_ms` is 0 while the pr
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Protocol
 
+from eip_arbiter.arbitration.arbiter import Arbiter
+from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
-from eip_arbiter.decision.models import HOUR_MS
+from eip_arbiter.decision.models import HOUR_MS, ClusterState
 from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
-from eip_arbiter.health.problems import ClusterHealth
+from eip_arbiter.health.problems import ClusterHealth, FleetReader
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import format_duration, format_time
 
@@ -37,6 +40,12 @@ FLAP_RESOLVE_DELAY_MS = 1_800_000
 """How long a flapping problem must stay clear before its alert is resolved."""
 REALERT_DELAY_MS = 300_000
 """How long a problem that returns while its alert is open must last before it is alerted again."""
+MAX_UNSENT_ALERTS = 40
+"""How many unsent alerts a cluster keeps per channel. Older ones remain only in the history."""
+SEND_WINDOW_MS = 2_000
+"""How long one invocation keeps starting deliveries via one channel."""
+SEND_LEASE_MS = 15_000
+"""How long a sender excludes other senders. This covers each channel's window and last call."""
 
 AlertUpdate = tuple[AlertState, Notification | None]
 """The new state of an alert, and the notification to send, if any."""
@@ -72,17 +81,6 @@ def update_alerts(
         if alert.notified_severity or not 0 < alert.cleared_at_ms <= now_ms - HOUR_MS
     }
     return alerts, [notification for _, notification in updates.values() if notification]
-
-
-def restore_unsent(key: str, alerts: dict[str, AlertState], last_check: CheckResult) -> AlertState:
-    """Return the alert state to store if the notification for problem `key` could not be sent.
-
-    The result is normally the alert's state from the last check. A new problem has no such state,
-    so the result is then its state in `alerts`, marked as not notified. In both cases, the next
-    check produces the notification again.
-    """
-    previous = last_check.alerts.get(key)
-    return previous or replace(alerts[key], notified_severity="", notified_at_ms=0)
 
 
 def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
@@ -185,3 +183,96 @@ def _build_notification(kind: str, alert: AlertState, now_ms: int, **fields: str
         # suggests the `history` command instead.
         del detail["command"], detail["action"]
     return Notification(kind, detail)
+
+
+# Storage and delivery.
+
+
+class CheckStore(FleetReader, Protocol):
+    """Stores the data that the reconciler keeps between runs."""
+
+    def record_run(self, at_ms: int) -> int:
+        """Store the time of this run, and return the previous run's time (0 on the first run)."""
+
+    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
+        """Store the IDs of all clusters, so that a cluster that loses its tags is still checked."""
+
+    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
+        """Store the end time of each given silence, by problem key. A time of 0 ends a silence."""
+
+    def save_check(self, cluster_id: str, result: CheckResult, /) -> bool:
+        """Store the result of a check, except for its silences, which operators write.
+
+        Return False, and store nothing, if another result was stored since `result` was read.
+        """
+
+
+@dataclass(frozen=True)
+class AlertSender:
+    """Stores a cluster's alert states, and delivers its alerts in order via each channel.
+
+    Concurrency contract:
+        - One conditional write stores the new alert states, queues their notifications, and takes a
+          lease on the queues. Of several concurrent invocations, only one succeeds and sends.
+        - A second write removes the accepted notifications from the queues and ends the lease.
+        - If the sender crashes between the writes, another invocation sends the queues after the
+          lease has expired. A crash can therefore repeat an alert, but cannot lose it.
+
+    Attributes:
+        arbiter: Provides the notifier, the history and the clock.
+        fleet_store: Stores the alert states and the queues.
+    """
+
+    arbiter: Arbiter
+    fleet_store: CheckStore
+
+    def save_and_send(
+        self, state: ClusterState, result: CheckResult, notifications: Sequence[Notification]
+    ) -> CheckResult | None:
+        """Store a check's result, and send its unsent alerts, followed by `notifications`.
+
+        Returns:
+            The stored result. None if nothing was stored or sent, because another invocation is
+            sending or has stored a newer result.
+
+        Raises:
+            StoreError: DynamoDB failed.
+        """
+        clock, queues = self.arbiter.clock, dict(result.unsent)
+        if clock() < result.sending_until_ms:
+            return None
+        for notification in notifications:
+            entry = [notification.detail_type, notification.detail]
+            for channel in notification.channels:
+                queues[channel] = [*queues.get(channel, ()), entry][-MAX_UNSENT_ALERTS:]
+        if queues:
+            result = replace(result, unsent=queues, sending_until_ms=clock() + SEND_LEASE_MS)
+        if not self.fleet_store.save_check(state.cluster_id, result):
+            return None
+        result = replace(result, revision=result.revision + 1)
+        details = (notification.detail for notification in notifications)
+        self.record(state, (f"{each['message']} {each['details']}".rstrip() for each in details))
+        if queues:
+            unsent = {name: rest for name in queues if (rest := self._deliver(name, queues[name]))}
+            result = replace(result, unsent=unsent, sending_until_ms=clock() if unsent else 0)
+            self.fleet_store.save_check(state.cluster_id, result)
+        return result
+
+    def _deliver(self, channel: str, queue: Sequence[Any]) -> Sequence[Any]:
+        """Send a queue in order until a delivery fails or time runs out, and return the rest."""
+        clock, notifier = self.arbiter.clock, self.arbiter.notifier
+        deadline_ms = clock() + SEND_WINDOW_MS
+        while queue and clock() < deadline_ms and notifier.send(Notification(*queue[0]), channel):
+            queue = queue[1:]
+        return queue
+
+    def record(self, state: ClusterState, messages: Iterable[str]) -> None:
+        """Write messages about the cluster's problems to the log and the history."""
+        entries = []
+        # Each entry gets its own timestamp, which keeps the entries in order.
+        for at_ms, message in enumerate(messages, start=self.arbiter.clock()):
+            self.arbiter.telemetry.info(
+                "Problem status changed", rule="problem", cluster=state.cluster_id, details=message
+            )
+            entries.append(build_standalone_entry(state, at_ms, "problem", message))
+        self.arbiter.write_history(entries)

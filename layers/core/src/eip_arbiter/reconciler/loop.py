@@ -25,14 +25,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from math import gcd
-from typing import Any, Protocol
+from typing import Any
 
 from eip_contract.reply import EC2_DENIED
 from eip_contract.report import ReportRejected
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.discovery import Discovery
-from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import HEARTBEAT, Notification
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.liveness import is_moved_externally
@@ -48,7 +47,7 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.health import readiness
 from eip_arbiter.health.models import CRITICAL, WARNING, CheckResult, Ec2Findings, Ec2Reader
-from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, FleetReader, HealthChecker
+from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
     Association,
@@ -58,7 +57,7 @@ from eip_arbiter.ports import (
     TagScan,
     Telemetry,
 )
-from eip_arbiter.reconciler.alerts import restore_unsent, update_alerts
+from eip_arbiter.reconciler.alerts import AlertSender, CheckStore, update_alerts
 from eip_arbiter.text import format_duration
 
 MINUTE_MS = 60_000
@@ -375,22 +374,6 @@ class DryRunBudget:
 # The run over all clusters.
 
 
-class CheckStore(FleetReader, Protocol):
-    """Stores the data that the reconciler keeps between runs."""
-
-    def record_run(self, at_ms: int) -> int:
-        """Store the time of this run, and return the previous run's time (0 on the first run)."""
-
-    def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
-        """Store the IDs of all clusters, so that a cluster that loses its tags is still checked."""
-
-    def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
-        """Store the end time of each given silence, by problem key. A time of 0 ends a silence."""
-
-    def save_check(self, cluster_id: str, result: CheckResult, /) -> None:
-        """Store the result of a check, except for its silences, which operators write."""
-
-
 @dataclass(frozen=True)
 class Reconciler:
     """The Lambda handler that checks all clusters.
@@ -516,19 +499,14 @@ class _Run:
         if state.is_empty:
             # The cluster has no nodes and no addresses, usually because it was removed. EC2 might
             # still return its old tags, and a tag sync would then restore it, so skip the sync.
-            result = CheckResult(alerts=previous.alerts)
+            result = replace(previous, ec2={}, tag_errors=(), silences={})
         else:
             state, result = self._reconcile_with_ec2(state, previous, with_dry_runs=with_dry_runs)
         checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
         health = checker.check_cluster(state, result)
-        result = self._send_alerts(health, state, result)
-        # Save the result if it has changed, and at every check while a problem is open. The second
-        # condition keeps the number of writes predictable: otherwise that number would depend on
-        # how often the wording of a problem's message changes.
-        if health.problems or result != previous:
-            fleet_store.save_check(state.cluster_id, result)
+        result = self._send_alerts(health, state, result, previous)
         has_open_alert = any(alert.notified_severity for alert in result.alerts.values())
-        if not (health.addresses or health.problems or has_open_alert):
+        if not (health.addresses or health.problems or has_open_alert or result.unsent):
             self.retired_ids.add(health.cluster_id)
         return [health]
 
@@ -562,44 +540,35 @@ class _Run:
         return state, replace(previous, ec2=findings_by_resource, tag_errors=tag_errors)
 
     def _send_alerts(
-        self, health: ClusterHealth, state: ClusterState, result: CheckResult
+        self, health: ClusterHealth, state: ClusterState, result: CheckResult, previous: CheckResult
     ) -> CheckResult:
-        """Send the alerts that are due, and record them in the log and the history.
+        """Store the result with the new alert states, and send the alerts that are due or unsent.
 
         Returns:
-            `result` with the new alert states. An alert that could not be sent is marked as unsent,
-            so that the next run sends it again.
+            The stored result, or `previous` if another invocation was updating the cluster's alerts
+            at the same time. The next run then repeats the check.
         """
         arbiter, now_ms = self.reconciler.arbiter, self.reconciler.arbiter.clock()
         alerts, notifications = update_alerts(health, result, now_ms)
-        messages = []
+        sender = AlertSender(arbiter, self.reconciler.fleet_store)
         if self.gap_ms > MAX_RUN_GAP_MS:
             # Several runs were missed, so the control plane (the Lambda functions and their table)
             # was probably down. The nodes' latest reports might not have arrived yet, and healthy
             # nodes would then appear to be unreachable. So send no alerts in this run.
             alerts, notifications = dict(result.alerts), []
             duration = format_duration(self.gap_ms)
-            messages = [f"The control plane was unavailable for up to {duration}."]
-        for notification in notifications:
-            arbiter.notifier.enqueue(notification)
-            detail = notification.detail
-            if arbiter.notifier.flush():
-                messages.append(f"{detail['message']} {detail['details']}".rstrip())
-            else:
-                alerts[detail["key"]] = restore_unsent(detail["key"], alerts, result)
+            sender.record(state, [f"The control plane was unavailable for up to {duration}."])
         # End the silence of an outage that is over, so that it does not hide the next outage. The
         # key of an outage ends in "/down", and an end time of 0 ends the silence.
         if ended := {key: 0 for key in (result.silences.keys() - alerts) if key.endswith("/down")}:
             self.reconciler.fleet_store.save_silences(state.cluster_id, ended)
-        entries = []
-        for offset_ms, message in enumerate(messages):
-            arbiter.telemetry.info(
-                "Problem status changed", rule="problem", cluster=state.cluster_id, details=message
-            )
-            # The offset gives each entry its own timestamp, which keeps the entries in order.
-            entries.append(build_standalone_entry(state, now_ms + offset_ms, "problem", message))
-        arbiter.write_history(entries)
-        return replace(result, alerts=alerts)
+        result = replace(result, alerts=alerts)
+        # Save the result if it has changed, and at every check while a problem is open. The second
+        # condition keeps the number of writes predictable: otherwise that number would depend on
+        # how often the wording of a problem's message changes.
+        if health.problems or result != previous or result.unsent:
+            return sender.save_and_send(state, result, notifications) or previous
+        return result
 
 
 def _rotate_clusters(cluster_ids: frozenset[str], now_ms: int) -> list[str]:
