@@ -90,6 +90,10 @@ class CommandError(Exception):
         self.exit_code = exit_code
 
 
+class ActiveNodeUnhealthyError(CommandError):
+    """The arbiter refused a switchover because of the active node. A failover does not need it."""
+
+
 class ForceRequiredError(CommandError):
     """The arbiter refused a request, and `--force` would override the refusal.
 
@@ -268,6 +272,9 @@ class ControlPlane:
             if code == "dry_run_inconclusive":
                 hint = "Nothing was changed. Try again, or use --force."
                 raise ForceRequiredError(response["reason"], hint)
+            if code == "active_node_unhealthy":
+                message = f"{response['reason']}. Run the same command with `failover` instead."
+                raise ActiveNodeUnhealthyError(message, ExitCode.REFUSED)
             if code == "unknown_cluster":
                 message = self._suggest_clusters(fields["cluster"]) or message
                 raise UnknownClusterError(message, ExitCode.REFUSED)

@@ -256,10 +256,10 @@ def doctor(context: Context, cluster: str | None) -> ExitCode:
 @cli.command()
 @_failover_options
 def switchover(context: Context, /, **arguments: Any) -> ExitCode:
-    """Move a service and its floating IP to another node.
+    """Move a service and its floating IP between healthy nodes.
 
     The service is stopped only after EC2 and Pacemaker on the target node have confirmed that the
-    move would work.
+    move would work. If the active node is unhealthy, use `failover`.
 
     \b
     Examples:
@@ -272,9 +272,9 @@ def switchover(context: Context, /, **arguments: Any) -> ExitCode:
 @cli.command()
 @_failover_options
 def failover(context: Context, /, **arguments: Any) -> ExitCode:
-    """Move a service and its floating IP (same as switchover).
+    """Move a service and its IP, even from an unhealthy node.
 
-    Both commands also work during a split-brain and when the active node is unreachable.
+    A failover also works during a split-brain and when the active node is unreachable.
 
     \b
     Example:

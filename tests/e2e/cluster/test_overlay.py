@@ -246,6 +246,13 @@ def _backdate_last_move(aws: AwsEmulator) -> None:
 
 def test_switchover_moves_all_routes(overlay: OverlayCluster, active: str) -> None:
     standby = get_peer(active)
+    # The routes move before the active node reports its start, which a switchover requires.
+    dry_run = {"action": "switchover", "cluster": CLUSTER_ID, "target": standby, "dry_run": True}
+    overlay.cluster.wait_until(
+        lambda: overlay.aws.invoke("Api", dry_run).result["outcome"] == "would-move",
+        "both nodes are ready for a switchover",
+        120,
+    )
     options = ("--to", standby, "--yes", "--wait")
     exit_code, result = run_cli_json(overlay.aws, "switchover", CLUSTER_ID, *options)
     assert (exit_code, result["outcome"]) == (0, "moved"), result

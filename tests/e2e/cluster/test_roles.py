@@ -158,6 +158,9 @@ def is_ready_for_switchover(env: Environment, active: str, target: str) -> bool:
     """Return True if no failure remains, and the arbiter knows that `target` can take over."""
     if not EipArbiter().is_steady(env):
         return False
+    dry_run = {"action": "switchover", "cluster": CLUSTER_ID, "target": target, "dry_run": True}
+    if env.aws.invoke("Api", dry_run).result["outcome"] != "would-move":
+        return False
     plan = env.aws.invoke("Api", {"action": "plan", "cluster": CLUSTER_ID, "node": active}).result
     return any(
         (ip["resource"], ip["from"], ip["to"], ip["reasons"]) == ("eip", active, target, [])

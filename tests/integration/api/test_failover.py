@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eip_arbiter.api.requests import RefusedError
+from eip_arbiter.api.requests import RefusalCode, RefusedError
 from eip_arbiter.decision.transition import MAX_ENDED_REQUESTS
-from eip_contract.report import ResourceState
+from eip_contract.report import MissingService, ResourceState
 
 from tests import ROOT
 from tests.support.cluster_driver import Cluster
@@ -187,6 +187,45 @@ class TestRequestIds:
             with pytest.raises(RefusedError, match="ops-1 was already used for"):
                 local.request_failover(web, target, force=force)
         assert web.item() == before
+
+
+WITHOUT_NGINX = ResourceState("started", 0, missing_service=MissingService("nginx", "failed"))
+
+
+@pytest.mark.parametrize(
+    ("active", "target", "silent_seconds"),
+    [
+        pytest.param({}, {}, 60, id="not reporting"),
+        pytest.param({"failing": ("disk full",)}, {}, 0, id="failing health check"),
+        pytest.param({"state": "failed"}, {}, 0, id="resource failed"),
+        pytest.param({"state": "stopped"}, {}, 0, id="resource stopped"),
+        pytest.param({"resources": {"eip": WITHOUT_NGINX}}, {}, 0, id="service failed"),
+        pytest.param({"lost": ("n2",)}, {"lost": ("n1",)}, 0, id="partition"),
+    ],
+)
+def test_unhealthy_active_node_allows_a_failover_but_no_switchover(
+    web: Cluster,
+    local: LocalArbiter,
+    active: dict[str, Any],
+    target: dict[str, Any],
+    silent_seconds: int,
+) -> None:
+    local.deliver(web.runs("n1", **active))
+    local.deliver(web.stands_by("n2", **target), silent_seconds)
+    for force in (False, True):
+        with pytest.raises(RefusedError) as refusal:
+            local.request_failover(web, action="switchover", force=force)
+        assert refusal.value.code is RefusalCode.ACTIVE_NODE_UNHEALTHY
+    assert web.snapshot.addresses["eip"].request is None
+    assert local.request_failover(web)["outcome"] == "accepted"
+
+
+def test_switchover_can_be_polled_after_the_active_node_stops_the_service(
+    web: Cluster, local: LocalArbiter
+) -> None:
+    local.request_failover(web, action="switchover")
+    local.deliver(web.stands_by("n1"))
+    assert local.request_failover(web, action="switchover")["outcome"] == "accepted"
 
 
 def test_cancel_ends_only_the_specified_request(web: Cluster, local: LocalArbiter) -> None:

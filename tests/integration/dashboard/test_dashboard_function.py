@@ -116,11 +116,12 @@ def test_switchover_button_is_shown_only_for_eligible_node(
 ) -> None:
     local.settle_on_n1(cluster)
     local.deliver(cluster.runs("n1"))
-    local.deliver(cluster.stands_by("n2", lost=("n1",)))
     assert "Switch over to n2" in render_page(dashboard, cluster)
+    local.deliver(cluster.stands_by("n2", lost=("n1",)))
+    assert "Fail over to n2" in render_page(dashboard, cluster)
     local.wait(120)
     local.deliver(cluster.stands_by("n2"))
-    assert "Switch over to n2" in render_page(dashboard, cluster), (
+    assert "Fail over to n2" in render_page(dashboard, cluster), (
         "n1 cannot reach AWS, but n2 can reach n1"
     )
     local.deliver(cluster.stands_by("n2", failing=("disk full",)))

@@ -1,7 +1,8 @@
 """The API actions that move a floating IP: `failover`, `switchover`, `cancel` and `move-ip`.
 
-`failover` and `switchover` are two names for one action. A request that cannot succeed is refused
-before any service stops. An accepted request is saved in the state before anything acts on it.
+As in Patroni, a `switchover` requires a healthy active node, and a `failover` does not. Once
+accepted, both work the same way. A request that cannot succeed is refused before any service stops.
+An accepted request is saved in the state before anything acts on it.
 The function then waits for the outcome, so that the caller does not have to poll.
 
 Every action requires the request field `cluster`. The field `resource` selects a floating IP by its
@@ -172,7 +173,8 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         - "would-not-move": `dry_run` is set, and the same request was already submitted.
 
     Raises:
-        RefusedError: The request is invalid, or the target cannot take over.
+        RefusedError: The request is invalid, or the target cannot take over. A `switchover` is also
+            refused, with the code `ACTIVE_NODE_UNHEALTHY`, if only a `failover` is possible.
     """
     # The last argument is the default. "" means that any node can be the active node.
     expected_holder = payload.read_name("active_node", "the node that has the address", "")
@@ -192,6 +194,12 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     if not _is_duplicate(context, request):
         # The request is new, so check it and save it. A duplicate was checked and saved earlier.
         _check_failover(move, expected_holder)
+        # This check follows those of the target, so that the suggested failover would pass them.
+        if payload.action == "switchover" and (
+            blocker := readiness.describe_switchover_blocker(context, move.target)
+        ):
+            reason = f"a switchover needs a healthy active node, but {blocker}"
+            raise RefusedError(reason, RefusalCode.ACTIVE_NODE_UNHEALTHY, hint="use `failover`")
         _check_ec2_dry_run(deps.arbiter, move)
         if move.dry_run:
             cleanup = f"clear the bans, failures and standby mode of {move.target.name}"

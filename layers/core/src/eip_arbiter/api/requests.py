@@ -63,12 +63,15 @@ class RefusalCode(Enum):
         UNKNOWN_CLUSTER: No node of the requested cluster has reported.
         FORCE_REQUIRED: The target node failed a check that `force` overrides.
         DRY_RUN_INCONCLUSIVE: EC2 neither allowed nor denied a dry run. `force` overrides this too.
+        ACTIVE_NODE_UNHEALTHY: A switchover found no healthy active node that the target can reach.
+            `force` does not override this, but a failover does not need the active node.
         OTHER: Any other reason.
     """
 
     UNKNOWN_CLUSTER = "unknown_cluster"
     FORCE_REQUIRED = "force_required"
     DRY_RUN_INCONCLUSIVE = "dry_run_inconclusive"
+    ACTIVE_NODE_UNHEALTHY = "active_node_unhealthy"
     OTHER = "other"
 
 
@@ -91,11 +94,11 @@ class RefusedError(Exception):
     def to_json(self) -> dict[str, Any]:
         """Return the API response, which always has the code and the full message.
 
-        If `force` could override the refusal, the response also has the message without its hint,
-        under the key `reason`.
+        If the message has a hint, the response also has the message without that hint, under the
+        key `reason`.
         """
         response = {"outcome": "refused", "reason_code": self.code.value, "message": str(self)}
-        if self.code in (RefusalCode.FORCE_REQUIRED, RefusalCode.DRY_RUN_INCONCLUSIVE):
+        if self.reason != str(self):
             response["reason"] = self.reason
         return response
 

@@ -27,6 +27,7 @@ from eip_arbiter.health.models import (
     WARNING,
     Problem,
 )
+from eip_arbiter.health.readiness import describe_switchover_blocker
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
 """The CSS color class of each severity, worst first. None means that there is no problem."""
@@ -44,7 +45,8 @@ CloudWatch does not pass the user's identity to the function. Only CloudTrail re
 """
 
 _ACTION_TEXTS = {
-    "failover": (
+    "failover": ("Fail over to {name}", "The service will move even without the active node."),
+    "forced-failover": (
         "Force a failover to {target}",
         "Pacemaker will clear bans, failures and standby mode on {target} and start the service.",
     ),
@@ -150,12 +152,13 @@ class Buttons:
 
         The service might move between the time the page is rendered and the time the user clicks.
         The request therefore names the node that is active now, and the API function rejects the
-        request if a different node has become active.
+        request if a different node has become active. If the active node is unhealthy, the button
+        requests a failover, because a switchover would be refused.
 
         `status` is the cluster's status message, which the confirmation prompt shows.
         """
         request = {
-            "action": "switchover",
+            "action": "failover" if describe_switchover_blocker(context, target) else "switchover",
             "resource": context.address.resource,
             "active_node": context.node_name(context.address.holder),
             "target": target.instance_id,
@@ -171,9 +174,9 @@ class Buttons:
             cluster_id: The cluster that the request applies to.
             request: The request's fields, including "action".
             status: A sentence about the current situation, shown in the confirmation prompt.
-            target_name: The display name of the target node. Only a switchover needs it.
+            target_name: The display name of the target node. Only an unforced move needs it.
         """
-        templates = _ACTION_TEXTS[request["action"]]
+        templates = _ACTION_TEXTS["forced-failover" if request.get("force") else request["action"]]
         label, warning = (template.format(name=target_name, **request) for template in templates)
         payload = {**request, "cluster": cluster_id, "by": REQUESTED_BY}
         if "target" in request:

@@ -205,6 +205,22 @@ def is_split_from_holder(context: RuleContext, node: Node) -> bool:
     )
 
 
+def describe_switchover_blocker(context: RuleContext, target: Node) -> str | None:
+    """Return why the holder cannot hand the service over to `target`, or None if it can.
+
+    The holder must be healthy, in contact with the target, and serving every IP of the group.
+    """
+    holder = context.holder
+    if holder is None:
+        return f"no node has {context.address.ip}"
+    if reason := unreachable_reason(context, holder) or context.unavailable_reason(holder):
+        return f"{holder.name} {reason}"
+    if is_split_from_holder(context, target):
+        return f"{target.name} has lost contact with {holder.name}"
+    outages = (find_outage(context.for_address(ip), Ec2Findings()) for ip in context.group)
+    return next((outage.reason for outage in outages if outage), None)
+
+
 def is_excluded_on_purpose(context: RuleContext, node: Node, findings: Ec2Findings) -> bool:
     """Return True if the node has no fault that would keep it from running the service.
 
