@@ -90,10 +90,6 @@ class CommandError(Exception):
         self.exit_code = exit_code
 
 
-class ActiveNodeUnhealthyError(CommandError):
-    """The arbiter refused a switchover because of the active node. A failover does not need it."""
-
-
 class ForceRequiredError(CommandError):
     """The arbiter refused a request, and `--force` would override the refusal.
 
@@ -104,6 +100,10 @@ class ForceRequiredError(CommandError):
     def __init__(self, reason: str, hint: str) -> None:
         super().__init__(f"{reason}. {hint}", ExitCode.REFUSED)
         self.reason = reason
+
+
+class InconclusiveDryRunError(ForceRequiredError):
+    """EC2 throttled the dry run of a move or did not respond, so a later attempt might succeed."""
 
 
 class UnknownClusterError(CommandError):
@@ -185,6 +185,11 @@ class ControlPlane:
             **config_options,
         )
         return self._session.client(service, config=config)  # type: ignore[call-overload]
+
+    @cached_property
+    def _lambda_client(self) -> Any:
+        """Return the Lambda client. Threads can share a client, but cannot safely create one."""
+        return self.create_client("lambda")
 
     @cached_property
     def outputs(self) -> Mapping[str, str]:
@@ -271,10 +276,10 @@ class ControlPlane:
                 raise ForceRequiredError(response["reason"], f"Use --force to {effect}.")
             if code == "dry_run_inconclusive":
                 hint = "Nothing was changed. Try again, or use --force."
-                raise ForceRequiredError(response["reason"], hint)
+                raise InconclusiveDryRunError(response["reason"], hint)
             if code == "active_node_unhealthy":
                 message = f"{response['reason']}. Run the same command with `failover` instead."
-                raise ActiveNodeUnhealthyError(message, ExitCode.REFUSED)
+                raise CommandError(message, ExitCode.REFUSED)
             if code == "unknown_cluster":
                 message = self._suggest_clusters(fields["cluster"]) or message
                 raise UnknownClusterError(message, ExitCode.REFUSED)
@@ -308,7 +313,7 @@ class ControlPlane:
             CommandError: The invocation failed, or the function itself raised an error.
         """
         function = self.outputs["ApiFunction"]
-        client = self.create_client("lambda")
+        client = self._lambda_client
         # Choose the exit code for a failed invocation. An action that changes a cluster might have
         # been applied even though no response arrived, so its outcome is unknown.
         exit_code = ExitCode.UNREACHABLE if action in READ_ONLY_ACTIONS else ExitCode.UNKNOWN

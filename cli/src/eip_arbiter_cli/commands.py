@@ -11,11 +11,14 @@ stays pending until it completes, fails, expires or is canceled.
 from __future__ import annotations
 
 import contextlib
-import functools
 import sys
 import time
 import uuid
+from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from itertools import product
 from typing import Any
 
 import click
@@ -47,6 +50,17 @@ _MAX_POLL_FAILURES = 10
 """How many failed polls of a failover request are tolerated before the command gives up."""
 _HISTORY_PAGE_SIZE = 100
 """The most history entries that the API function returns in one response."""
+_BATCH_SIZE = 4
+"""How many requests `evacuate` sends concurrently. Any number of moves can be in progress.
+
+A new account has a quota of 10 concurrent Lambda executions, and the nodes' reports need the rest.
+"""
+_EC2_CALLS_PER_SECOND = 4
+"""The rate of the AssociateAddress calls and dry runs that `evacuate` causes.
+
+EC2 refills an account's token bucket for this call at 5 per second, and the reconciler uses one.
+This rate therefore leaves the bucket full for automatic failovers.
+"""
 _WATCH_INTERVAL_SECONDS = 2.0
 """The refresh interval of --watch."""
 _NO_PROGRESS_PRINTED = object()
@@ -62,25 +76,28 @@ _EXIT_CODE_HELP = "\n".join(
 
 Query = Callable[[], tuple[Json, RenderableType, ExitCode]]
 """A function that queries the arbiter and returns the response, its rendering and an exit code."""
+_MoveKey = tuple[str, str]
+"""The cluster and the resource that identify one move of an evacuation."""
 
 _watch_option = click.option("--watch", is_flag=True, help="Refresh every two seconds.")
 _until_option = click.option("--until", help="End time instead, such as 2026-11-22T23:00:00Z.")
-_move_options = options.combine(
-    options.cluster_argument,
-    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
-    options.resource_option,
+_confirmation_options = options.combine(
     click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
     options.yes_option,
     options.reason_option,
     common_options,
 )
+_move_options = options.combine(
+    options.cluster_argument,
+    click.option("--to", "target", help="Target node. Optional in a two-node cluster."),
+    options.resource_option,
+    _confirmation_options,
+)
+_timeout_option = click.option(
+    "--timeout", type=click.IntRange(1), default=_DEFAULT_TIMEOUT_SECONDS, help="Seconds to wait."
+)
 _failover_options = options.combine(
-    click.option(
-        "--timeout",
-        type=click.IntRange(1),
-        default=_DEFAULT_TIMEOUT_SECONDS,
-        help="Seconds to wait.",
-    ),
+    _timeout_option,
     click.option("--wait/--no-wait", default=True, help="Show progress until the request ends."),
     click.option(
         "--force", is_flag=True, help="Clear the target's failures, bans and standby mode."
@@ -199,7 +216,7 @@ def history(context: Context, cluster: str | None, limit: int, show_all: bool) -
       eip-arbiter history web --limit 50
     """
     cluster = context.resolve_cluster(cluster)
-    read_page = functools.partial(context.control_plane.send, "history", cluster=cluster)
+    read_page = partial(context.control_plane.send, "history", cluster=cluster)
     limit = sys.maxsize if show_all else limit
     response = read_page(limit=min(limit, _HISTORY_PAGE_SIZE))
     while response.get("next_token") and (missing := limit - len(response["entries"])):
@@ -511,6 +528,208 @@ def _select_target(cluster_status: Json, address: Json) -> str:
         return candidates[0]
     message = f"Specify the target node with --to. Candidates: {', '.join(candidates) or 'none'}"
     raise CommandError(message, ExitCode.USAGE)
+
+
+# Evacuation of an Availability Zone
+
+
+@cli.command()
+@click.option("--zone", required=True, help="Availability Zone to leave, such as eu-central-1a.")
+@_timeout_option
+@_confirmation_options
+def evacuate(context: Context, /, zone: str, timeout: int, **arguments: Any) -> ExitCode:
+    """Move all services out of an Availability Zone.
+
+    Each service moves to a healthy node in another zone: by switchover, or by failover if its
+    active node is unhealthy. Paused clusters move too. You can interrupt the command and run it
+    again.
+
+    \b
+    Examples:
+      eip-arbiter evacuate --zone eu-central-1a --dry-run
+      eip-arbiter evacuate --zone eu-central-1a --yes -m "zone outage"
+    """
+    evacuation = _Evacuation(context.control_plane, zone, arguments["reason"] or f"evacuate {zone}")
+    evacuation.plan()
+    try:
+        if evacuation.select("planned", "pending") and not arguments["dry_run"]:
+            print_notice(output.render_evacuation(evacuation.summarize()))
+            print_notice("Open TCP connections to these addresses will break.")
+            question = f"Evacuate {zone} (stack {context.control_plane.description})?"
+            context.confirm(question, yes=arguments["yes"])
+            evacuation.run(timeout)
+        is_unfinished = evacuation.select("planned", "pending") and not arguments["dry_run"]
+        exit_code = ExitCode.TIMEOUT if is_unfinished else ExitCode.OK
+        exit_code = ExitCode.PROBLEMS if evacuation.select("failed", "down") else exit_code
+    except KeyboardInterrupt:
+        print_notice("Interrupted. Submitted requests continue. Run the command again to finish.")
+        exit_code = ExitCode.INTERRUPTED
+    result = {"outcome": exit_code.name.lower(), **evacuation.summarize()}
+    context.print_result(result, output.render_evacuation(result))
+    return exit_code
+
+
+class _Evacuation:
+    """Moves services out of a zone with ordinary failover requests.
+
+    Each step follows from the latest `list` response, and nothing is stored. A second run, an
+    automatic failover and another operator's request therefore need no special handling.
+
+    Attributes:
+        moves: One entry for each resource group, by cluster and the group's first resource. An
+            entry has `cluster`, `resources`, `state` and `message`, and if they are known, `from`,
+            `to` and `action`. The states are:
+
+            - "planned": A request has yet to be sent, or to be sent again.
+            - "pending": A failover request or a move is in progress in the cluster.
+            - "moved": The active node is outside the zone.
+            - "down": The active node is outside the zone, but the service is not running.
+            - "failed": The service cannot be moved. This run does not try again.
+    """
+
+    def __init__(self, control_plane: ControlPlane, zone: str, reason: str) -> None:
+        self.moves: dict[_MoveKey, dict[str, Any]] = {}
+        self._control_plane, self._zone, self._reason = control_plane, zone, reason
+        self._run_id = uuid.uuid4()
+        # The active node's instance ID and the nodes outside the zone, as of the last `list`.
+        self._nodes: dict[_MoveKey, tuple[str, list[Json]]] = {}
+
+    def select(self, *states: str) -> list[_MoveKey]:
+        """Return the keys of the moves that are in one of the states."""
+        return [key for key, move in self.moves.items() if move["state"] in states]
+
+    def summarize(self) -> dict[str, Any]:
+        """Return the sorted `moves`, and a `message` with the number of moves in each state."""
+        counts = Counter(move["state"] for move in self.moves.values())
+        totals = ", ".join(f"{count} {state}" for state, count in sorted(counts.items()))
+        message = f"{self._zone}: {totals or 'no service is active in this zone'}."
+        return {"moves": [self.moves[key] for key in sorted(self.moves)], "message": message}
+
+    def plan(self) -> None:
+        """Find the services in the zone, and check each move with a dry run.
+
+        Raises:
+            CommandError: The clusters cannot be listed, or no node is in the zone.
+        """
+        zones = self._refresh("planned", "Waiting for a move that is already in progress.")
+        if self._zone not in zones:
+            known = ", ".join(sorted(filter(None, zones))) or "none"
+            raise CommandError(f"No node is in {self._zone}. Known zones: {known}", ExitCode.USAGE)
+        print_notice(f"Checking the services in {self._zone}...")
+        keys = self.select("planned")
+        for start in range(0, len(keys), _BATCH_SIZE):
+            self._send_batch(keys[start : start + _BATCH_SIZE], dry_run=True)
+
+    def run(self, timeout_seconds: int) -> None:
+        """Send the requests and print the progress, until every move has ended or time is up."""
+        started_at, last_progress = time.monotonic(), ""
+        while True:
+            try:
+                self._refresh("failed", "It was not in the plan. Run the command again.")
+                due, progress = self.select("planned"), self.summarize()["message"]
+            except CommandError as error:
+                due, progress = [], f"Cannot list the clusters; retrying: {error}"
+            elapsed = time.monotonic() - started_at
+            if progress != last_progress:
+                print_notice(f"{elapsed:4.0f} s  {(last_progress := progress)}")
+            if elapsed >= timeout_seconds or not self.select("planned", "pending"):
+                return
+            # Move one service of a cluster at a time, because colocated services follow it.
+            one_per_cluster = {key[0]: key for key in due}
+            self._send_batch(list(one_per_cluster.values())[:_BATCH_SIZE], dry_run=False)
+
+    def _refresh(self, state: str, message: str) -> set[str | None]:
+        """Update `moves` from a `list` response, and return the zones of all nodes.
+
+        A service that is found for the first time starts with `state` and `message`.
+        """
+        response = self._control_plane.send("list", limit=10_000)
+        clusters = response["clusters"]
+        # A cluster whose state is unknown might be in the zone, so it must not be ignored.
+        unread = [cluster["cluster"] for cluster in clusters if not cluster["instances"]]
+        unread += [f"({response['omitted']} more)"] if response["omitted"] else []
+        self.moves = {key: move for key, move in self.moves.items() if move["resources"]}
+        for name in unread:
+            failure = {"state": "failed", "message": "The cluster's state could not be read."}
+            self.moves[name, ""] = {"cluster": name, "resources": [], **failure}
+        for cluster in clusters:
+            for address in cluster["addresses"]:
+                self._update_move(cluster, address, {"state": state, "message": message})
+        return {node["zone"] for cluster in clusters for node in cluster["instances"]}
+
+    def _update_move(self, cluster: Json, address: Json, initial: Json) -> None:
+        """Update the move of an address, or add a move with the `initial` fields if one is due."""
+        key, active_node = (cluster["cluster"], address["resource"]), address["active_node"]
+        zones = {node["instance"]: node["zone"] for node in cluster["instances"]}
+        outside = [node for node in cluster["instances"] if node["zone"] not in (None, self._zone)]
+        is_outside = zones.get(address["active_instance"]) not in (None, self._zone)
+        is_moving = address["request"] or (is_outside and address["phase"] == "moving")
+        # A move in progress might come from an interrupted run, or might end in the zone.
+        is_affected = len(outside) < len(zones) and (is_moving or not is_outside)
+        if is_affected and address["resource"] == address["group"][0]:
+            identity = {"cluster": key[0], "resources": address["group"], "from": active_node}
+            self.moves.setdefault(key, {**identity, **initial})
+        if (move := self.moves.get(key)) is None:
+            return
+        self._nodes[key] = address["active_instance"], outside
+        if is_outside and not is_moving:
+            move.update(state="moved", to=active_node, message="")
+            if address["state"] == "down":
+                move.update(state="down", message=cluster["problems"][0]["message"])
+        elif not zones.get(address["active_instance"]):
+            move.update(state="failed", message="No node is active, or its zone is unknown.")
+        elif move["state"] != "failed":
+            # A new request would replace a pending request, so wait for that request to end.
+            move["state"] = "pending" if is_moving or cluster["request"] else "planned"
+
+    def _send_batch(self, keys: list[_MoveKey], *, dry_run: bool) -> None:
+        """Send the requests concurrently, then wait long enough to stay within EC2's rate limit."""
+        started_at, ec2_calls = time.monotonic(), 0
+        with ThreadPoolExecutor(_BATCH_SIZE) as pool:
+            list(pool.map(lambda key: self._send_request(key, dry_run=dry_run), keys))
+        for key in keys:
+            # Requeue the move, so that repeated errors in one cluster do not block the others.
+            move = self.moves[key] = self.moves.pop(key)
+            # Each address costs an EC2 dry run, and then a real call. A throttled request counts in
+            # full, to leave more of EC2's capacity to the moves that are in progress.
+            ec2_calls += len(move["resources"]) * (1 if dry_run else 2)
+        next_at = started_at + max(1.0, ec2_calls / _EC2_CALLS_PER_SECOND)
+        time.sleep(max(0.0, next_at - time.monotonic()))
+
+    def _send_request(self, key: _MoveKey, *, dry_run: bool) -> None:
+        """Request a move to the first node outside the zone that the arbiter accepts.
+
+        A move keeps its request ID throughout the run. A repeated request therefore returns the
+        outcome of the first request, and never restarts the service a second time.
+        """
+        move, (active_node, targets) = self.moves[key], self._nodes[key]
+        request = {"cluster": key[0], "resource": key[1], "active_node": active_node}
+        request |= {"by": get_operator_name(), "reason": self._reason}
+        request["request_id"] = f"evacuate-{uuid.uuid5(self._run_id, str(key)).hex[:12]}"
+        send = partial(self._control_plane.send, dry_run=dry_run, wait_seconds=0, **request)
+        refusals = {}
+        # A failover skips only the check of the active node, so it is the last resort.
+        for action, target in product(("switchover", "failover"), targets):
+            move.update(to=target["node"], action=action)
+            try:
+                response = send(action, target=target["instance"])
+            except CommandError as error:
+                refusals[target["instance"]] = move["message"] = getattr(
+                    error, "reason", str(error)
+                )
+                is_inconclusive = isinstance(error, client.InconclusiveDryRunError)
+                if is_inconclusive or error.exit_code is not ExitCode.REFUSED:
+                    return  # AWS throttled the request or did not respond, so try again later.
+                continue
+            state = {"would-move": "planned", "accepted": "pending"}.get(response["outcome"])
+            message = response.get("plan", response["message"])
+            if response["outcome"] == "moved":
+                # The request completed, and yet the last `list` showed the service in the zone.
+                message = "The service moved back. Check its location constraints and stickiness."
+            move.update(state=state or "failed", message=message)
+            return
+        reasons = "; ".join(refusals.values()) or "No node is known to be outside the zone."
+        move.update(state="failed", to=None, action=None, message=reasons)
 
 
 # Maintenance and setup commands

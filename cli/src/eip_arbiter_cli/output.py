@@ -56,7 +56,7 @@ def print_view(view: RenderableType) -> None:
     sys.stdout.write("".join(f"{line.rstrip()}\n" for line in captured.get().splitlines()))
 
 
-def print_notice(message: str, style: str = "") -> None:
+def print_notice(message: RenderableType, style: str = "") -> None:
     """Print a message on stderr, so that stdout contains only the command's result."""
     create_console(stderr=True).print(message, style=style)
 
@@ -130,6 +130,15 @@ def render_plan(response: Json) -> RenderableType:
         reasons = "; ".join(address["reasons"]) or "-"
         table.add_row(format_address(address), source, target, address["message"], reasons)
     return table
+
+
+def render_evacuation(result: Json) -> RenderableType:
+    """Render the plan or the result of `evacuate`: one row for each service, then the totals."""
+    table = _create_table("STATE", "CLUSTER", "RESOURCES", "FROM", "TO", "ACTION", "DETAILS")
+    for move in result["moves"]:
+        cells = (move.get(name) or "-" for name in ("from", "to", "action", "message"))
+        table.add_row(move["state"], move["cluster"], ", ".join(move["resources"]), *cells)
+    return Group(table, Text(result["message"])) if result["moves"] else Text(result["message"])
 
 
 def _render_problems(problems: Sequence[Json], current_action: str = "") -> list[RenderableType]:

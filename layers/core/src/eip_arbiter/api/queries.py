@@ -289,6 +289,7 @@ def _format_address(health: AddressHealth) -> dict[str, Any]:
     - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
     - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
     - `granted_by`: The ID of the rule that made the current grant.
+    - `group`: The sorted resources of the IPs that move together, including this IP's resource.
     - `now`: The decision that the rules would make if they were evaluated now.
     """
     context, address = health.context, health.context.address
@@ -308,6 +309,7 @@ def _format_address(health: AddressHealth) -> dict[str, Any]:
         "term": address.term,
         "phase": address.phase.value,
         "granted_by": address.rule,
+        "group": sorted(member.resource for member in context.group),
         "request": _format_request(context),
         "split_brain": address.split_brain_claimant is not None,
         "now": {"rule": decision.rule, "message": decision.message},
