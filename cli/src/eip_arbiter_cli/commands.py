@@ -134,26 +134,29 @@ def cli() -> None:
 
 @cli.command("list")
 @click.option("--limit", type=click.IntRange(1, 10_000), default=100, help="Clusters to show.")
+@click.option("--problems", is_flag=True, help="Show only clusters that have a problem.")
+@click.option("--zone", help="Show only clusters with a node in this Availability Zone.")
 @_watch_option
 @common_options
-def list_clusters(context: Context, limit: int, watch: bool) -> ExitCode:
+def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
     """List all clusters, with the most severe problems first.
 
     \b
     Examples:
       eip-arbiter list
       eip-arbiter list --watch
+      eip-arbiter list --problems --zone eu-central-1a
     """
+    # Omit unused filters, because an older stack refuses fields that it does not know.
+    request = {name: value for name, value in filters.items() if value}
 
     def query() -> tuple[Json, RenderableType, ExitCode]:
-        response = context.control_plane.send("list", limit=limit)
+        response = context.control_plane.send("list", **request)
         states = {cluster["state"] for cluster in response["clusters"]}
-        view = output.render_clusters(response) if states else options.NO_CLUSTERS_MESSAGE
-        return (
-            response,
-            view,
-            (ExitCode.OK if states and states <= _OK_STATES else ExitCode.PROBLEMS),
-        )
+        if not (states or response.get("totals")):
+            return response, options.NO_CLUSTERS_MESSAGE, ExitCode.PROBLEMS
+        view = output.render_clusters(response, all_problems=filters["problems"])
+        return response, view, ExitCode.OK if states <= _OK_STATES else ExitCode.PROBLEMS
 
     return _print_query(context, query, watch=watch)
 

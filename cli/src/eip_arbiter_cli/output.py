@@ -32,6 +32,8 @@ _TIME_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 """The length in seconds and the symbol of each time unit, largest first."""
 _PIPED_WIDTH_COLUMNS = 1_000
 """The output width for a pipe or file. Each row stays on one line, so `grep` prints all of it."""
+_EXPLAINED_PROBLEMS = 3
+"""How many problems `list` shows with their details. More would not fit on a small screen."""
 _NO_WRAP_COLUMNS = frozenset({"ADDRESS", "ACTIVE", "NODE", "INSTANCE"})
 """Columns that never wrap in a narrow terminal, because users copy their values into commands."""
 
@@ -61,22 +63,32 @@ def print_notice(message: RenderableType, style: str = "") -> None:
     create_console(stderr=True).print(message, style=style)
 
 
-def render_clusters(response: Json) -> RenderableType:
-    """Render a `list` response: the problems, then one row for each address.
+def render_clusters(response: Json, *, all_problems: bool = False) -> RenderableType:
+    """Render a `list` response: one row for each address, then the problems, then the totals.
 
-    The rows keep the order of the response, which lists the most severe cluster first.
+    Outages appear at both ends, because --watch shows only the start of a long output and a
+    terminal otherwise shows only the end. The table starts with the most severe cluster, and the
+    problems end with it. Only the worst problems are explained. Each other problem gets one line
+    if it is an outage or if `all_problems` is set. ZONE is the zone of the active node.
     """
-    table = _create_table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
+    table = _create_table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "ZONE")
     for cluster in response["clusters"]:
+        zones = {node["instance"]: node.get("zone") for node in cluster["instances"]}
         # A cluster without addresses still gets one row.
         for address in cluster["addresses"] or [{}]:
-            state = _render_severity(cluster["severity"])
-            table.add_row(state, cluster["cluster"], *_format_address_row(address))
-    omitted = response.get("omitted", 0)
-    footer = [Text(f"{omitted} more not shown. Use --limit to show more.")] if omitted else []
+            cells = [*_format_address_row(address), zones.get(address.get("active_instance"))]
+            table.add_row(_render_severity(cluster["severity"]), cluster["cluster"], *cells)
     problems = [problem for cluster in response["clusters"] for problem in cluster["problems"]]
-    root_causes = [problem for problem in problems if not problem["cause"]]
-    return Group(*_render_problems(root_causes), table, *footer)
+    causes = [problem for problem in problems if not problem["cause"]]
+    causes.sort(key=lambda problem: problem["severity"] != "critical")
+    worst, others = causes[:_EXPLAINED_PROBLEMS], causes[_EXPLAINED_PROBLEMS:]
+    lines = [item["message"] for item in others if all_problems or item["severity"] == "critical"]
+    if len(lines) < len(others):
+        lines.append("There are more problems. Use --problems to list them.")
+    omitted = response.get("omitted", 0)
+    footer = [f"{omitted} more not shown. Use --limit to show more."] if omitted else []
+    footer.append(response.get("totals", response["message"]))
+    return Group(table, Text(), *lines[::-1], *_render_problems(worst[::-1]), *footer)
 
 
 def render_status(response: Json) -> RenderableType:

@@ -16,7 +16,7 @@ from tests.support.cluster_driver import Cluster
 from tests.support.stack_fixtures import NewCluster
 from tools.lab.emulator.cloud import AwsEmulator
 
-COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER"]
+COLUMNS = ["STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "ZONE"]
 
 
 def make_healthy(cluster: Cluster) -> Cluster:
@@ -50,8 +50,8 @@ class TestQueries:
         # cold start.
         run("list")
         at_risk = cause_split_brain(make_healthy(new_cluster()))
-        result = run("list")
-        problems, _, table = result.out.rpartition("\n\n")
+        problems, result = run("list", "--problems").out, run("list")
+        table = result.out.partition("\n\n")[0]
         assert f"{at_risk.id} is at risk: split-brain" in problems
         header, *rows = table.splitlines()
         assert header.split() == COLUMNS

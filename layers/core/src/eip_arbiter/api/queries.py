@@ -21,6 +21,7 @@ Terms:
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
@@ -67,26 +68,41 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
     Request fields:
         limit: The maximum number of clusters to return. The default is `DEFAULT_CLUSTERS`.
+        problems: If true, return only the clusters that have a problem.
+        zone: Return only the clusters that have, or might have, a node in this Availability Zone.
 
     Returns:
         `outcome` ("ok"), `message`, `clusters` (see `_format_list_entry`) and `omitted`. `omitted`
         counts the clusters that were left out because of `limit` or could not be read in time.
+        `totals` is the end of `message`. It covers all clusters in `zone`, or else the whole fleet.
     """
     # The three numbers are the minimum, the maximum and the default.
     limit = payload.read_int("limit", 1, MAX_CLUSTERS, DEFAULT_CLUSTERS)
+    only_problems = payload.read_bool("problems")
+    zone = payload.read_name("zone", "an Availability Zone", "")
     payload.validate()
     fleet = deps.checker.check_fleet(deps.fleet)
+    if zone:
+        # A cluster with an unknown zone (""), such as an unreadable cluster, must not be hidden.
+        in_zone = tuple(cluster for cluster in fleet.clusters if cluster.zones & {zone, ""})
+        if not in_zone:
+            raise RefusedError(f"no node is known to be in the zone {zone}")
+        fleet = replace(fleet, clusters=in_zone)
+    clusters = [cluster for cluster in fleet.clusters if cluster.problems or not only_problems]
     worst = next(iter(fleet.clusters), None)
     total = len(fleet.clusters) + fleet.unread_count
     counts = {SEVERITY_LABELS[severity]: count for severity, count in fleet.counts.items()}
     counts["not read in time"] = fleet.unread_count
     breakdown = ", ".join(f"{count} {label}" for label, count in counts.items() if count)
     totals = f"{total} cluster{'s' if total > 1 else ''}: {breakdown}."
+    failed = Counter(item.zone for cluster in clusters for item in cluster.problems if item.zone)
+    totals += "".join(f" Unreachable nodes in {name}: {failed[name]}." for name in sorted(failed))
     worst_problem = f"{worst.message} " if worst and worst.problems else ""
     return {
         "outcome": "ok",
-        "clusters": [_format_list_entry(cluster) for cluster in fleet.clusters[:limit]],
-        "omitted": max(0, len(fleet.clusters) - limit) + fleet.unread_count,
+        "clusters": [_format_list_entry(cluster) for cluster in clusters[:limit]],
+        "omitted": max(0, len(clusters) - limit) + fleet.unread_count,
+        "totals": totals if worst else "",
         "message": (worst_problem + totals) if worst else "No cluster has reported yet.",
     }
 

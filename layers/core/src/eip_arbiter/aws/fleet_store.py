@@ -112,6 +112,7 @@ _PROBLEM = Codec(
     cause=Key("cause", always=True),
     silenced_until_ms="silenced_until_ms",
     is_unconfirmed="is_unconfirmed",
+    zone="zone",
 )
 _ALERT_STATE = Codec(
     AlertState,

@@ -78,6 +78,7 @@ class Problem:
             problem is not silenced.
         is_unconfirmed: True for an outage during which no node is reporting. In that case, the
             service might still be running on nodes that have lost contact with AWS.
+        zone: The node's Availability Zone if the problem is an unreachable node, or else "".
     """
 
     cluster: str
@@ -93,6 +94,7 @@ class Problem:
     cause: str = ""
     silenced_until_ms: int = 0
     is_unconfirmed: bool = False
+    zone: str = ""
 
     @property
     def key(self) -> str:

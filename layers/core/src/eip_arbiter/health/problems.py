@@ -175,6 +175,11 @@ class ClusterHealth:
         return f"{self.cluster_id} is ok: {running}, and a failover would work."
 
     @property
+    def zones(self) -> set[str]:
+        """Return the Availability Zones of the verified nodes, with "" for an unknown zone."""
+        return {node.zone for node in self.state.verified_nodes.values()} if self.state else {""}
+
+    @property
     def sort_key(self) -> tuple[bool, int, str]:
         """Return a key that sorts the clusters with the worst problems first.
 
@@ -681,6 +686,7 @@ class _ProblemFinder:
         """
         advice = f"run eip-agent doctor on {node.name} to see how to fix it"
         if unreachable_reason(context, node):
+            fields["zone"] = node.zone
             fields["since_ms"] = node.report.sent_at_ms if node.report else 0
             advice = f"check that {node.instance_id} and its agent are running"
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
