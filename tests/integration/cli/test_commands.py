@@ -50,8 +50,10 @@ class TestQueries:
         # cold start.
         run("list")
         at_risk = cause_split_brain(make_healthy(new_cluster()))
-        problems, result = run("list", "--problems").out, run("list")
-        table = result.out.partition("\n\n")[0]
+        # `list` explains only the worst problems, so leave out the clusters of other tests.
+        web.local.fleet.save_cluster_ids(frozenset({web.id, at_risk.id}))
+        result = run("list")
+        table, _, problems = result.out.partition("\n\n")
         assert f"{at_risk.id} is at risk: split-brain" in problems
         header, *rows = table.splitlines()
         assert header.split() == COLUMNS

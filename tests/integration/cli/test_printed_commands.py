@@ -151,6 +151,8 @@ def test_markup_from_a_node_does_not_crash_watch_mode_or_become_a_link(
 ) -> None:
     channels.simulate_reports({}, {"failing": ("[/data] is full", "[link=x]runbook[/link]")})
     channels.aws.invoke("Reconciler", {})
+    # `list` explains only the worst problems, so leave out the clusters of other tests.
+    channels.cluster.local.fleet.save_cluster_ids(frozenset({channels.cluster.id}))
     master_fd, terminal_fd = pty.openpty()
     environment = {**os.environ, "PYTHONPATH": f"{ROOT}/cli/src", "TERM": "xterm"}
     arguments = [command, *([channels.cluster.id] if command == "status" else []), "--watch"]

@@ -120,6 +120,7 @@ _ALERT_STATE = Codec(
     count="count",
     # The severity is "" if no alert is open.
     notified_severity=Key("notified_severity", _build_choice_decoder(("", *SEVERITIES))),
+    notified_zone="notified_zone",
     notified_at_ms="notified_at_ms",
     cleared_at_ms=Key("cleared_at_ms", always=True),
 )
@@ -137,6 +138,7 @@ _CHECK_RESULT = Codec(
     tag_errors="tag_errors",
     alerts=_build_map_key("alerts", _ALERT_STATE),
     unsent="unsent",
+    zone_emails="zone_emails",
     sending_until_ms="sending_until_ms",
 )
 

@@ -78,7 +78,7 @@ class AwsNotifier:
         event_type, settings = notification.detail_type, self._settings
         detail = {"schema_version": SCHEMA_VERSION, **notification.detail}
         cluster_id = detail.get("cluster_id", "")
-        if cluster_id:  # Only a heartbeat has no cluster.
+        if cluster_id:  # A heartbeat and a zone's combined email have no cluster.
             # The text can contain node names, which the nodes choose. A compromised node could use
             # its name to put a link into an email, so any link is made unclickable.
             detail |= {field: defang_links(detail[field]) for field in ("message", "details")}

@@ -137,6 +137,8 @@ class AlertState:
         notified_severity: The severity that the open alert reported, or "" if no alert is open.
         notified_at_ms: When the last alert was sent, or 0 if none was sent.
         cleared_at_ms: When the problem cleared, or 0 while the problem exists.
+        notified_zone: `Problem.zone` when the last alert was sent. A booting node is reachable
+            before it is healthy, and its resolution still belongs in the zone's email.
     """
 
     problem: Problem
@@ -144,6 +146,7 @@ class AlertState:
     notified_severity: str = ""
     notified_at_ms: int = 0
     cleared_at_ms: int = 0
+    notified_zone: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,6 +206,8 @@ class CheckResult:
         silences: The time until which an operator has suppressed alerts, by problem key.
         unsent: The alerts that AWS has not accepted yet, by delivery channel, oldest first. Each
             is a pair of the notification's `detail_type` and `detail`.
+        zone_emails: The emails about unreachable nodes that wait to be combined with those of other
+            clusters, in the same format. They are separate so that they never delay other alerts.
         sending_until_ms: The time until which one invocation has the sole right to send `unsent`.
             After a failed attempt, the time of that attempt. 0 if nothing is unsent.
         revision: How many results had been stored when this result was read.
@@ -213,6 +218,7 @@ class CheckResult:
     alerts: Mapping[str, AlertState] = field(default_factory=dict)
     silences: Mapping[str, int] = field(default_factory=dict)
     unsent: Mapping[str, Sequence[Sequence[Any]]] = field(default_factory=dict)
+    zone_emails: Sequence[Sequence[Any]] = ()
     sending_until_ms: int = 0
     revision: int = field(default=0, compare=False)
 

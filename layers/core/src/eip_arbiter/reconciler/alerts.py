@@ -13,18 +13,24 @@ is "" unless the alert is open, and `AlertState.cleared_at_ms` is 0 while the pr
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.history import build_standalone_entry
-from eip_arbiter.arbitration.notifications import PROBLEM_OPENED, PROBLEM_RESOLVED, Notification
+from eip_arbiter.arbitration.notifications import (
+    EMAIL,
+    PROBLEM_OPENED,
+    PROBLEM_RESOLVED,
+    Notification,
+)
 from eip_arbiter.decision.models import HOUR_MS, ClusterState
 from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
 from eip_arbiter.health.problems import ClusterHealth, FleetReader
 from eip_arbiter.health.readiness import unreachable_reason
-from eip_arbiter.text import format_duration, format_time
+from eip_arbiter.text import defang_links, format_duration, format_time
 
 RECOVERY_ACTIONS = ("failover", "resume")
 """The operator actions that can end an outage.
@@ -46,6 +52,10 @@ SEND_WINDOW_MS = 2_000
 """How long one invocation keeps starting deliveries via one channel."""
 SEND_LEASE_MS = 15_000
 """How long a sender excludes other senders. This covers each channel's window and last call."""
+ZONE_WAIT_MS = 90_000
+"""How long a zone's email waits for further nodes. The second run after the first alert ends it."""
+MAX_ZONE_EMAIL_CHARS = 60_000
+"""Keeps a zone's email within the 256 KB that SNS accepts, at up to four bytes per character."""
 
 AlertUpdate = tuple[AlertState, Notification | None]
 """The new state of an alert, and the notification to send, if any."""
@@ -147,6 +157,7 @@ def _update_active_problem(
         details += f" This problem has occurred {alert.count} times, so the alert stays open until"
         details += f" the problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
     alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
+    alert = replace(alert, notified_zone=problem.zone)
     return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, details=details.strip())
 
 
@@ -178,11 +189,68 @@ def _build_notification(kind: str, alert: AlertState, now_ms: int, **fields: str
     problem = alert.problem
     metadata = {"cluster_id": problem.cluster, "at_ms": now_ms, "count": max(alert.count, 1)}
     detail = {**problem.to_json(), **metadata, **fields}
+    detail |= {"zone": alert.notified_zone} if alert.notified_zone else {}
     if kind == PROBLEM_RESOLVED:
         # Running the remediation after the problem is resolved could do harm. The notifier
         # suggests the `history` command instead.
         del detail["command"], detail["action"]
     return Notification(kind, detail)
+
+
+# Zone outages. An email is a pair of a notification's `detail_type` and `detail`. Events are never
+# combined, because a pager opens and resolves incidents by problem key.
+
+
+def _group_due_emails(results: Iterable[CheckResult], now_ms: int) -> list[list[Any]]:
+    """Return the zone emails to send now, in order, with one group for each combined email.
+
+    The nodes of a zone rarely fail or recover within one run. For up to `ZONE_WAIT_MS`, an alert
+    therefore waits while another node in its zone is in the grace period, and a resolution waits
+    while another alert in its zone is open. When one email is due, so are all emails of its zone.
+    """
+    expected, emails = set[tuple[str, str]](), list[Any]()
+    for result in results:
+        emails += result.zone_emails
+        for alert in result.alerts.values():
+            problem = alert.problem
+            if alert.notified_severity:
+                expected.add((alert.notified_zone, PROBLEM_RESOLVED))
+            elif not (alert.cleared_at_ms or problem.cause or problem.silenced_until_ms):
+                expected.add((problem.zone, PROBLEM_OPENED))
+    due_zones, resolutions = set[str](), Counter[str]()
+    groups = dict[tuple[int, bool, bool, str], list[Any]]()
+    for kind, detail in emails:
+        zone, is_resolved = detail["zone"], kind == PROBLEM_RESOLVED
+        if (zone, kind) not in expected or now_ms - detail["at_ms"] >= ZONE_WAIT_MS:
+            due_zones.add(zone)
+        # Alerts sort before resolutions, except that a problem that returned after its resolution
+        # goes into a later group. The last email about a problem then gives its current status.
+        key = resolutions[detail["key"]], is_resolved, bool(detail["silenced_until_ms"]), zone
+        groups.setdefault(key, []).append([kind, detail])
+        resolutions[detail["key"]] += is_resolved
+    return [group for (*_, zone), group in sorted(groups.items()) if zone in due_zones]
+
+
+def _combine_emails(group: list[Any], cluster_ids: Sequence[str], cli_options: str) -> list[Any]:
+    """Return one email for the whole group, or the group itself if it covers only one cluster.
+
+    The email repeats each alert with its command, because the nodes might have different faults.
+    """
+    if len(cluster_ids) == 1:
+        return group
+    kind, first = group[0]
+    zone, count = first["zone"], len(cluster_ids)
+    message = f"{count} clusters are at risk: nodes in {zone} are unreachable."
+    if kind == PROBLEM_RESOLVED:
+        status = "Silenced (not resolved)" if first["silenced_until_ms"] else "Resolved"
+        message = f"{status}: unreachable nodes of {count} clusters in {zone}."
+    text = f"Affected clusters: {', '.join(cluster_ids)}."
+    for _, detail in group:
+        text += defang_links(f"\n\n{detail['message']} {detail['details']}")
+        text += f"\n{detail['command']}" if kind == PROBLEM_OPENED else ""
+    command = f"eip-arbiter list --problems --zone {zone} {cli_options}".rstrip()
+    summary = {"message": message, "details": text[:MAX_ZONE_EMAIL_CHARS], "command": command}
+    return [["Zone Summary", {**summary, "runbook": "node"}]]
 
 
 # Storage and delivery.
@@ -244,7 +312,11 @@ class AlertSender:
         for notification in notifications:
             entry = [notification.detail_type, notification.detail]
             for channel in notification.channels:
-                queues[channel] = [*queues.get(channel, ()), entry][-MAX_UNSENT_ALERTS:]
+                if channel == EMAIL and notification.detail.get("zone"):
+                    emails = (*result.zone_emails, entry)[-MAX_UNSENT_ALERTS:]
+                    result = replace(result, zone_emails=emails)
+                else:
+                    queues[channel] = [*queues.get(channel, ()), entry][-MAX_UNSENT_ALERTS:]
         if queues:
             result = replace(result, unsent=queues, sending_until_ms=clock() + SEND_LEASE_MS)
         if not self.fleet_store.save_check(state.cluster_id, result):
@@ -257,6 +329,28 @@ class AlertSender:
             result = replace(result, unsent=unsent, sending_until_ms=clock() if unsent else 0)
             self.fleet_store.save_check(state.cluster_id, result)
         return result
+
+    def send_zone_emails(self, results: Mapping[str, CheckResult], cli_options: str) -> None:
+        """Send the due emails about unreachable nodes, combined by Availability Zone.
+
+        The emails stay in each cluster's stored result until SNS has accepted them, so the next
+        run retries a failed delivery. A crash or a write conflict can only repeat an email.
+
+        Args:
+            results: The stored result of each cluster that this run checked, by cluster ID.
+            cli_options: The options to append to suggested CLI commands.
+
+        Raises:
+            StoreError: DynamoDB failed.
+        """
+        for group in _group_due_emails(results.values(), self.arbiter.clock()):
+            cluster_ids = sorted({detail["cluster_id"] for _, detail in group})
+            if self._deliver(EMAIL, _combine_emails(group, cluster_ids, cli_options)):
+                return  # Stop, so that a resolution cannot overtake its alert.
+            for cluster_id in cluster_ids:
+                result = self.fleet_store.read_last_check(cluster_id)
+                remaining = tuple(email for email in result.zone_emails if email not in group)
+                self.fleet_store.save_check(cluster_id, replace(result, zone_emails=remaining))
 
     def _deliver(self, channel: str, queue: Sequence[Any]) -> Sequence[Any]:
         """Send a queue in order until a delivery fails or time runs out, and return the rest."""

@@ -455,6 +455,7 @@ class Reconciler:
         # is at least 1, because the scan might have missed a cluster that is not known yet.
         unchecked = max(len(cluster_ids), 1) if tags.error else unchecked
         self.gauges({"Down": counts[CRITICAL], "AtRisk": counts[WARNING], "Unchecked": unchecked})
+        AlertSender(arbiter, self.fleet_store).send_zone_emails(run.results, self.cli_options)
         if errors or tags.error:
             raise tags.error or errors[0]
         not_ready = sum(ip.failover != "yes" for health in checked for ip in health.addresses)
@@ -472,6 +473,7 @@ class _Run:
         budget: The dry runs that remain for this run.
         retired_ids: The clusters that have no address, no problem and no open alert. Later runs
             skip these clusters until an address is tagged for them again.
+        results: The stored result of each checked cluster, by cluster ID.
     """
 
     reconciler: Reconciler
@@ -479,6 +481,7 @@ class _Run:
     gap_ms: int
     budget: DryRunBudget
     retired_ids: set[str] = field(default_factory=set)
+    results: dict[str, CheckResult] = field(default_factory=dict)
 
     def check(self, record: ClusterRecord, *, with_dry_runs: bool) -> list[ClusterHealth]:
         """Check one cluster, send its alerts, and store the result.
@@ -505,8 +508,10 @@ class _Run:
         checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
         health = checker.check_cluster(state, result)
         result = self._send_alerts(health, state, result, previous)
+        self.results[state.cluster_id] = result
+        has_unsent = result.unsent or result.zone_emails
         has_open_alert = any(alert.notified_severity for alert in result.alerts.values())
-        if not (health.addresses or health.problems or has_open_alert or result.unsent):
+        if not (health.addresses or health.problems or has_open_alert or has_unsent):
             self.retired_ids.add(health.cluster_id)
         return [health]
 
