@@ -25,6 +25,8 @@ NGINX_PORT = 8080
 """The lab's sample page uses port 80."""
 NGINX_CONFIG = """\
 pid /run/nginx.pid;
+# By default, nginx keeps stderr open, and the resource agent waits until it is closed.
+error_log /var/log/nginx/error.log;
 events {{}}
 http {{
     access_log off;
