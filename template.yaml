@@ -555,11 +555,6 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:BatchGetItem, dynamodb:GetItem, dynamodb:Query]
                 Resource: !GetAtt Table.Arn
-              # Used to show each node's Availability Zone. This action does not support resource-level
-              # permissions.
-              - Effect: Allow
-                Action: ec2:DescribeInstances
-                Resource: "*"
 
   OperatorPolicy:
     Type: AWS::IAM::ManagedPolicy

@@ -10,8 +10,6 @@ from typing import Any
 
 import boto3
 from eip_arbiter.app import App, now_ms
-from eip_arbiter.aws.clients import EC2_DASHBOARD_CONFIG
-from eip_arbiter.aws.ec2 import ZoneCache
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.health.problems import HealthChecker
@@ -21,7 +19,6 @@ app = App(os.environ, boto3.client)
 logger = app.telemetry.logger
 dashboard = Dashboard(
     reader=DynamoDbFleetStore(app.dynamodb, app.settings.table_name),
-    zones=ZoneCache(boto3.client("ec2", config=EC2_DASHBOARD_CONFIG)),
     checker=HealthChecker(app.settings.policy, now_ms, app.settings.cli_options),
     telemetry=app.telemetry,
     api_arn=os.environ["API_FUNCTION_ARN"],

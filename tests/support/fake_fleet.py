@@ -9,7 +9,7 @@ from typing import Any
 
 from eip_arbiter.dashboard.pages import Dashboard
 from eip_arbiter.decision.models import FailoverRequest, HistoryEntry, HistoryFacts, Node
-from eip_arbiter.health.models import CheckResult, ProbeResult
+from eip_arbiter.health.models import CheckResult, ProbeResult, Timeline
 from eip_arbiter.health.problems import ClusterRecord, HealthChecker
 from eip_contract.report import ReasonCode
 
@@ -40,11 +40,13 @@ class FakeFleet:
         reads: The record of each cluster, by cluster ID.
         lines: The history entries of each cluster, by cluster ID.
         seen_outside: The results of the external probes.
+        last_run_ms: The time of the reconciler's last run.
     """
 
     reads: Mapping[str, ClusterRecord]
     lines: Mapping[str, Sequence[HistoryEntry]] = field(default_factory=dict)
     seen_outside: Mapping[str, ProbeResult] = field(default_factory=dict)
+    last_run_ms: int = NOW
 
     def list_cluster_ids(self) -> frozenset[str]:
         return frozenset(self.reads)
@@ -64,15 +66,14 @@ class FakeFleet:
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
         return self.seen_outside
 
-    def get_zones(self, _instance_ids: Sequence[str]) -> Mapping[str, str]:
-        return ZONES
+    def read_last_run(self) -> int:
+        return self.last_run_ms
 
 
 def build_dashboard(clusters: FakeFleet) -> Dashboard:
     """Build the production dashboard on top of the given clusters."""
     return Dashboard(
         reader=clusters,
-        zones=clusters,
         checker=HealthChecker(POLICY, lambda: NOW, "--stack eip-arbiter --region eu-central-1"),
         telemetry=FakeTelemetry(),
         api_arn=f"{ARN}-Api",
@@ -97,12 +98,18 @@ def build_cluster(
     address_fields = {"changed_at_ms": NOW - 3 * DAY_MS, "ip": f"203.0.113.{number}", **(at or {})}
     state = snapshot(
         *(
-            _with_public_ip(n, address_fields["ip"])
+            _with_public_ip(_with_zone_and_version(n), address_fields["ip"])
             for n in nodes or (active_node(), standby_node())
         ),
         at=address(**address_fields),
     )
-    return ClusterRecord(name, replace(state, cluster_id=name, **changes))
+    last_check = CheckResult(timeline=Timeline().record("ok", NOW - 3 * DAY_MS))
+    return ClusterRecord(name, replace(state, cluster_id=name, **changes), last_check)
+
+
+def _with_zone_and_version(node: Node) -> Node:
+    report = replace(node.report, agent_version="0.3.0") if node.report else None
+    return replace(node, zone=node.zone or ZONES.get(node.instance_id, ""), report=report)
 
 
 def _with_public_ip(node: Node, public_ip: Any) -> Node:
@@ -219,4 +226,11 @@ def build_fleet_after_failover() -> FakeFleet:
         "changed_at_ms": at_ms + 31,
         "ip": "203.0.113.10",
     }
-    return build_fleet(build_cluster("web", *nodes, at=at), lines={"web": entries})
+    timeline = Timeline()
+    for state, minutes_ago in (
+        ("ok", 1_260), ("down", 715), ("ok", 714), ("at_risk", 420), ("ok", 350),
+        ("moved", 31), ("ok", 29),
+    ):  # fmt: skip
+        timeline = timeline.record(state, NOW - minutes_ago * MINUTE_MS)
+    record = replace(build_cluster("web", *nodes, at=at), last_check=CheckResult(timeline=timeline))
+    return build_fleet(record, lines={"web": entries})

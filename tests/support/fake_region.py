@@ -163,6 +163,9 @@ class Region:
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         pass
 
+    def read_last_run(self) -> int:
+        return 0
+
     def read_history(
         self, _cluster_id: str, limit: int, start: str = ""
     ) -> tuple[HistoryEntry, ...]:

@@ -32,7 +32,7 @@ from tools.lab.demo.widget import sanitize_widget
 PICTURES = ROOT / "docs" / "images"
 # The site scales images to 736 pixels, so the text in a wider screenshot is hard to read.
 WIDTH = 1000
-DEMO_WIDTH = 1120  # The demo also shows the fault panel.
+DEMO_WIDTH = 1120  # The demo also shows the fault panel, and the overview has many columns.
 
 
 class _Nodes:
@@ -97,7 +97,7 @@ def main() -> None:
                 browser,
                 build_fleet(*build_unhealthy_clusters(), *build_healthy_clusters(295)),
                 folder,
-                size=size,
+                size=(DEMO_WIDTH, 800),
             )
             save_screenshot(browser, "dashboard-fleet", "#widget")
             show(browser, build_fleet_after_failover(), folder, size=size)

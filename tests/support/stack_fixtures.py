@@ -15,8 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 from botocore.config import Config
 from eip_arbiter.app import build_arbiter
-from eip_arbiter.aws.clients import EC2_CONFIG, EC2_DASHBOARD_CONFIG, EVENTS_CONFIG
-from eip_arbiter.aws.ec2 import ZoneCache
+from eip_arbiter.aws.clients import EC2_CONFIG, EVENTS_CONFIG
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
 from eip_arbiter.aws.routes import Ec2ClientFactory
 from eip_arbiter.config import read_settings
@@ -130,7 +129,6 @@ def dashboard(aws: AwsEmulator, local: LocalArbiter) -> Dashboard:
     environment = aws.functions.get("Dashboard").spec.environment
     return Dashboard(
         reader=DynamoDbFleetStore(local.dynamodb, environment["TABLE_NAME"]),
-        zones=ZoneCache(client(aws, "ec2", EC2_DASHBOARD_CONFIG)),
         checker=HealthChecker(local.arbiter.policy, lambda: local.now_ms),
         telemetry=local.telemetry,
         api_arn=environment["API_FUNCTION_ARN"],

@@ -28,6 +28,14 @@ SEVERITY_STYLES = {None: "green", "warning": "yellow", "critical": "bold red"}
 """Text styles by severity. A cluster without problems has the severity None."""
 _SEVERITY_LABELS = {None: "ok", "info": "info", "warning": "at risk", "critical": "DOWN"}
 """The text that a table shows for each severity."""
+_TIMELINE_SYMBOLS = {
+    "ok": ("_", "green"),
+    "at_risk": ("!", "yellow"),
+    "down": ("X", "bold red"),
+    "moved": (">", "blue"),
+    "no_data": (".", "dim"),
+}
+"""The character and the style of each state in a cluster's timeline."""
 _TIME_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 """The length in seconds and the symbol of each time unit, largest first."""
 _PIPED_WIDTH_COLUMNS = 1_000
@@ -92,16 +100,31 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
 
 
 def render_status(response: Json) -> RenderableType:
-    """Render a `status` response: the problems, the addresses, and each node's last report."""
+    """Render a `status` response: the problems, the addresses, the nodes and the timeline."""
     addresses = _create_table("ADDRESS", "ACTIVE", "SINCE", "FAILOVER")
     for address in response["addresses"]:
         addresses.add_row(*_format_address_row(address))
-    nodes = _create_table("NODE", "INSTANCE", "PACEMAKER", "REPORT", "MEMBERS", "RESOURCES")
+    # One table with all of these columns would not fit in 80 characters.
+    nodes = _create_table("NODE", "INSTANCE", "ROLE", "ZONE", "AGENT")
+    reports = _create_table("NODE", "PACEMAKER", "REPORT", "MEMBERS", "RESOURCES")
     for node in response["nodes"]:
-        nodes.add_row(*_format_node_row(node))
+        fields = ("node", "instance", "role", "zone", "agent_version")
+        nodes.add_row(*(node.get(field) or "-" for field in fields))
+        reports.add_row(*_format_node_row(node))
     problems = _render_problems(response["problems"], "status")
     summary = problems or [Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])]
-    return Group(*summary, addresses, Text(), nodes)
+    timeline = _render_timeline(response.get("timeline", ()))
+    return Group(*summary, addresses, Text(), nodes, Text(), reports, Text(), timeline)
+
+
+def _render_timeline(periods: Sequence[Json]) -> Text:
+    """Render a legend, and below it one character for every 20 minutes, oldest first."""
+    legend = (f"{char} {name.replace('_', ' ')}" for name, (char, _) in _TIMELINE_SYMBOLS.items())
+    text = Text.assemble(("LAST 24 HOURS", "bold"), f"  ({', '.join(legend)})\n")
+    for period in periods:
+        char, style = _TIMELINE_SYMBOLS.get(period["state"], _TIMELINE_SYMBOLS["no_data"])
+        text.append(char * period["slots"], style)
+    return text.append(" now")
 
 
 def render_history(response: Json) -> RenderableType:
@@ -187,26 +210,26 @@ def _render_problems(problems: Sequence[Json], current_action: str = "") -> list
 def _format_address_row(address: Json) -> list[str]:
     """Return the cells for the columns ADDRESS, ACTIVE, SINCE and FAILOVER."""
     active_node = address.get("active_node") or "none"
-    since = format_age(address.get("since_ms"))
+    down_ms = address.get("down_since_ms")
+    since = f"down {format_age(down_ms)}" if down_ms else format_age(address.get("since_ms"))
     return [format_address(address), active_node, since, address.get("failover", "unknown")]
 
 
 def _format_node_row(node: Json) -> list[str]:
-    """Return the cells for the columns NODE, INSTANCE, PACEMAKER, REPORT, MEMBERS and RESOURCES.
+    """Return the cells for the columns NODE, PACEMAKER, REPORT, MEMBERS and RESOURCES.
 
     MEMBERS lists the cluster members that the node can reach. If the node has stopped reporting,
     its last report might be outdated. In that case, the Pacemaker and resource states are marked as
     unknown, and MEMBERS is empty.
     """
     if node["report"] is None:
-        return [node["node"], node["instance"], "-", "never", "-", "-"]
+        return [node["node"], "-", "never", "-", "-"]
     is_silent = node.get("silent")
     prefix = "unknown, last " if is_silent else ""
     # Suspects are members that the node has recently failed to reach.
     reachable = [] if is_silent else sorted(set(node["members"]) - set(node["suspects"]))
     return [
         node["node"],
-        node["instance"],
         f"{prefix}{node['pacemaker']}" + ("" if node["quorate"] else ", no quorum"),
         f"{_format_duration(node['report_age_ms'] / 1000)} ago",
         ", ".join(reachable) or "-",

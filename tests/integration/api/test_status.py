@@ -36,7 +36,7 @@ def test_status_of_a_healthy_cluster_shows_addresses_nodes_and_current_rule(
     assert (n1["resources"], n2["resources"]) == ({"eip": "started"}, {"eip": "stopped"})
     assert n1["report"] == f"1.{cluster.seqs['n1']}"
     assert 0 <= n1["report_age_ms"] < 60_000
-    assert [call.operation for call in cluster.calls(since, "Api")] == ["GetItem"] * 2
+    assert [call.operation for call in cluster.calls(since, "Api")] == ["GetItem"] * 3
     assert cluster.table() == before
 
 

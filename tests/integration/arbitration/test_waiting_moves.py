@@ -118,7 +118,7 @@ def test_dashboard_shows_the_ip_of_a_waiting_move_on_the_previous_node(
     state = throttled_cluster.snapshot
     health = dashboard.checker.check_cluster(state, CheckResult())
     nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
-    assert f"and has {throttled_cluster.public_ip}. n2" in str(render_diagram(health, nodes, {}))
+    assert f"and has {throttled_cluster.public_ip}. n2" in str(render_diagram(health, nodes))
 
 
 @pytest.mark.parametrize("ip_in_metadata", [True, False])

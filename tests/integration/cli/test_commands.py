@@ -91,7 +91,7 @@ class TestQueries:
         response = web.call_api("status")
         response["nodes"][0]["silent"] = True
         output.print_view(output.render_status(response))
-        n1, n2 = capsys.readouterr().out.splitlines()[-2:]
+        _, n1, n2 = capsys.readouterr().out.split("\n\n")[-2].splitlines()
         assert "unknown, last online" in n1
         assert "eip unknown, last started" in n1
         assert "n1, n2" not in n1, "the current membership of a silent node is unknown"

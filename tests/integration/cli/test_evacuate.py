@@ -214,6 +214,9 @@ class Fleet(FakeEc2):
         entries = reversed(self.store.history.values())
         return tuple(entry for entry in entries if entry.cluster_id == cluster_id)[:limit]
 
+    def read_last_run(self) -> int:
+        return 0
+
     def read_last_check(self, _cluster_id: str) -> CheckResult:
         return CheckResult()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import ANY
 
 import pytest
 from eip_arbiter.aws.fleet_store import CLUSTERS_PER_READ, DynamoDbFleetStore
@@ -88,7 +89,7 @@ class TestReadiness:
         before = local_reconciler.cluster.item()
         assert local_reconciler.run_once(1) == {"clusters": 1, "not_ready": 0}
         assert local_reconciler.gauges == [HEALTHY_GAUGES]
-        assert local_reconciler.last_check == CheckResult()
+        assert local_reconciler.last_check == CheckResult(timeline=ANY)
         assert local_reconciler.cluster.item() == before
         assert local_reconciler.notifier.records == []
 
@@ -114,7 +115,7 @@ class TestReadiness:
         local_reconciler.local.wait(3_600)
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
-        assert local_reconciler.last_check == CheckResult()
+        assert local_reconciler.last_check == CheckResult(timeline=ANY)
 
     def test_dry_run_detects_missing_permission_before_failover(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler

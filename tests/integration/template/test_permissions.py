@@ -148,11 +148,10 @@ def test_function_roles_allow_exactly_the_required_actions(resources: dict[str, 
     }
     assert actions(statements(resources, "ReconcilerRole")) == common | batch_read
     assert actions(statements(resources, "ArbitrationRole")) == common | {"sqs:SendMessage"}
-    # The dashboard only reads the state and the Availability Zones of the nodes.
+    # The dashboard only reads the state.
     assert actions(statements(resources, "DashboardRole")) == logs | batch_read | {
         "dynamodb:GetItem",
         "dynamodb:Query",
-        "ec2:DescribeInstances",
     }
 
 

@@ -292,6 +292,10 @@ class ReconcilerStore:
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         """Do nothing, because simulated operators never silence alerts."""
 
+    def read_last_run(self) -> int:
+        """Return the time of the last run."""
+        return int(self._items.get("*", 0))
+
     def record_run(self, at_ms: int) -> int:
         """Store the time of this run, and return the time of the previous one."""
         before, self._items["*"] = self._items.get("*", 0), at_ms

@@ -19,6 +19,7 @@ from eip_arbiter.dashboard.pages import (
 from eip_arbiter.decision.models import HistoryEntry, Membership
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
+from eip_contract.report import MissingService, ReasonCode, ResourceState
 from eip_contract.validation import NAME_PATTERN
 from hypothesis import given
 from hypothesis import strategies as st
@@ -248,8 +249,8 @@ def diagram_description(clusters: FakeFleet, cluster_id: str = "") -> str:
 
 def test_diagram_has_text_description() -> None:
     assert diagram_description(build_fleet_after_failover()) == (
-        "n1 in eu-central-1a: not running eip. "
-        "n2 in eu-central-1b: running eip, and has 203.0.113.10. n1 and n2 can reach each other."
+        "n1 in eu-central-1a: standby. "
+        "n2 in eu-central-1b: active, and has 203.0.113.10. n1 and n2 can reach each other."
     )
     assert diagram_description(build_fleet(*build_unhealthy_clusters()), "payments").endswith(
         "n1 and n2 cannot reach each other."
@@ -391,3 +392,43 @@ def test_history_links_lead_to_the_oldest_entry_and_pages_survive_a_refresh() ->
     assert re.findall(r"<\d+>", " ".join(map(text, pages))) == [e.message for e in entries]
     (field,) = (node.attributes for node in pages[-1].root.walk() if node.tag == "input")
     assert text(page(clusters, forms={"all": {field["name"]: field["value"]}})) == text(pages[-1])
+
+
+def reporting(state: str, **fields: Any) -> dict[str, Any]:
+    return {"resources": {"eip": ResourceState(state, 60_000, **fields)}}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "roles"),
+    [
+        ({}, {}, ("active", "standby")),
+        ({}, {"ago_ms": 200_000}, ("active", "not reporting")),
+        ({}, {"pacemaker_state": "standby"}, ("active", "standby mode")),
+        ({}, {"could_run": False}, ("active", "not ready")),
+        ({}, {"state": "started"}, ("active", "running without IP")),
+        (reporting("stopped"), reporting("starting"), ("not serving", "starting: eip")),
+        (
+            reporting("started", missing_service=MissingService("nginx", "failed")),
+            reporting("stopped", reason_code=ReasonCode.RESOURCE_FAILED, reason_subject="db"),
+            ("failed: nginx", "failed: db"),
+        ),
+    ],
+)
+def test_node_table_shows_role_zone_and_agent_version(
+    first: dict[str, Any], second: dict[str, Any], roles: tuple[str, str]
+) -> None:
+    record = build_cluster("web", active_node(**first), standby_node(**second))
+    content = text(page(build_fleet(record)))
+    assert f"{N1} {roles[0]} eu-central-1a 0.3.0" in content
+    assert f"{N2} {roles[1]} eu-central-1b 0.3.0" in content
+
+
+def test_overview_shows_the_age_of_an_outage_instead_of_the_association() -> None:
+    assert re.search(r"DOWN mail \S+ n1 down 2 min ", text(PAGES["the fleet"]))
+
+
+@pytest.mark.parametrize("cluster_id", ["", "api-01"])
+def test_timeline_has_no_data_since_the_reconciler_stopped(cluster_id: str) -> None:
+    clusters = build_fleet(*build_healthy_clusters(2), last_run_ms=NOW - 7_200_000)
+    content = text(page(clusters, cluster_id))
+    assert "13:20 to 11:00 UTC: ok 11:00 to 13:00 UTC: no data" in content

@@ -94,6 +94,9 @@ class FakeStack:
         else:
             self.report(*step)
 
+    def read_last_run(self) -> int:
+        return 0
+
     def read_history(
         self, _cluster_id: str, limit: int, start: str = ""
     ) -> tuple[HistoryEntry, ...]:

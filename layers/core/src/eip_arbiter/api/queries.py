@@ -34,7 +34,11 @@ from eip_arbiter.arbitration.discovery import plan_sync
 from eip_arbiter.decision import decide
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import ClusterState, Decision, Grant, Node
-from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, WARNING, CheckResult
+from eip_arbiter.health.models import (
+    SEVERITY_LABELS,
+    STATE_BY_SEVERITY,
+    CheckResult,
+)
 from eip_arbiter.health.problems import AddressHealth, ClusterHealth
 from eip_arbiter.health.readiness import cannot_run_reason, list_standby_nodes, unreachable_reason
 from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED, Ec2Error, StoreError, TagScan
@@ -46,9 +50,6 @@ DEFAULT_CLUSTERS, MAX_CLUSTERS = 100, 10_000
 
 DEFAULT_ENTRIES, MAX_ENTRIES = 20, 100
 """The default and maximum number of entries that `history` returns."""
-
-STATE_BY_SEVERITY = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
-"""A cluster's `state` by the severity of its worst problem. None means that it has no problems."""
 
 DRY_RUN_CUTOFF_MS = 12_000
 """After this long, `doctor` starts no more EC2 dry runs.
@@ -115,14 +116,17 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
         - `version`: The version number of the stored state.
         - `nodes`: One entry for each verified node (see `_format_node`).
+        - `timeline`: The last 24 hours as periods, oldest first. Each has a `state` from
+          `TIMELINE_STATES`, its start as `since`, and its length in 20-minute `slots`.
         - `paused_by`: Who paused the cluster and why. None if there is no pause or no such note.
         - `replaced_pause`: The earlier pause that the current pause extended. None if the cluster
           is not paused or no pause was extended.
     """
     cluster, state = _check_cluster(deps, payload)
     summary = format_summary(cluster)
-    contexts = [health.context for health in cluster.addresses]
-    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name) if contexts else ()
+    nodes = sorted(state.verified_nodes.values(), key=lambda node: node.name)
+    now_ms = deps.arbiter.clock()
+    periods = cluster.build_timeline(now_ms, deps.fleet.read_last_run()).list_periods(now_ms)
     is_paused = summary["paused_until"] is not None
     return {
         "outcome": "ok",
@@ -130,8 +134,11 @@ def get_status(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         "version": state.version,
         "paused_by": (state.paused_by or None) if is_paused else None,
         "replaced_pause": (state.replaced_pause or None) if is_paused else None,
-        # `_format_node` needs a context but does not use the context's IP, so pass the first one.
-        "nodes": [_format_node(contexts[0], node) for node in nodes],
+        "nodes": [_format_node(cluster, node) for node in nodes if cluster.addresses],
+        "timeline": [
+            {"state": name, "since": format_timestamp(since_ms), "slots": count}
+            for name, since_ms, count in periods
+        ],
         "message": cluster.message,
     }
 
@@ -283,7 +290,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
             {"node": node.name, "instance": node.instance_id, "zone": node.zone or None}
             for node in nodes
         ],
-        "addresses": [_format_address(health) for health in cluster.addresses],
+        "addresses": [_format_address(cluster, health) for health in cluster.addresses],
     }
 
 
@@ -294,13 +301,14 @@ def _format_list_entry(cluster: ClusterHealth) -> dict[str, Any]:
     return {**format_summary(cluster), "nodes": node_count, "request": next(requests, None)}
 
 
-def _format_address(health: AddressHealth) -> dict[str, Any]:
+def _format_address(cluster: ClusterHealth, health: AddressHealth) -> dict[str, Any]:
     """Return the status of one floating IP as response fields.
 
     These fields need an explanation:
 
     - `private_ip_index`: Which private IP of a node an Elastic IP maps to. None for an overlay IP.
     - `since`: The time of the last grant or completed move, or None if there has been neither.
+    - `down_since_ms`: When the current outage began, or None if there is none.
     - `state`: The health of the IP, which is "ok", "at_risk" or "down".
     - `failover`: Whether a failover would work now, as "yes", "no" or "unknown".
     - `phase`: "moving" until EC2 confirms a move, and "settled" otherwise.
@@ -320,6 +328,7 @@ def _format_address(health: AddressHealth) -> dict[str, Any]:
         "active_instance": address.holder,
         "since": format_timestamp(since_ms) if since_ms else None,
         "since_ms": since_ms,
+        "down_since_ms": cluster.get_outage_start(health),
         "state": "down" if health.outage else state_if_up,
         "failover": health.failover,
         "term": address.term,
@@ -347,11 +356,12 @@ def _format_request(context: RuleContext) -> dict[str, Any] | None:
     }
 
 
-def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
+def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
     """Return a node's identity and the contents of its latest report as response fields.
 
     These fields need an explanation:
 
+    - `role`: Text for display; see `AddressHealth.describe_role`.
     - `displaced_elastic_ips`: The Elastic IPs that the node would lose by receiving the cluster's
       floating IPs. A private IP can have only one Elastic IP, so a floating IP replaces any other.
     - `report`: The ID of the latest report, as "incarnation.seq". The incarnation numbers the runs
@@ -362,12 +372,15 @@ def _format_node(context: RuleContext, node: Node) -> dict[str, Any]:
     - `failing`: The node's failing health checks.
     - `ec2`: The instance state in EC2's last event, such as "stopped". None if there was no event.
     """
-    report = node.report
+    # The fields that need a context do not depend on its IP, so any IP will do.
+    context, report = cluster.addresses[0].context, node.report
     addresses = context.state.addresses.values()
     displaced = {node.displaced_elastic_ip(address.private_ip_index) for address in addresses}
     identity = {
         "node": node.name,
         "instance": node.instance_id,
+        "role": cluster.describe_role(node),
+        "zone": node.zone or None,
         "displaced_elastic_ips": sorted(ip for ip in displaced if ip),
     }
     if report is None:

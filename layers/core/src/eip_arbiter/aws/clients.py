@@ -59,9 +59,6 @@ EC2_ROUTE_READ_CONFIG = _build_config(connect_seconds=0.5, read_seconds=0.5, att
 """The configuration for reading route tables before and after a route change. The routes are
 changed even if a read fails. The timeouts are short so that moving an overlay IP takes no longer
 than moving an Elastic IP with one retry."""
-EC2_DASHBOARD_CONFIG = _build_config(EC2_CONNECT_SECONDS, read_seconds=2, attempts=1)
-"""The configuration for looking up the nodes' Availability Zones. The timeout is short because a
-dashboard without the zones is better than a slow dashboard."""
 EC2_RECONCILER_CONFIG = _build_config(EC2_CONNECT_SECONDS, EC2_READ_SECONDS, attempts=2)
 """The configuration for the reconciler, which checks all clusters once a minute. botocore is
 allowed to back off and retry, because no move waits for these calls."""

@@ -400,34 +400,6 @@ def build_ec2(
     return adapter
 
 
-class ZoneCache:
-    """Looks up the Availability Zones of instances for the dashboard's cluster diagram.
-
-    Entries never expire, because an instance cannot change its zone. Failover does not use zones.
-    """
-
-    def __init__(self, client: EC2Client) -> None:
-        self._client = client
-        self._zones: dict[str, str] = {}
-
-    def get_zones(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
-        """Look up any uncached instances, and return all cached zones by instance ID.
-
-        If the EC2 call fails, the uncached instances are missing from the result.
-        """
-        if uncached := [instance for instance in instance_ids if instance not in self._zones]:
-            # Unlike the InstanceIds parameter, a filter does not fail on a nonexistent instance.
-            id_filter = {"Name": "instance-id", "Values": uncached}
-            try:
-                response = call_once(self._client.describe_instances, Filters=[id_filter])
-            except Ec2Error:
-                return self._zones
-            for reservation in response["Reservations"]:
-                for instance in reservation["Instances"]:
-                    self._zones[instance["InstanceId"]] = instance["Placement"]["AvailabilityZone"]
-        return self._zones
-
-
 # Parsing of EC2 responses.
 
 

@@ -37,6 +37,7 @@ from eip_arbiter.health.models import (
     Ec2Findings,
     ProbeResult,
     Problem,
+    Timeline,
 )
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
@@ -132,8 +133,10 @@ _EC2_FINDINGS = Codec(
     describe_error="describe_error",
     dry_run_errors="dry_run_errors",
 )
+_TIMELINE = Codec(Timeline, slots="slots", state="state", at_ms="at_ms")
 _CHECK_RESULT = Codec(
     CheckResult,
+    timeline=Key("timeline", _TIMELINE.decode, _TIMELINE.encode),
     ec2=_build_map_key("ec2", _EC2_FINDINGS),
     tag_errors="tag_errors",
     alerts=_build_map_key("alerts", _ALERT_STATE),
@@ -226,6 +229,10 @@ class DynamoDbFleetStore(Table):
         Return 0 if this is the first run.
         """
         return int(self._put_item({"pk": "watch", "sk": "ran", "at": at_ms}).get("at", 0))
+
+    def read_last_run(self) -> int:
+        """Return the time of the reconciler's last run, or 0 if it has never run."""
+        return int(self._get_item("watch", "ran").get("at", 0))
 
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
         """Return the external probe's latest result for each public IP.

@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any, Protocol
+from typing import Any
 
 from eip_arbiter.dashboard.components import (
     SEVERITY_CLASSES,
@@ -35,7 +35,15 @@ from eip_arbiter.dashboard.components import (
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import HistoryEntry, Node
 from eip_arbiter.health import readiness
-from eip_arbiter.health.models import CRITICAL, INFO, SEVERITY_LABELS, ProbeResult, Problem
+from eip_arbiter.health.models import (
+    CRITICAL,
+    INFO,
+    SEVERITY_LABELS,
+    TIMELINE_SLOT_MS,
+    TIMELINE_SLOTS,
+    ProbeResult,
+    Problem,
+)
 from eip_arbiter.health.problems import (
     AddressHealth,
     ClusterHealth,
@@ -71,9 +79,9 @@ MAX_OVERVIEW_CLUSTERS = 500
 table would be too long to read."""
 MAX_EXPANDED_HEALTHY_CLUSTERS = 20
 """The most healthy clusters that the overview lists without a collapsible section."""
-OVERVIEW_COLUMNS = {"State": "96px", "Cluster": "16%", "Address": "122px", "Active node": "11%"}
+OVERVIEW_COLUMNS = {"State": "80px", "Cluster": "11%", "Address": "122px", "Active node": "11%"}
 """The title and CSS width of each column in the overview table."""
-OVERVIEW_COLUMNS |= {"Since": "72px", "Failover": "118px", "Problem": "auto"}
+OVERVIEW_COLUMNS |= {"Since": "102px", "Failover": "118px", "24 hours": "122px", "Problem": "auto"}
 FAILOVER_LABELS = {
     "yes": ("good", "would work"),
     "no": ("bad", "would not work"),
@@ -82,7 +90,7 @@ FAILOVER_LABELS = {
 }
 """The CSS color class and the label for each value of `AddressHealth.failover`."""
 
-NODE_COLUMNS = ("Node", "Zone", "Service", "Last report", "Pacemaker")
+NODE_COLUMNS = ("Node", "Role", "Zone", "Agent", "Last report", "Pacemaker")
 """The column titles of the node table on a cluster's page."""
 HISTORY_ENTRIES_SHOWN = 8
 """How many history entries a cluster's page lists."""
@@ -111,13 +119,15 @@ BADGE_PITCH_PX = 36
 MAX_DIAGRAM_TEXT_CHARS = 18
 """The longest text that fits in a node's box."""
 
-_RESOURCE_STATE_LABELS = {
-    "started": "running {}",
-    "starting": "starting {}",
-    "stopped": "not running {}",
-    "failed": "{} failed",
+TIMELINE_STYLES = {
+    "ok": ("good", "ok", "14"),
+    "at_risk": ("warn", "at risk", "9"),
+    "down": ("bad", "down", "0"),
+    "moved": ("moved", "IP moved", "5"),
+    "no_data": ("dim", "no data", "19"),
 }
-"""The label for each resource state that a node reports. The placeholder is the resource's name."""
+"""The CSS color class, the label and the bar's top edge in pixels for each state in a timeline.
+The bars differ in height for users who cannot distinguish the colors."""
 _LINK_DESCRIPTIONS = {
     "connected": "can reach each other",
     "partitioned": "cannot reach each other",
@@ -126,27 +136,18 @@ _LINK_DESCRIPTIONS = {
 """The text that follows two node names to describe each result of `_get_link_status`."""
 
 
-class ZoneReader(Protocol):
-    """A source for the Availability Zones of instances."""
-
-    def get_zones(self, instance_ids: Sequence[str]) -> Mapping[str, str]:
-        """Return the Availability Zones by instance ID, omitting any that EC2 did not return."""
-
-
 @dataclass(frozen=True)
 class Dashboard:
     """The CloudWatch custom widget, which reads cluster data and renders it as HTML.
 
     Attributes:
         reader: Reads cluster states, history and probe results from DynamoDB.
-        zones: Looks up the Availability Zones of the nodes.
         checker: Finds the problems of a cluster, and provides the clock.
         telemetry: Logs read errors.
         api_arn: The ARN of the API function, which the action buttons invoke.
     """
 
     reader: FleetReader
-    zones: ZoneReader
     checker: HealthChecker
     telemetry: Telemetry
     api_arn: str
@@ -196,16 +197,16 @@ class Dashboard:
         # An overview of a single cluster would only cost the user an extra click.
         if len(fleet.clusters) == 1 and not fleet.unread_count:
             return self._render_cluster(fleet.clusters[0], buttons)
-        return _render_overview(fleet, buttons)
+        return _render_overview(fleet, buttons, self.reader.read_last_run())
 
     def _render_cluster(self, cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
-        """Read a cluster's zones, history and probe results, and render the cluster's page."""
+        """Read a cluster's history and probe results, and render the cluster's page."""
         if cluster.state is None:  # The state could not be read, so only the error is shown.
-            return _render_cluster_page(cluster, buttons, {}, (), {})
-        zones = self.zones.get_zones(sorted(cluster.state.nodes))
+            return _render_cluster_page(cluster, buttons, 0, (), {})
+        last_run_ms = self.reader.read_last_run()
         history = self.reader.read_history(cluster.cluster_id, HISTORY_ENTRIES_READ)
         probe_results = self.reader.read_probe_results()
-        return _render_cluster_page(cluster, buttons, zones, history, probe_results)
+        return _render_cluster_page(cluster, buttons, last_run_ms, history, probe_results)
 
 
 def _get_requested_page(event: Mapping[str, Any], widget_context: Mapping[str, Any]) -> str:
@@ -245,7 +246,7 @@ def build_node_labels(nodes: Collection[Node]) -> dict[str, str]:
 # The overview page
 
 
-def _render_overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
+def _render_overview(fleet: FleetHealth, buttons: Buttons, last_run_ms: int) -> list[Element]:
     """Render the totals and a table of the clusters, worst first.
 
     If there are many healthy clusters, they go into a separate, collapsible table.
@@ -263,12 +264,14 @@ def _render_overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
     if not listed:
         page.append(element("p", "A cluster appears within a minute of its first report."))
     elif len(healthy) <= MAX_EXPANDED_HEALTHY_CLUSTERS:
-        page.append(_render_cluster_table(listed, "Clusters, worst first", buttons))
+        page.append(_render_cluster_table(listed, "Clusters, worst first", buttons, last_run_ms))
     else:
         if unhealthy:
-            page.append(_render_cluster_table(unhealthy, "Clusters with problems", buttons))
+            page.append(
+                _render_cluster_table(unhealthy, "Clusters with problems", buttons, last_run_ms)
+            )
         summary = element("summary", f"{len(healthy)} clusters are ok")
-        table = _render_cluster_table(healthy, "Healthy clusters", buttons)
+        table = _render_cluster_table(healthy, "Healthy clusters", buttons, last_run_ms)
         # The section starts expanded if the page has no other table.
         attributes = {} if unhealthy else {"open": "open"}
         page.append(element("details", summary, table, **attributes))
@@ -279,23 +282,25 @@ def _render_overview(fleet: FleetHealth, buttons: Buttons) -> list[Element]:
 
 
 def _render_cluster_table(
-    clusters: Sequence[ClusterHealth], caption: str, buttons: Buttons
+    clusters: Sequence[ClusterHealth], caption: str, buttons: Buttons, last_run_ms: int
 ) -> Element:
     """Render an overview table of the given clusters. The caption is only for screen readers."""
     headers = [
         element("th", title, scope="col", style=f"width:{width}")
         for title, width in OVERVIEW_COLUMNS.items()
     ]
-    rows = [row for cluster in clusters for row in _render_cluster_rows(cluster, buttons)]
+    rows = [row for each in clusters for row in _render_cluster_rows(each, buttons, last_run_ms)]
     hidden_caption = element("caption", caption, class_="sr-only")
     return render_table(headers, rows, hidden_caption, class_="responsive fixed")
 
 
-def _render_cluster_rows(cluster: ClusterHealth, buttons: Buttons) -> list[Element]:
+def _render_cluster_rows(
+    cluster: ClusterHealth, buttons: Buttons, last_run_ms: int
+) -> list[Element]:
     """Render a cluster's rows in the overview table, one for each address.
 
-    Only the first row shows the cluster's state, name and worst problem. A cluster without an
-    address still gets that row.
+    Only the first row shows the cluster's state, name, timeline and worst problem. A cluster
+    without an address still gets that row.
     """
     severity_cell = element("td", render_severity(cluster.severity))
     name_cell = element(
@@ -308,24 +313,29 @@ def _render_cluster_rows(cluster: ClusterHealth, buttons: Buttons) -> list[Eleme
         summary.append(element("span", f" And {len(messages) - 1} more.", class_="dim nowrap"))
     blank = element("td")
     # A cluster without an address gets four blank cells in place of the address columns.
-    address_cells = [_render_address_cells(health) for health in cluster.addresses] or [[blank] * 4]
+    address_cells = [_render_address_cells(cluster, ip) for ip in cluster.addresses] or [
+        [blank] * 4
+    ]
     return [
         element(
             "tr",
             severity_cell,
             name_cell,
             *address_cells[0],
+            element("td", _render_timeline(cluster, buttons.now_ms, last_run_ms)),
             element("td", *summary, class_="wide"),
         ),
-        *(element("tr", blank, blank, *cells, blank) for cells in address_cells[1:]),
+        *(element("tr", blank, blank, *cells, blank, blank) for cells in address_cells[1:]),
     ]
 
 
-def _render_address_cells(health: AddressHealth) -> list[Element]:
+def _render_address_cells(cluster: ClusterHealth, health: AddressHealth) -> list[Element]:
     """Render the "Address", "Active node", "Since" and "Failover" cells for one address."""
     context, address = health.context, health.context.address
     color, failover_label = FAILOVER_LABELS[health.failover]
     since = format_duration(context.now_ms - address.changed_at_ms) if address.changed_at_ms else ""
+    if down_since_ms := cluster.get_outage_start(health):
+        since = f"down {format_duration(context.now_ms - down_since_ms)}"
     # The resource's name is shown only if it differs from the default name, which is "eip".
     resource_suffix = "" if address.resource == "eip" else f" ({address.resource})"
     active_node = build_node_labels(context.state.verified_nodes.values()).get(address.holder or "")
@@ -343,7 +353,7 @@ def _render_address_cells(health: AddressHealth) -> list[Element]:
 def _render_cluster_page(
     cluster: ClusterHealth,
     buttons: Buttons,
-    zones: Mapping[str, str],
+    last_run_ms: int,
     history: Sequence[HistoryEntry],
     probe_results: Mapping[str, ProbeResult],
 ) -> list[Element]:
@@ -352,7 +362,7 @@ def _render_cluster_page(
     Args:
         cluster: The cluster and its problems.
         buttons: The factory for the page's buttons.
-        zones: The Availability Zones by instance ID.
+        last_run_ms: The time of the reconciler's last run.
         history: The cluster's recent history entries, newest first.
         probe_results: The latest results of the external probe, by IP address.
     """
@@ -376,14 +386,20 @@ def _render_cluster_page(
         return [header, *(problems or [element("p", cluster.message)])]
     verified_nodes = contexts[0].state.verified_nodes.values()
     nodes = sorted(verified_nodes, key=lambda node: (node.name, node.instance_id))
-    diagram = render_diagram(cluster, nodes, zones)
+    diagram = render_diagram(cluster, nodes)
     boxes = [_render_box("Nodes and addresses", diagram, is_wide=len(nodes) > MAX_HALF_WIDTH_NODES)]
     for health in cluster.addresses:
         probe_result = probe_results.get(health.context.address.ip)
         boxes.append(_render_address_box(cluster, health, probe_result, buttons))
     page = [header, *problems, element("div", *boxes, class_="columns")]
+    keys = (element("b", text, class_=f"state {css}") for css, text, _ in TIMELINE_STYLES.values())
+    axis = element(
+        "p", element("span", "24 h ago"), element("span", *keys), "now", class_="axis dim nowrap"
+    )
+    timeline = _render_timeline(cluster, buttons.now_ms, last_run_ms)
+    page.append(_render_box("Last 24 hours", timeline, axis))
     node_headers = [element("th", title, scope="col") for title in NODE_COLUMNS]
-    node_rows = [_render_node_row(cluster, node, zones.get(node.instance_id)) for node in nodes]
+    node_rows = [_render_node_row(cluster, node) for node in nodes]
     page.append(_render_box("Nodes", render_table(node_headers, node_rows, class_="responsive")))
     if last_move := _render_last_move(history, contexts):
         page.append(_render_box("Last move", *last_move))
@@ -464,34 +480,36 @@ def _describe_probe_result(context: RuleContext, result: ProbeResult | None) -> 
     return "good", f"The external probe succeeded {age}."
 
 
-def _render_node_row(cluster: ClusterHealth, node: Node, zone: str | None) -> Element:
-    """Render a node's name, zone, resource states, last report time and Pacemaker state."""
+def _render_node_row(cluster: ClusterHealth, node: Node) -> Element:
+    """Render a node's name, role, zone, agent version, last report time and Pacemaker state."""
     # Reachability does not depend on the address, so the context of any address will do.
     context, report = cluster.addresses[0].context, node.report
     # The last report of an unreachable node is outdated, so its Pacemaker state is not shown.
     is_reachable = not readiness.unreachable_reason(context, node)
     pacemaker = report.pacemaker_state if report and is_reachable else "unknown"
     report_age = format_age(context.now_ms - report.sent_at_ms) if report else "never"
-    # dict.fromkeys removes repeats of "not reporting" and keeps the order.
-    resource_labels = dict.fromkeys(
-        _describe_resource_state(health, node) for health in cluster.addresses
-    )
     return element(
         "tr",
         element("th", node.name, " ", element("span", node.instance_id, class_="id"), scope="row"),
-        element("td", zone or "unknown"),
-        element("td", ", ".join(resource_labels)),
+        element("td", cluster.describe_role(node)),
+        element("td", node.zone or "unknown"),
+        element("td", (report.agent_version if report else "") or "unknown"),
         element("td", report_age, class_="last-report"),
         element("td", pacemaker, class_="pacemaker" if pacemaker == "online" else "pacemaker bad"),
     )
 
 
-def _describe_resource_state(health: AddressHealth, node: Node) -> str:
-    """Return a label, such as "running eip", for the state of an address's resource on a node."""
-    if readiness.unreachable_reason(health.context, node):
-        return "not reporting"
-    template = _RESOURCE_STATE_LABELS.get(health.context.resource_state(node), "{} state unknown")
-    return template.format(health.context.address.resource)
+def _render_timeline(cluster: ClusterHealth, now_ms: int, last_run_ms: int) -> Element:
+    """Render the last 24 hours as an SVG bar. Each period has a tooltip with its state and time."""
+    bars, left = [], 0.0
+    for state, since_ms, count in cluster.build_timeline(now_ms, last_run_ms).list_periods(now_ms):
+        (color, label, top), width = TIMELINE_STYLES[state], 100 * count / TIMELINE_SLOTS
+        until = format_time(min(now_ms, since_ms + count * TIMELINE_SLOT_MS), "%H:%M UTC")
+        title = element("title", f"{format_time(since_ms, '%H:%M')} to {until}: {label}")
+        box = {"x": f"{left:.4g}%", "y": top, "width": f"{width:.4g}%", "height": "20"}
+        bars.append(element("rect", title, class_=color, **box))
+        left += width
+    return element("svg", *bars, class_="day")
 
 
 def _render_history(history: Sequence[HistoryEntry], count: int, buttons: Buttons) -> Element:
@@ -511,16 +529,14 @@ def _render_history(history: Sequence[HistoryEntry], count: int, buttons: Button
 # The cluster diagram
 
 
-def render_diagram(
-    cluster: ClusterHealth, nodes: Sequence[Node], zones: Mapping[str, str]
-) -> Element:
+def render_diagram(cluster: ClusterHealth, nodes: Sequence[Node]) -> Element:
     """Render an SVG diagram of the nodes, their addresses and the connections between them.
 
     The nodes are boxes in a row, in the given order. Each address is a badge above the node that
     has it, and a line between adjacent boxes shows whether those nodes can reach each other. The
     SVG uses no scripts, and its title gives the same information as text for screen readers.
 
-    `zones` maps instance IDs to Availability Zones. The cluster must have at least one address.
+    The cluster must have at least one address.
     """
     labels = build_node_labels(nodes)
     addresses_per_node = [_list_addresses_on(cluster, node) for node in nodes]
@@ -532,14 +548,14 @@ def render_diagram(
     for index, node in enumerate(nodes):
         ips = [health.context.address.ip for health in addresses_per_node[index]]
         left = 2 + index * node_pitch
-        zone, color = zones.get(node.instance_id), _get_node_color(cluster, node)
-        resource_state = _describe_resource_state(cluster.addresses[0], node)
+        zone, color = node.zone, _get_node_color(cluster, node)
+        role = cluster.describe_role(node)
         shapes += [
             # The box has a corner radius of 6. Its three lines of text are indented by 10, and
             # their baselines are 25, 47 and 69 below the top of the box.
             _draw_rectangle(left, top, NODE_HEIGHT_PX, 6, f"node {color}"),
             _draw_text(labels[node.instance_id], left + 10, top + 25, "name"),
-            _draw_text(resource_state, left + 10, top + 47, f"text-{color}"),
+            _draw_text(role, left + 10, top + 47, f"text-{color}"),
             _draw_text(zone or "zone unknown", left + 10, top + 69, "text-dim"),
         ]
         # The badges are stacked upward from the box. Each has round ends and centered text.
@@ -549,7 +565,7 @@ def render_diagram(
             shapes.append(_draw_text(ip, left + NODE_WIDTH_PX // 2, y + 19, "badge-text"))
         zone_phrase = f" in {zone}" if zone else ""
         ip_phrase = f", and has {join_names(ips)}" if ips else ""
-        alt_text.append(f"{node.name}{zone_phrase}: {resource_state}{ip_phrase}.")
+        alt_text.append(f"{node.name}{zone_phrase}: {role}{ip_phrase}.")
     for index, (left_node, right_node) in enumerate(pairwise(nodes), 1):
         status = _get_link_status(cluster.addresses[0].context, left_node, right_node)
         end_x, y = 2 + index * node_pitch, top + NODE_HEIGHT_PX // 2

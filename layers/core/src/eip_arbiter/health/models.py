@@ -12,8 +12,9 @@ end in `at_ms`, `since_ms` or `until_ms` are in milliseconds since the epoch.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Any, Protocol
 
 from eip_arbiter.decision.models import Node
@@ -51,6 +52,14 @@ The order matters, because problems of equal severity are listed in this order.
 """
 PLANNED_KINDS = ("pause", "failover-pending", "service-disabled", "setup")
 """The kinds of problems that are never alerted, because an operator caused them on purpose."""
+STATE_BY_SEVERITY = {CRITICAL: "down", WARNING: "at_risk", INFO: "at_risk", None: "ok"}
+"""A cluster's `state` by the severity of its worst problem. None means that it has no problems."""
+TIMELINE_STATES = ("ok", "no_data", "at_risk", "moved", "down")
+"""The states in a `Timeline`, in increasing order of precedence. Their indexes are stored."""
+TIMELINE_SLOTS, TIMELINE_SLOT_MS = 72, 1_200_000
+"""A timeline has 72 slots of 20 minutes, which cover 24 hours and fit on one line of a terminal."""
+MAX_RUN_GAP_MS = 150_000
+"""The longest tolerated time between two reconciler runs. A longer gap means missed runs."""
 TRAFFIC_DELAY_MS = 30_000
 """How long after a move traffic might still reach the previous node. The usual delay is 5-20 s."""
 
@@ -196,11 +205,54 @@ class ProbeResult:
 
 
 @dataclass(frozen=True, slots=True)
+class Timeline:
+    """A cluster's worst state in each 20-minute slot of the 24 hours up to its last state change.
+
+    The size is fixed, however often the state changes, and even a brief outage fills a slot. A
+    timeline changes only when the state does, so a healthy cluster causes no writes.
+
+    Attributes:
+        slots: One digit per slot, oldest first, which is an index into `TIMELINE_STATES`. The last
+            slot contains `at_ms`. Slots are aligned to the epoch.
+        state: The state since `at_ms`.
+        at_ms: When `state` began, or 0 if nothing was recorded yet.
+    """
+
+    slots: str = ""
+    state: str = "no_data"
+    at_ms: int = 0
+
+    def record(self, state: str, at_ms: int) -> Timeline:
+        """Return the timeline with a change to `state` at `at_ms` (or `self.at_ms`, if later)."""
+        if state == self.state:
+            return self
+        at_ms, digit = max(at_ms, self.at_ms), str(TIMELINE_STATES.index(state))
+        slots = self._extend_slots(at_ms)
+        # The time before the very first check does not count as missing data in that check's slot.
+        return Timeline(slots[:-1] + (max(slots[-1], digit) if self.at_ms else digit), state, at_ms)
+
+    def list_periods(self, now_ms: int) -> Iterator[tuple[str, int, int]]:
+        """Yield (state, start in ms, slot count) for each run of equal slots, oldest first."""
+        start_ms = (now_ms // TIMELINE_SLOT_MS + 1 - TIMELINE_SLOTS) * TIMELINE_SLOT_MS
+        for digit, slots in groupby(self._extend_slots(now_ms)):
+            count = len(list(slots))
+            yield TIMELINE_STATES[int(digit)], start_ms, count
+            start_ms += count * TIMELINE_SLOT_MS
+
+    def _extend_slots(self, now_ms: int) -> str:
+        """Return the slots up to `now_ms`, assuming that the state has not changed."""
+        elapsed = min(now_ms // TIMELINE_SLOT_MS - self.at_ms // TIMELINE_SLOT_MS, TIMELINE_SLOTS)
+        count = elapsed if self.slots else TIMELINE_SLOTS
+        return (self.slots + str(TIMELINE_STATES.index(self.state)) * count)[-TIMELINE_SLOTS:]
+
+
+@dataclass(frozen=True, slots=True)
 class CheckResult:
     """The stored result of the reconciler's last check of a cluster, and the cluster's silences.
 
     Attributes:
         ec2: The findings for each floating IP, by resource name.
+        timeline: The cluster's states during the last 24 hours.
         tag_errors: Messages about tags of floating IPs that could not be applied.
         alerts: The alerting state of each current or recent problem, by problem key.
         silences: The time until which an operator has suppressed alerts, by problem key.
@@ -217,6 +269,7 @@ class CheckResult:
     tag_errors: tuple[str, ...] = ()
     alerts: Mapping[str, AlertState] = field(default_factory=dict)
     silences: Mapping[str, int] = field(default_factory=dict)
+    timeline: Timeline = field(default_factory=Timeline)
     unsent: Mapping[str, Sequence[Sequence[Any]]] = field(default_factory=dict)
     zone_emails: Sequence[Sequence[Any]] = ()
     sending_until_ms: int = 0

@@ -42,13 +42,16 @@ from eip_arbiter.health import readiness
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
+    MAX_RUN_GAP_MS,
     PROBLEM_KINDS,
     SEVERITIES,
+    STATE_BY_SEVERITY,
     WARNING,
     CheckResult,
     Ec2Findings,
     ProbeResult,
     Problem,
+    Timeline,
 )
 from eip_arbiter.health.readiness import Outage, is_excluded_on_purpose, unreachable_reason
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
@@ -123,6 +126,29 @@ class AddressHealth:
             if node is context.holder or (node.report and node.report.sent_at_ms > moved_at_ms)
         )
 
+    def describe_role(self, node: Node) -> str:
+        """Return a node's role in this IP's service, for display.
+
+        The role is "active" for a node that runs the whole service, and "standby" for a node that
+        could take over. Other nodes are "not reporting", "not ready", "not serving" their IP,
+        "running without IP" or in "standby mode", or have a state and a resource as their role, as
+        in "failed: nginx" or "starting: eip".
+        """
+        context, reported = self.context, readiness.get_reported_resource(self.context, node)
+        if node.report is None or unreachable_reason(context, node):
+            return "not reporting"
+        missing = reported.missing_service
+        if reported.state == "started" and not missing:
+            return "active" if node is context.location else "running without IP"
+        if reported.failed_resource:
+            return sanitize(f"failed: {reported.failed_resource}")
+        if missing or reported.state in ("failed", "starting"):
+            resource = missing.resource if missing else context.address.resource
+            return sanitize(f"{(missing or reported).state}: {resource}")
+        if readiness.not_ready_reason(context, node, self.findings):
+            return "standby mode" if node.report.pacemaker_state == "standby" else "not ready"
+        return "not serving" if node is context.holder else "standby"
+
     @property
     def failover(self) -> str:
         """Return whether a failover would work now: "yes", "no", "unknown" or "manual".
@@ -147,12 +173,40 @@ class ClusterHealth:
         problems: The cluster's problems, most important first.
         addresses: The health of each floating IP that is still in use.
         state: The cluster's state, or None if the state could not be read.
+        timeline: The timeline as of the last stored check. See `build_timeline`.
     """
 
     cluster_id: str
     problems: tuple[Problem, ...]
     addresses: Sequence[AddressHealth] = ()
     state: ClusterState | None = None
+    timeline: Timeline = Timeline()  # noqa: RUF009 - Timeline is immutable
+
+    def build_timeline(self, now_ms: int, last_run_ms: int) -> Timeline:
+        """Return the stored timeline, extended with the latest move and the current state.
+
+        If the reconciler has missed runs since `last_run_ms`, that period has no data.
+        """
+        timeline = self.timeline
+        if now_ms - last_run_ms > MAX_RUN_GAP_MS:
+            timeline = timeline.record("no_data", last_run_ms)
+        # Most failovers finish between two checks, so the move is the only trace of their outage.
+        moved_ms = max((ip.context.address.granted_at_ms for ip in self.addresses), default=0)
+        if 0 < self.timeline.at_ms < moved_ms:
+            timeline = timeline.record("moved", moved_ms).record(timeline.state, moved_ms)
+        # An outage is backdated to its start, which can be well before the check that finds it.
+        starts = (problem.since_ms for problem in self.problems if problem.kind == "down")
+        state = STATE_BY_SEVERITY[self.severity] if self.addresses else "no_data"
+        return timeline.record(state, min(starts, default=now_ms))
+
+    def get_outage_start(self, health: AddressHealth) -> int | None:
+        """Return when the outage of one of the cluster's IPs began, or None if it is not down."""
+        key = f"{self.cluster_id}/{_get_service_name(health.context)}/down"
+        return next((problem.since_ms for problem in self.problems if problem.key == key), None)
+
+    def describe_role(self, node: Node) -> str:
+        """Return a node's role, such as "standby", or its roles if they differ between the IPs."""
+        return ", ".join(sorted({health.describe_role(node) for health in self.addresses}))
 
     @property
     def severity(self) -> str | None:
@@ -255,6 +309,9 @@ class FleetReader(Protocol):
     def read_last_check(self, cluster_id: str) -> CheckResult:
         """Return the stored result of the last periodic check of the cluster."""
 
+    def read_last_run(self) -> int:
+        """Return the time of the reconciler's last run, or 0 if it has never run."""
+
     def read_probe_results(self) -> Mapping[str, ProbeResult]:
         """Return the external probe's results by public IP.
 
@@ -331,7 +388,7 @@ class HealthChecker:
             if not _is_retired(health):
                 addresses.append(health)
         problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
-        return ClusterHealth(state.cluster_id, problems, addresses, state)
+        return ClusterHealth(state.cluster_id, problems, addresses, state, last_check.timeline)
 
 
 def _is_retired(health: AddressHealth) -> bool:

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from math import gcd
@@ -46,13 +47,21 @@ from eip_arbiter.decision.models import (
     list_targets,
 )
 from eip_arbiter.health import readiness
-from eip_arbiter.health.models import CRITICAL, WARNING, CheckResult, Ec2Findings, Ec2Reader
+from eip_arbiter.health.models import (
+    CRITICAL,
+    MAX_RUN_GAP_MS,
+    WARNING,
+    CheckResult,
+    Ec2Findings,
+    Ec2Reader,
+)
 from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
     Association,
     Ec2Error,
     LambdaContext,
+    StoreError,
     TaggedAddresses,
     TagScan,
     Telemetry,
@@ -84,8 +93,6 @@ STUCK_MOVE_AGE_MS = 10 * MINUTE_MS
 A move in progress suspends the dry runs of all clusters. A stuck move does not, unless EC2 is
 throttling it.
 """
-MAX_RUN_GAP_MS = 150_000
-"""The longest tolerated time between two runs. A longer gap means that several runs were missed."""
 
 Associations = Mapping[str, Association | None]
 """Where EC2 has each address, by allocation ID. None means that the address is not associated."""
@@ -447,6 +454,7 @@ class Reconciler:
                 arbiter.telemetry.error(
                     "Cluster check failed", cluster=record.cluster_id, error=message
                 )
+                run.record_failed_check(record)
         current_ids = (known_ids | {health.cluster_id for health in checked}) - run.retired_ids
         if current_ids != known_ids:
             self.fleet_store.save_cluster_ids(current_ids)
@@ -507,6 +515,11 @@ class _Run:
             state, result = self._reconcile_with_ec2(state, previous, with_dry_runs=with_dry_runs)
         checker = HealthChecker(arbiter.policy, arbiter.clock, self.reconciler.cli_options)
         health = checker.check_cluster(state, result)
+        timeline = health.build_timeline(arbiter.clock(), last_run_ms=arbiter.clock())
+        if self.gap_ms > MAX_RUN_GAP_MS:
+            # After missed runs, the reports might be outdated, so only the next run ends the gap.
+            timeline = result.timeline.record("no_data", arbiter.clock() - self.gap_ms)
+        result = replace(result, timeline=timeline)
         result = self._send_alerts(health, state, result, previous)
         self.results[state.cluster_id] = result
         has_unsent = result.unsent or result.zone_emails
@@ -514,6 +527,15 @@ class _Run:
         if not (health.addresses or health.problems or has_open_alert or has_unsent):
             self.retired_ids.add(health.cluster_id)
         return [health]
+
+    def record_failed_check(self, record: ClusterRecord) -> None:
+        """Try to mark the cluster's timeline as having no data until its next successful check."""
+        arbiter, previous = self.reconciler.arbiter, record.last_check
+        timeline = previous.timeline.record("no_data", arbiter.clock() - self.gap_ms)
+        if record.state and timeline != previous.timeline:
+            sender = AlertSender(arbiter, self.reconciler.fleet_store)
+            with suppress(StoreError):
+                sender.save_and_send(record.state, replace(previous, timeline=timeline), ())
 
     def _reconcile_with_ec2(
         self, state: ClusterState, previous: CheckResult, *, with_dry_runs: bool
