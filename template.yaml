@@ -404,8 +404,7 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem]
                 Resource: !GetAtt Table.Arn
-        - &NotificationsPolicy
-          PolicyName: notifications
+        - PolicyName: notifications
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
@@ -415,7 +414,7 @@ Resources:
                 Condition:
                   ForAllValues:StringEquals:
                     events:source: eip-arbiter
-                    events:detail-type: Address Moved
+                    events:detail-type: [Address Moved, Problem Opened, Problem Resolved]
                   # ForAllValues is also true if a key is absent, so both keys are required.
                   "Null": {"events:source": "false", "events:detail-type": "false"}
               - &PublishAlertStatement
@@ -522,7 +521,19 @@ Resources:
               - Effect: Allow
                 Action: dynamodb:Query
                 Resource: !GetAtt Table.Arn
-        - *NotificationsPolicy
+        - PolicyName: notifications
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Effect: Allow
+                Action: events:PutEvents
+                Resource: *BusArn
+                Condition:
+                  ForAllValues:StringEquals:
+                    events:source: eip-arbiter
+                    events:detail-type: Address Moved
+                  "Null": {"events:source": "false", "events:detail-type": "false"}
+              - *PublishAlertStatement
         - PolicyName: addresses
           PolicyDocument:
             Version: "2012-10-17"

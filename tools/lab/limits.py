@@ -84,6 +84,10 @@ class Limit(Enum):
     VOTE_LEASE = 20, TIMING, "valid for {} s"
     DUPLICATE_SERVICE = 6, TIMING, "The losing node stops its services within {} s"
 
+    # Alerts.
+    DOWN_ALERT = 30, TIMING, "DOWN is sent within {} s"
+    DOWN_ALERT_IN_RECOVERY = 120, TIMING, "within {} s during a start or switchover"
+
     # Bounds on what nodes and the arbiter keep doing.
     UNTAGGED_NODE = 120, TIMING, "whose cluster tag was removed more than {} s ago"
     STARTING = 90, TIMING, "reports a resource as starting for at most {} s"

@@ -87,6 +87,9 @@ class Fleet(Region):
     def read_last_check(self, cluster_id: str) -> CheckResult:
         return replace(self.checks.get(cluster_id, CheckResult()), silences=self.silences)
 
+    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
+        """Do nothing, because no report triggers a check in these tests."""
+
     def save_check(self, cluster_id: str, result: CheckResult) -> bool:
         assert result.revision == self.read_last_check(cluster_id).revision
         stored = decode_check_result(encode_check_result(result), {})

@@ -169,7 +169,7 @@ MOVE_EVENTS = {ADDRESS_MOVED}
 @pytest.mark.parametrize(
     ("role", "detail_types"),
     [
-        ("ArbitrationRole", MOVE_EVENTS),
+        ("ArbitrationRole", MOVE_EVENTS | {PROBLEM_OPENED, PROBLEM_RESOLVED}),
         ("ApiRole", MOVE_EVENTS),
         ("ReconcilerRole", MOVE_EVENTS | {PROBLEM_OPENED, PROBLEM_RESOLVED, HEARTBEAT}),
     ],

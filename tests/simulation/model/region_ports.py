@@ -289,6 +289,9 @@ class ReconcilerStore:
 
         return self._call_dynamodb(query)
 
+    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
+        """Do nothing, because only the reconciler sends alerts in the simulation."""
+
     def save_silences(self, _cluster_id: str, _until_ms: Mapping[str, int]) -> None:
         """Do nothing, because simulated operators never silence alerts."""
 

@@ -172,13 +172,13 @@ def test_brief_problem_opens_an_alert_once_it_repeats() -> None:
     assert web.events == [("Opened", NODE)]
 
 
-def test_flapping_outage_that_persists_is_sent_again_under_its_open_alert() -> None:
+def test_flapping_problem_that_persists_is_sent_again_under_its_open_alert() -> None:
     web = MonitoredCluster()
     for _ in range(3):
-        web.run_for(2, "both dead")
+        web.run_for(2, "standby dead")
         web.run_for(2)
-    web.run_for(60, "both dead")
-    assert web.events[-2:] == [("Opened", DOWN)] * 2
+    web.run_for(60, "standby dead")
+    assert web.events[-2:] == [("Opened", NODE)] * 2
 
 
 def test_silence_resolves_the_alert_does_not_mute_an_outage_and_expires_on_time() -> None:

@@ -163,6 +163,14 @@ class Suspect:
     for_ms: int
 
 
+OUTAGE_GRACE_MS = 15_000
+"""How long an outage must last before it is alerted. A normal failover takes less time.
+
+The agent reports a fault as a `MissingService` only after this time, so the arbiter does not wait
+again. The next poll or report can take another 10 s, which keeps the alert within 30 s.
+"""
+
+
 class MissingService(NamedTuple):
     """A resource that belongs on the same node as a floating IP, but is not running there.
 

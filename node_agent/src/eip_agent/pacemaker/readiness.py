@@ -28,7 +28,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Callable
 
-from eip_contract.report import MissingService
+from eip_contract.report import OUTAGE_GRACE_MS, MissingService
 from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.config import Settings
@@ -52,10 +52,11 @@ _IDLE_STEP_SECONDS = 10.0
 _FOLLOW_UP_SECONDS = 3.0
 """The delay of a second forecast after each change. `crm_mon` shows the time of the last change in
 whole seconds, so another change within the same second could otherwise go unnoticed."""
-SERVICE_GRACE_SECONDS = 30.0
+SERVICE_GRACE_SECONDS = OUTAGE_GRACE_MS / 1000
 """How long a part of the service must be missing, while Pacemaker is idle, to be reported."""
-_MAX_TRANSITION_SECONDS = 3600.0
-"""The grace period if Pacemaker is never idle. This is the usual timeout for starting SAP HANA."""
+_MAX_TRANSITION_SECONDS = 90.0
+"""The grace period if Pacemaker is never idle. An outage must be alerted within 120 s even during a
+start, and a poll and a postponed forecast can take 25 s to detect the outage."""
 _VOTES_POLL_SECONDS = 60.0
 _VERSION_POLL_SECONDS = 240.0
 
@@ -190,7 +191,9 @@ class ReadinessCheck:
                 checked_at = max(self._forecast_at, snapshot.poll.read_at)
                 self._store.update_record("readiness", checked_at=checked_at)
             self._publish_missing_services(now)
-        return _ACTIVE_STEP_SECONDS if self._has_recent_change(now) else _IDLE_STEP_SECONDS
+        # Short steps during a fault ensure that it is reported as soon as its grace period ends.
+        is_active = self._has_recent_change(now) or self._missing_since
+        return _ACTIVE_STEP_SECONDS if is_active else _IDLE_STEP_SECONDS
 
     def _publish_missing_services(self, now: float) -> None:
         """Store the missing parts of each service. A fault must first outlast a grace period.

@@ -288,19 +288,19 @@ def report_service(harness: Harness, state: str, seconds: int, **view: Any) -> s
 
 
 def test_missing_service_is_reported_from_grace_period_until_it_runs(harness: Harness) -> None:
-    assert report_service(harness, "stopped", 20) == ""
-    assert report_service(harness, "stopped", 30) == "stopped"
+    assert report_service(harness, "stopped", 14) == ""
+    assert report_service(harness, "stopped", 4) == "stopped"
     assert report_service(harness, "stopped", 60, is_in_transition=True) == "stopped"
     assert report_service(harness, "", 2) == ""
-    assert report_service(harness, "stopped", 20) == ""
+    assert report_service(harness, "stopped", 14) == ""
 
 
-def test_slow_start_is_reported_only_after_an_hour(harness: Harness) -> None:
+def test_slow_start_is_reported_after_a_longer_grace_period(harness: Harness) -> None:
     assert report_service(harness, "disabled", 60) == "disabled"
-    assert report_service(harness, "stopped", 1800, is_in_transition=True) == ""
+    assert report_service(harness, "stopped", 50, is_in_transition=True) == ""
     assert report_service(harness, "unpromoted", 10) == ""
-    assert report_service(harness, "unpromoted", 1700, is_in_transition=True) == ""
-    assert report_service(harness, "unpromoted", 200, is_in_transition=True) == "unpromoted"
+    assert report_service(harness, "unpromoted", 30, is_in_transition=True) == ""
+    assert report_service(harness, "unpromoted", 20, is_in_transition=True) == "unpromoted"
 
 
 def test_failed_start_is_reported_while_pacemaker_retries(harness: Harness) -> None:

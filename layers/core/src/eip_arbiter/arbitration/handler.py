@@ -27,6 +27,8 @@ from eip_arbiter.ports import LambdaContext
 
 URL_SOURCE = "the function URL"
 """The event source that is logged for a rejected request to the function URL."""
+OUTAGE_CHECK_MS = 7_000
+"""The time that an invocation must have left for an outage check, in case a delivery times out."""
 
 
 class ArbitrationHandler:
@@ -35,13 +37,18 @@ class ArbitrationHandler:
     Args:
         arbiter: The control loop that stores each event and moves the floating IPs.
         encode_state: Converts a cluster's state to the JSON body of a function URL response.
+        check_outages: Sends the cluster's DOWN alerts and their resolutions.
     """
 
     def __init__(
-        self, arbiter: Arbiter, encode_state: Callable[[ClusterState], dict[str, Any]]
+        self,
+        arbiter: Arbiter,
+        encode_state: Callable[[ClusterState], dict[str, Any]],
+        check_outages: Callable[[ClusterState], None] = lambda _state: None,
     ) -> None:
         self._arbiter = arbiter
         self._encode_state = encode_state
+        self._check_outages = check_outages
         self._limiter = ReportLimiter(arbiter.clock, arbiter.telemetry.rejected)
 
     def __call__(self, event: Any, context: LambdaContext) -> dict[str, Any] | None:
@@ -71,11 +78,25 @@ class ArbitrationHandler:
             else:
                 envelope = parse_envelope(event)
                 if not self._limiter.should_drop(envelope.report):
-                    arbiter.on_report(envelope.report, envelope.sent_at_ms)
+                    state = arbiter.on_report(envelope.report, envelope.sent_at_ms)
+                    self._send_outage_alerts(state, context)
         except ReportRejected as rejection:
             # The source is untrusted input, so escape and truncate it for the log.
             self._log_rejection(rejection, ascii(source)[:120])
         return None
+
+    def _send_outage_alerts(self, state: ClusterState, context: LambdaContext) -> None:
+        """Check for outages after all moves, and leave any failure to the next report.
+
+        Requests to the function URL skip this step, because a node is waiting for the response.
+        """
+        try:
+            if context.get_remaining_time_in_millis() >= OUTAGE_CHECK_MS:
+                self._check_outages(state)
+        except Exception as error:  # noqa: BLE001 - the report itself was handled successfully
+            self._arbiter.telemetry.error(
+                "Outage check failed; will retry", cluster=state.cluster_id, error=repr(error)
+            )
 
     def _respond(self, arbiter: Arbiter, request: dict[str, Any], account: str) -> dict[str, Any]:
         """Apply a report sent to the function URL, and return the HTTP response.

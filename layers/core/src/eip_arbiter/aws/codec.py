@@ -51,6 +51,8 @@ NODE_MAPS = (key.NODES, key.REPORTS, CHALLENGES, INSTANCE_EVENTS)
 OUTBOX = "x"
 """The key of the outbox, which maps a version (as a string) to the history entry written with that
 version. The attribute does not exist until the first entry is written."""
+HAS_OUTAGE = "ou"
+"""The key of `ClusterState.has_outage`, which is written without incrementing the version."""
 RESOURCE_STATES = "k"
 """In a report's record, the key of the required `ResourceState` fields, by resource name."""
 RESOURCE_DETAILS = "c"
@@ -286,6 +288,7 @@ def decode_state(cluster_id: str, item: Mapping[str, Any], region: str = "") -> 
         addresses={name: _ADDRESS.decode(raw, resource=name) for name, raw in addresses.items()},
         outbox=tuple(sorted(outbox, key=lambda entry: entry.version)),
         tombstones=dict(tombstones),
+        has_outage=HAS_OUTAGE in item,
     )
 
 

@@ -26,7 +26,7 @@ from typing import Any, TypeVar
 from eip_contract import state as key
 from eip_contract.validation import PARSE_ERRORS
 
-from eip_arbiter.aws.codec import Changes, Codec, Key, decode_state, strip_rule_prefix
+from eip_arbiter.aws.codec import HAS_OUTAGE, Changes, Codec, Key, decode_state, strip_rule_prefix
 from eip_arbiter.aws.dynamodb import Expression, Table, decode_item, translate_errors
 from eip_arbiter.decision.models import HistoryEntry, HistoryFacts
 from eip_arbiter.health.models import (
@@ -213,6 +213,11 @@ class DynamoDbFleetStore(Table):
             is_own_write=lambda item: item.get(key.FINDINGS) == document,
             sort_key=key.CHECK_SORT_KEY,
         ).is_applied
+
+    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
+        """Store `ClusterState.has_outage`. The version is kept, so that no move's commit fails."""
+        exists = Expression("attribute_exists(pk)")
+        self._update_item(cluster_id, {(HAS_OUTAGE,): has_outage or None}, [exists])
 
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Set or remove some of a cluster's silences.

@@ -275,6 +275,12 @@ class CheckResult:
     sending_until_ms: int = 0
     revision: int = field(default=0, compare=False)
 
+    @property
+    def outage_keys(self) -> set[str]:
+        """Return the problem keys of the outages that have not cleared."""
+        current = (alert.problem for alert in self.alerts.values() if not alert.cleared_at_ms)
+        return {problem.key for problem in current if problem.kind == "down"}
+
 
 class Ec2Reader(Protocol):
     """Read-only access to EC2. The methods raise `Ec2Error` if an EC2 call fails."""

@@ -26,7 +26,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Protocol
 
-from eip_contract.report import ReasonCode
+from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode
 
 from eip_arbiter.decision import liveness
 from eip_arbiter.decision.context import RuleContext
@@ -57,11 +57,12 @@ from eip_arbiter.health.readiness import Outage, is_excluded_on_purpose, unreach
 from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
 
 URGENT_GRACE_MS = 20_000
-"""How long an urgent problem must last before it is alerted. A normal failover takes less time."""
-RECOVERY_GRACE_MS = 120_000
+"""How long an urgent warning must last before it is alerted. A normal failover takes less time."""
+RECOVERY_GRACE_MS = 100_000
 """How long an outage must last before it is alerted if recovery is already in progress.
 
-Pacemaker usually needs less time than this to stop a service and start it on another node.
+Pacemaker usually needs less time than this to stop a service and start it on another node. The
+alert is due within 120 s, which leaves one report interval to detect the outage and one to send it.
 """
 SAME_FAULT_WINDOW_MS = 300_000
 """How much later than another problem a problem can begin and still stem from the same fault."""
@@ -390,6 +391,21 @@ class HealthChecker:
         problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
         return ClusterHealth(state.cluster_id, problems, addresses, state, last_check.timeline)
 
+    def has_lasting_outage(self, state: ClusterState, min_age_ms: int) -> bool:
+        """Return True if the reports show a confirmed outage of this age or of an unknown age.
+
+        This check is cheap enough to follow every report. It skips an IP whose resource no node
+        reports, because that IP might have been taken out of use.
+        """
+        reports = [node.report for node in state.verified_nodes.values() if node.report]
+        for name in state.addresses.keys() & {name for each in reports for name in each.resources}:
+            context = RuleContext(state, state.addresses[name], self.policy, self.clock())
+            health = AddressHealth(context, Ec2Findings())
+            outage = None if health.is_stopped_on_purpose else health.outage
+            if outage and outage.is_confirmed and context.now_ms - outage.since_ms >= min_age_ms:
+                return True
+        return False
+
 
 def _is_retired(health: AddressHealth) -> bool:
     """Return True if an operator has taken the floating IP out of use on purpose.
@@ -575,6 +591,9 @@ class _ProblemFinder:
             remediation = readiness.suggest_remediation(context, health.findings)
             # The suggested action is "status" only if recovery is already in progress.
             is_recovering = remediation["action"] == "status"
+            # A move is part of the recovery too, until its first attempt has timed out.
+            move_age_ms = context.now_ms - address.changed_at_ms
+            is_recovering |= context.is_moving and move_age_ms < context.policy.move_timeout_ms
             yield self._build(
                 "down",
                 service,
@@ -585,7 +604,7 @@ class _ProblemFinder:
                 remediation=remediation,
                 since_ms=outage.since_ms,
                 is_unconfirmed=not outage.is_confirmed,
-                grace_ms=RECOVERY_GRACE_MS if is_recovering else URGENT_GRACE_MS,
+                grace_ms=RECOVERY_GRACE_MS if is_recovering else OUTAGE_GRACE_MS,
             )
         if len(health.running_nodes) > 1:
             names = join_names(health.running_nodes)

@@ -32,7 +32,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode, ResourceState
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
@@ -494,6 +494,13 @@ def _find_node_outage(context: RuleContext, node: Node) -> Outage | None:
     wait_ms = context.policy.challenge_timeout_ms if context.is_fresh(node) else 0
     if any(peer.suspects.get(node.name, wait_ms) < wait_ms for peer in peer_reports):
         return None
+    # The node probably kept serving for some time after its last report, and counting that time
+    # would make a normal failover look slow. The node had certainly failed when a peer lost contact
+    # with it, or when its next report was due.
+    witnesses = [peer for peer in peer_reports if node.name in peer.suspects]
+    if node.report and witnesses:
+        lost_at_ms = min(peer.sent_at_ms - peer.suspects[node.name] for peer in witnesses)
+        since_ms = max(since_ms, min(lost_at_ms, since_ms + node.report.next_report_within_ms))
     return Outage(f"{node.name} {reason}", since_ms, is_confirmed=bool(peer_reports))
 
 
@@ -555,10 +562,12 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
         return Outage(f"{node.name} {reason}", since_ms)
     is_running = reported.state == "started" and node.report.pacemaker_state == "online"
     if is_running and (missing := reported.missing_service) and missing.is_fault:
+        # The agent has already waited for the grace period before it reported the fault.
+        since_ms = max(since_ms, node.report.sent_at_ms - OUTAGE_GRACE_MS)
         fact = f"{sanitize(missing.resource)} is {missing.state} there"
         suffix = format_pacemaker_reason(reported) if reported.could_run is False else ""
         advice = f"To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
-        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}. {advice}", 0)
+        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}. {advice}", since_ms)
     # The IP's resource can be running while Pacemaker reports that the node cannot run it
     # (`could_run` is False). That normally means that another part of the service is down, which is
     # an outage. However, a planned move looks the same. There is therefore no outage if a failover

@@ -4,6 +4,9 @@ The reconciler checks each cluster once a minute and passes the current problems
 which performs no I/O. `AlertSender` stores the new alert states and sends the notifications.
 Normally, operators get one notification when a problem opens and one when it is resolved.
 
+An outage cannot wait for the next minute, so the arbitration function also calls
+`AlertSender.check_outages` after it has handled a report.
+
 A problem is *flapping* if it keeps clearing and returning. A *failover request* is an operator's
 request to move the service. The *holder* is the node that a floating IP is assigned to.
 
@@ -28,7 +31,7 @@ from eip_arbiter.arbitration.notifications import (
 )
 from eip_arbiter.decision.models import HOUR_MS, ClusterState
 from eip_arbiter.health.models import PLANNED_KINDS, SEVERITIES, AlertState, CheckResult, Problem
-from eip_arbiter.health.problems import ClusterHealth, FleetReader
+from eip_arbiter.health.problems import ClusterHealth, FleetReader, HealthChecker
 from eip_arbiter.health.readiness import unreachable_reason
 from eip_arbiter.text import defang_links, format_duration, format_time
 
@@ -40,7 +43,7 @@ An open alert is sent again when its remediation changes from another action to 
 FLAP_THRESHOLD = 3
 """The number of occurrences, each within an hour of the last, that mark a problem as flapping.
 
-A flapping problem is alerted without a grace period.
+A flapping problem is alerted without a grace period. An outage never counts as flapping.
 """
 FLAP_RESOLVE_DELAY_MS = 1_800_000
 """How long a flapping problem must stay clear before its alert is resolved."""
@@ -56,6 +59,10 @@ ZONE_WAIT_MS = 90_000
 """How long a zone's email waits for further nodes. The second run after the first alert ends it."""
 MAX_ZONE_EMAIL_CHARS = 60_000
 """Keeps a zone's email within the 256 KB that SNS accepts, at up to four bytes per character."""
+RETRY_DELAY_MS = 10_000
+"""How long after a failed delivery a report can trigger a retry."""
+MIN_OUTAGE_AGE_MS = 5_000
+"""The age at which a report triggers AWS calls for an outage. Most failovers end before that."""
 
 AlertUpdate = tuple[AlertState, Notification | None]
 """The new state of an alert, and the notification to send, if any."""
@@ -91,6 +98,11 @@ def update_alerts(
         if alert.notified_severity or not 0 < alert.cleared_at_ms <= now_ms - HOUR_MS
     }
     return alerts, [notification for _, notification in updates.values() if notification]
+
+
+def _is_flapping(alert: AlertState) -> bool:
+    """Return True if the problem's alerts are damped. Every outage gets its own alert."""
+    return alert.count >= FLAP_THRESHOLD and alert.problem.kind != "down"
 
 
 def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
@@ -139,7 +151,7 @@ def _update_active_problem(
     if problem.silenced_until_ms or problem.cause or problem.kind in PLANNED_KINDS:
         return alert, None
     duration_ms = now_ms - problem.since_ms
-    is_flapping = alert.count >= FLAP_THRESHOLD
+    is_flapping = _is_flapping(alert)
     if previous and alert.notified_severity:
         # The alert is already open, so it is sent again only if the situation has changed.
         # `SEVERITIES` lists the most severe level first.
@@ -168,7 +180,7 @@ def _update_cleared_problem(alert: AlertState, cluster: ClusterHealth, now_ms: i
     problem stays open for `FLAP_RESOLVE_DELAY_MS`, or until the cluster is removed.
     """
     alert = replace(alert, cleared_at_ms=alert.cleared_at_ms or now_ms)
-    is_flapping = alert.count >= FLAP_THRESHOLD
+    is_flapping = _is_flapping(alert)
     is_removed = cluster.state and cluster.state.is_empty
     might_return = is_flapping and now_ms - alert.cleared_at_ms < FLAP_RESOLVE_DELAY_MS
     if not alert.notified_severity or (might_return and not is_removed):
@@ -265,6 +277,9 @@ class CheckStore(FleetReader, Protocol):
     def save_cluster_ids(self, cluster_ids: frozenset[str]) -> None:
         """Store the IDs of all clusters, so that a cluster that loses its tags is still checked."""
 
+    def save_outage_flag(self, cluster_id: str, *, has_outage: bool) -> None:
+        """Store `ClusterState.has_outage` without changing the state's version."""
+
     def save_silences(self, cluster_id: str, until_ms: Mapping[str, int]) -> None:
         """Store the end time of each given silence, by problem key. A time of 0 ends a silence."""
 
@@ -294,6 +309,38 @@ class AlertSender:
     arbiter: Arbiter
     fleet_store: CheckStore
 
+    def check_outages(self, state: ClusterState, cli_options: str) -> None:
+        """Open and resolve a cluster's DOWN alerts after a report. Leave other alerts unchanged.
+
+        This method calls AWS only if `state` shows an outage or has the `has_outage` flag.
+        `cli_options` is appended to the commands that the alerts suggest.
+
+        Raises:
+            StoreError: DynamoDB failed.
+        """
+        checker = HealthChecker(self.arbiter.policy, self.arbiter.clock, cli_options)
+        if not (state.has_outage or checker.has_lasting_outage(state, MIN_OUTAGE_AGE_MS)):
+            return
+        # Read the state again after the alerts. With an older state than the last sender had, this
+        # invocation could reopen an outage that the last sender has resolved.
+        previous = self.fleet_store.read_last_check(state.cluster_id)
+        state = self.arbiter.store.read(state.cluster_id) or state
+        health, now_ms = checker.check_cluster(state, previous), self.arbiter.clock()
+        # Leave unconfirmed outages to the reconciler, which can detect that the reports are missing
+        # because the control plane itself was unavailable.
+        if any(problem.is_unconfirmed for problem in health.problems):
+            return
+        alerts, notifications = update_alerts(health, previous, now_ms)
+        outages = {key: alert for key, alert in alerts.items() if alert.problem.kind == "down"}
+        result = replace(previous, alerts={**previous.alerts, **outages})
+        due = [each for each in notifications if each.detail["key"] in outages]
+        # Reports can arrive several times a second, so a change of wording alone is not stored.
+        keys = result.outage_keys
+        has_changed = keys != previous.outage_keys or bool(keys) != state.has_outage
+        is_retry_due = result.unsent and now_ms >= result.sending_until_ms + RETRY_DELAY_MS
+        if due or has_changed or is_retry_due:
+            self.save_and_send(state, result, due)
+
     def save_and_send(
         self, state: ClusterState, result: CheckResult, notifications: Sequence[Notification]
     ) -> CheckResult | None:
@@ -321,13 +368,17 @@ class AlertSender:
             result = replace(result, unsent=queues, sending_until_ms=clock() + SEND_LEASE_MS)
         if not self.fleet_store.save_check(state.cluster_id, result):
             return None
-        result = replace(result, revision=result.revision + 1)
         details = (notification.detail for notification in notifications)
         self.record(state, (f"{each['message']} {each['details']}".rstrip() for each in details))
         if queues:
             unsent = {name: rest for name in queues if (rest := self._deliver(name, queues[name]))}
-            result = replace(result, unsent=unsent, sending_until_ms=clock() if unsent else 0)
-            self.fleet_store.save_check(state.cluster_id, result)
+            # `send_zone_emails` writes without the lease, so the revision might have changed.
+            latest = self.fleet_store.read_last_check(state.cluster_id)
+            if latest.sending_until_ms == result.sending_until_ms:
+                result = replace(latest, unsent=unsent, sending_until_ms=clock() if unsent else 0)
+                self.fleet_store.save_check(state.cluster_id, result)
+        if bool(result.outage_keys) != state.has_outage:
+            self.fleet_store.save_outage_flag(state.cluster_id, has_outage=not state.has_outage)
         return result
 
     def send_zone_emails(self, results: Mapping[str, CheckResult], cli_options: str) -> None:

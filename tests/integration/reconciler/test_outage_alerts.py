@@ -1,0 +1,181 @@
+"""Tests for the DOWN alerts that reports trigger between two runs of the reconciler."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_arbiter.arbitration.notifications import (
+    EMAIL,
+    EVENT,
+    PROBLEM_OPENED,
+    PROBLEM_RESOLVED,
+    Notification,
+)
+from eip_arbiter.reconciler.alerts import MAX_UNSENT_ALERTS, SEND_LEASE_MS, AlertSender
+from eip_contract.report import MissingService, NodeReport, ResourceState
+
+from tests.support.cluster_driver import Cluster
+from tests.support.fake_notifier import NullNotifier
+from tests.support.invocations import lines
+from tests.support.local_arbiter import LocalArbiter
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.limits import Limit
+
+ONE_OUTAGE = [PROBLEM_OPENED, PROBLEM_RESOLVED]
+
+
+class Harness(NullNotifier):
+    """Delivers reports, checks for outages after each, and records the alerts of each channel."""
+
+    def __init__(self, local: LocalArbiter, cluster: Cluster) -> None:
+        self.local, self.cluster = local, cluster
+        self.sent: dict[str, list[str]] = {EVENT: [], EMAIL: []}
+        self.accepts: Callable[[str], bool] = lambda _channel: True
+        self.sender = AlertSender(replace(local.arbiter, notifier=self), local.fleet)
+
+    def send(self, notification: Notification, channel: str) -> bool:
+        if is_accepted := self.accepts(channel):
+            self.sent[channel].append(notification.detail_type)
+        return is_accepted
+
+    def deliver(self, report: NodeReport, after_seconds: float = 0) -> None:
+        self.local.wait(after_seconds)
+        self.sender.check_outages(self.local.arbiter.on_report(report, self.local.now_ms), "")
+
+    def report_after(self, seconds: float, state: str) -> None:
+        """Report that the resource on n1 has been in a state for the time that now passes."""
+        self.deliver(self.cluster.runs("n1", state=state, for_ms=int(seconds * 1000)), seconds)
+
+
+@pytest.fixture
+def web(local: LocalArbiter, cluster: Cluster) -> Harness:
+    local.settle_on_n1(cluster)
+    local.wait(60)
+    return Harness(local, cluster)
+
+
+def test_ten_outages_in_an_hour_each_send_an_alert_in_time_and_a_resolution(web: Harness) -> None:
+    for count in range(1, 11):
+        # The report that triggers the alert can be up to one report interval later than this one.
+        web.report_after(Limit.DOWN_ALERT.seconds - Limit.HEARTBEAT.seconds, "stopped")
+        web.report_after(5, "started")
+        assert web.sent == {EVENT: ONE_OUTAGE * count, EMAIL: ONE_OUTAGE * count}
+    web.report_after(8, "stopped")
+    assert len(web.sent[EMAIL]) == 20, "a brief gap is not alerted, however often it occurs"
+
+
+def test_slow_start_is_timed_from_the_stop_before_it(web: Harness) -> None:
+    web.report_after(12, "stopped")
+    web.report_after(80, "starting")
+    assert web.sent[EMAIL] == []
+    due_seconds = Limit.DOWN_ALERT_IN_RECOVERY.seconds - 2 * Limit.HEARTBEAT.seconds
+    web.report_after(due_seconds - 92, "starting")
+    assert web.sent[EMAIL] == [PROBLEM_OPENED]
+
+
+def test_stopped_service_is_alerted_without_a_second_grace_period(web: Harness) -> None:
+    resource = ResourceState("started", 60_000, missing_service=MissingService("nginx", "failed"))
+    web.deliver(replace(web.cluster.runs("n1"), resources={"eip": resource}))
+    assert web.sent[EMAIL] == [PROBLEM_OPENED]
+
+
+def test_failover_sends_no_alert_if_node_died_long_after_its_last_report(web: Harness) -> None:
+    web.report_after(10, "started")
+    report = web.cluster.stands_by("n2", lost=("n1",))
+    web.deliver(replace(report, suspects=(replace(report.suspects[0], for_ms=6_000),)), 17)
+    assert web.cluster.snapshot.has_outage
+    web.deliver(web.cluster.claims("n2"), 1)
+    web.deliver(web.cluster.claims("n2", for_ms=5_000), 5)
+    web.deliver(web.cluster.runs("n2", lost=("n1",)), 1)
+    assert (web.cluster.holder, web.sent[EMAIL]) == ("n2", [])
+
+
+def test_report_after_an_outage_makes_only_one_aws_call(aws: AwsEmulator, web: Harness) -> None:
+    version = web.cluster.snapshot.version
+    web.report_after(20, "stopped")
+    web.report_after(5, "started")
+    since = aws.journal.now()
+    web.report_after(10, "started")
+    assert [call.operation for call in web.cluster.calls(since, "local")] == ["UpdateItem"]
+    assert web.cluster.snapshot.version == version, "a new version could fail a move's commit"
+
+
+def test_silenced_outage_sends_no_alert(web: Harness) -> None:
+    web.local.fleet.save_silences(web.cluster.id, {f"{web.cluster.id}/eip/down": 2**42})
+    web.report_after(20, "stopped")
+    assert web.cluster.snapshot.has_outage
+    assert web.sent == {EVENT: [], EMAIL: []}
+
+
+@pytest.mark.parametrize(("failing", "working"), [(EMAIL, EVENT), (EVENT, EMAIL)])
+def test_unsent_alerts_outlast_their_outage_and_keep_their_order(
+    web: Harness, failing: str, working: str
+) -> None:
+    web.accepts = lambda channel: channel == working
+    web.report_after(20, "stopped")
+    web.report_after(5, "started")
+    assert web.sent == {failing: [], working: ONE_OUTAGE}
+    web.accepts = lambda _channel: True
+    web.report_after(20, "stopped")
+    assert web.sent[failing] == web.sent[working] == [*ONE_OUTAGE, PROBLEM_OPENED]
+
+
+def test_full_queue_drops_its_oldest_alert(web: Harness) -> None:
+    old: list[Any] = [[str(number), {}] for number in range(MAX_UNSENT_ALERTS)]
+    result = replace(web.local.fleet.read_last_check(web.cluster.id), unsent={EMAIL: old})
+    web.local.fleet.save_check(web.cluster.id, result)
+    web.report_after(20, "stopped")
+    assert web.sent[EMAIL] == [*(name for name, _ in old[1:]), PROBLEM_OPENED]
+
+
+def test_concurrent_senders_send_each_alert_once(web: Harness) -> None:
+    state, outdated = web.cluster.snapshot, web.local.fleet.read_last_check(web.cluster.id)
+
+    def compete(_channel: str) -> bool:
+        web.accepts = lambda _channel: True
+        web.sender.save_and_send(state, outdated, [Notification(PROBLEM_OPENED, {})])
+        current = web.local.fleet.read_last_check(web.cluster.id)
+        web.sender.save_and_send(state, current, [])
+        assert web.local.fleet.save_check(web.cluster.id, current)  # As after a zone's email.
+        return True
+
+    web.accepts = compete
+    web.report_after(20, "stopped")
+    state_during_outage = web.cluster.snapshot
+    web.report_after(5, "started")
+    web.sender.check_outages(state_during_outage, "")
+    assert web.sent == {EVENT: ONE_OUTAGE, EMAIL: ONE_OUTAGE}
+
+
+def test_alert_of_a_crashed_sender_is_sent_after_its_lease(web: Harness) -> None:
+    def crash(_channel: str) -> bool:
+        raise TimeoutError
+
+    web.accepts = crash
+    with pytest.raises(TimeoutError):
+        web.report_after(20, "stopped")
+    web.accepts = lambda _channel: True
+    web.report_after(SEND_LEASE_MS / 1000, "stopped")
+    assert web.sent == {EVENT: [PROBLEM_OPENED], EMAIL: [PROBLEM_OPENED]}
+
+
+def test_deployed_function_survives_a_failed_check_and_may_send_alerts(
+    aws: AwsEmulator, local: LocalArbiter, cluster: Cluster
+) -> None:
+    cluster.settle_on_n1()
+    before = cluster.snapshot
+    local.arbiter.store.write(
+        before, before.with_addresses(replace(cluster.address, changed_at_ms=1))
+    )
+    aws.faults.set("error", principal="Arbitration", operation="GetItem", status=400)
+    invocation = cluster.send(cluster.runs("n1", state="stopped"))
+    assert invocation.error is None
+    assert lines(invocation, "ERROR")[0]["message"] == "Outage check failed; will retry"
+    aws.faults.clear()
+    since = aws.journal.now()
+    for state in ("stopped", "started"):
+        assert lines(cluster.send(cluster.runs("n1", state=state)), "ERROR") == []
+    assert [call.operation for call in cluster.calls(since)].count("Publish") == 2
