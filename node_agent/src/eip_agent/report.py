@@ -257,6 +257,11 @@ def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> 
     is_expired = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
     if placement is None or is_expired or snapshot.pacemaker.state not in SETTLED_STATES:
         return state
+    stop_reason = snapshot.poll.stop_reasons.get(resource)
+    if stop_reason and state.state in ("stopped", "failed") and placement.could_run is not False:
+        # The prediction predates the stop. Replace only its explanation, which affects no decision.
+        code, message = stop_reason
+        placement = dataclasses.replace(placement, reason_code=code, reason=message)
     missing = snapshot.readiness.missing_services.get(resource)
     subject = placement.reason_subject
     if placement.reason_code is ReasonCode.NODE_UNHEALTHY:

@@ -50,6 +50,8 @@ logger = Logger(__name__)
 
 # How long IMDS is polled at the fast interval after a start, stop or grant. IMDS lags behind EC2.
 _FRESH_GRANT_SECONDS = 30.0
+# How long a stop waits for a poll of Pacemaker, which usually takes a few hundredths of a second.
+_STOP_POLL_TIMEOUT_SECONDS = 0.3
 # How long a stop waits for its report to be sent. An AWS outage must not delay the stop.
 _STOP_REPORT_TIMEOUT_SECONDS = 0.3
 # How long a monitor waits for a new status before it decides without one.
@@ -212,6 +214,15 @@ class ResourceStateMachine:
 
     def stop(self, resource: str) -> None:
         """Record that the resource has stopped, and wait briefly for the report to be sent."""
+        action, now = self._store.peek().last_actions.get(resource), self._system.monotonic()
+        if action and action.state == "started":
+            # Pacemaker does not pass the reason for a stop to the resource agent. Poll first, so
+            # that the report that releases the IP also has the reason for the move.
+            self._store.cluster_wake.set()
+            with self._store.changed:
+                self._store.changed.wait_for(
+                    lambda: self._store.peek().poll.read_at >= now, _STOP_POLL_TIMEOUT_SECONDS
+                )
         # The "released" flag marks an earlier stop that the daemon missed. This stop replaces it.
         self._store.runtime_files.clear_flag("released", resource)
         self._store.set_last_action(resource, LastAction("stopped", self._system.monotonic()))

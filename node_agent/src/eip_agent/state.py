@@ -22,7 +22,7 @@ import dataclasses
 import json
 import os
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -149,11 +149,14 @@ class ClusterPoll:
         crm_mon_xml: The output of `crm_mon`.
         quorum_mode: How Corosync determines quorum: `majority`, `two_node` or `device`. The value
             is `unknown` if the mode could not be read, or if that grace period has ended.
+        stop_reasons: The code and the message that explain why a resource must leave this node, by
+            resource. Only resources whose floating IP is assigned to this node have an entry.
     """
 
     read_at: float = NEVER
     crm_mon_xml: str = ""
     quorum_mode: str = "unknown"
+    stop_reasons: Mapping[str, tuple[ReasonCode, str]] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -261,6 +264,7 @@ class Placement:
         reason_code: Why either prediction is negative or unknown.
         follows: The resources that determine where this resource runs, because it is colocated with
             them, nearest first. A failover request moves them too.
+        service: The resources that belong on the same node as this resource.
         reason_subject: The resource or constraint that makes `could_run` False, or "".
     """
 
@@ -269,6 +273,7 @@ class Placement:
     reason: str = ""
     reason_code: ReasonCode | None = None
     follows: tuple[str, ...] = ()
+    service: Sequence[str] = dataclasses.field(default=(), compare=False)
     reason_subject: str = ""
 
 

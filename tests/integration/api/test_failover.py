@@ -233,9 +233,10 @@ def test_cancel_ends_only_the_specified_request(web: Cluster, local: LocalArbite
     assert "is ops-1, not ops-2" in assert_refused(web.call_api("cancel", request="ops-2"))
     assert web.call_api("cancel", request="ops-1")["outcome"] == "canceled"
     local.request_failover(web)
-    assert "no failover request is pending" in assert_refused(web.call_api("cancel")), (
-        "reusing the ID of a canceled request must not restart it"
-    )
+    assert web.call_api("cancel")["outcome"] == "ok"
+    assert "no failover request is pending" in assert_refused(
+        web.call_api("cancel", request="ops-1")
+    ), "reusing the ID of a canceled request must not restart it"
     local.request_failover(web, request_id="ops-2")
     assert web.address.request is not None
 

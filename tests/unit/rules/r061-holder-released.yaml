@@ -40,7 +40,7 @@
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 does not run Pacemaker"
+  message: "n2 gets 203.0.113.10 (eip): n1 is not running Corosync"
 
 - name: holder-rejoins-after-a-partition
   description: >-
@@ -91,7 +91,7 @@
   extends: pacemaker-stopped-on-the-holder
   changes: {nodes.n1.resources: {}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 does not run Pacemaker"
+  message: "n2 gets 203.0.113.10 (eip): n1 is not running Corosync"
 
 - name: failover-by-another-resource-agent
   description: awseip moves the IP itself, so the grant only records the new holder.

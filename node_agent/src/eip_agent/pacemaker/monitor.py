@@ -44,6 +44,7 @@ from eip_agent.pacemaker.crm_mon import (
     list_cluster_nodes,
     parse_crm_mon,
 )
+from eip_agent.pacemaker.scheduler import find_stop_reasons
 from eip_agent.resources import apply_released_flag
 from eip_agent.state import NEVER, ClusterHistory, ClusterPoll, ClusterView, NodeState, StateStore
 from eip_agent.system import (
@@ -167,7 +168,7 @@ class ClusterMonitor:
             if is_readable:
                 self._store.update(
                     pacemaker=view,
-                    poll=ClusterPoll(read_at=polled_at, crm_mon_xml=xml, quorum_mode=quorum_mode),
+                    poll=ClusterPoll(polled_at, xml, quorum_mode, find_stop_reasons(previous, xml)),
                     history=self._extend_history(previous, view, polled_at),
                 )
             elif self._is_within_grace(previous, polled_at):

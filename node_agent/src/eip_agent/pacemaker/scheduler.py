@@ -63,7 +63,7 @@ from eip_agent.pacemaker.crm_mon import (
     is_unpromoted,
     parse_crm_mon,
 )
-from eip_agent.state import Placement
+from eip_agent.state import NodeState, Placement
 from eip_agent.system import CommandError, check_command
 
 _INFINITY = 1_000_000
@@ -186,7 +186,8 @@ class _PlacementForecast:
         fixed_ids = (each.get("id") for each in self._cib.root.iterfind(".//rsc_location[@node]"))
         if code is ReasonCode.BANNED_BY_CONSTRAINT and subject not in fixed_ids:
             subject = ""
-        return Placement(could_run, next_node, _sanitize(message), code, reason_subject=subject)
+        result = Placement(could_run, next_node, _sanitize(message), code, reason_subject=subject)
+        return dataclasses.replace(result, service=self._graph.find_service(name))
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
         """Return a resource, its group, and the other parts of its service that must move with it.
@@ -736,6 +737,28 @@ def _explain_failed_start(status: ET.Element, name: str, node: str) -> Reason:
     count_text = next((f" (fail count {count})" for count in counts if count), "")
     message = f"a start or promotion of {name} failed on {node}{count_text} and is being retried"
     return Reason(ReasonCode.START_RETRYING, message)
+
+
+def find_stop_reasons(snapshot: NodeState, crm_mon_xml: str) -> dict[str, tuple[ReasonCode, str]]:
+    """Return `ClusterPoll.stop_reasons`: the shutdown, failure or ban that moves each service away.
+
+    The forecast finds the same reasons, but only after the IP has moved, because it waits until
+    Pacemaker is idle. Standby mode and node health are omitted, because a report has other fields
+    for them.
+    """
+    node, result = snapshot.node_name, dict[str, tuple[ReasonCode, str]]()
+    for name, placement in snapshot.readiness.placements.items():
+        address = snapshot.get_address(name)
+        if not (placement.service and address and address.holder == snapshot.instance_id):
+            continue
+        status = parse_xml(crm_mon_xml, "crm_mon")
+        reasons = list(_find_node_reasons(status, node))
+        for top_level in dict.fromkeys(find_top_level(status, part) for part in placement.service):
+            reasons += () if top_level is None else _find_resource_reasons(status, top_level, node)
+        for code, message, subject in reasons:
+            if subject or code is ReasonCode.NODE_SHUTDOWN:  # Failures and bans have a subject.
+                result.setdefault(name, (code, _sanitize(message)))
+    return result
 
 
 def _explain_stopped(status: ET.Element, name: str, node: str) -> Reason:

@@ -239,10 +239,11 @@ def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         request: If given, the action is refused unless the pending request has this ID.
 
     Returns:
-        `outcome` ("canceled"), `request` (the ID of the canceled request) and `message`.
+        `outcome` ("canceled"), `request` (the ID of the canceled request) and `message`. If no
+        request is pending and none was specified, the outcome is "ok", so a retry is harmless.
 
     Raises:
-        RefusedError: The request is invalid, or no matching failover request is pending.
+        RefusedError: The request is invalid, or the specified failover request is not pending.
     """
     expected_id = payload.read_name("request", "the ID of a failover request", "")
     audit_suffix = payload.read_audit_suffix()
@@ -252,7 +253,10 @@ def cancel(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     label = describe_address(context.address)
     if pending is None:
         hint = "see `history` for the outcome of the last request"
-        raise RefusedError(f"no failover request is pending for {label}; {hint}")
+        message = f"no failover request is pending for {label}; {hint}"
+        if expected_id:
+            raise RefusedError(message)
+        return {"outcome": "ok", "message": message}
     if expected_id and expected_id != pending.id:
         raise RefusedError(f"the pending request for {label} is {pending.id}, not {expected_id}")
     reason = "it was canceled"

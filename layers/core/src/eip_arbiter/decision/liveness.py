@@ -22,6 +22,8 @@ Functions whose names end in `_reason` return a phrase that follows a node's nam
 
 from __future__ import annotations
 
+from eip_contract.report import ReasonCode
+
 from eip_arbiter.decision.models import (
     DAY_MS,
     FRESH_FACTOR,
@@ -55,6 +57,14 @@ NOT_ONLINE_REASONS = {
     "unknown": "has an agent that cannot read Pacemaker",
 }
 """A description of each Pacemaker node state other than "online"."""
+STOP_REASONS = {
+    ReasonCode.NODE_SHUTDOWN: "is shutting down Pacemaker",
+    ReasonCode.RESOURCE_FAILED: "has a failed resource: {}",
+    ReasonCode.BANNED_BY_COMMAND: "is banned: {}",
+    ReasonCode.DEPENDENCY_BANNED_BY_COMMAND: "is banned: {}",
+    ReasonCode.BANNED_BY_CONSTRAINT: "is banned: {}",
+}
+"""A description of each reason code that explains a stop. `{}` stands for the agent's message."""
 TIMESTAMP_RESOLUTION_MS = 1_000
 """The resolution of EventBridge's timestamps, which are whole seconds."""
 ASSOCIATION_DELAY_MS = 20_000
@@ -127,7 +137,13 @@ def release_reason(node: Node, resource: str) -> str | None:
     if report.failing:
         return describe_failing_checks(report.failing)
     if report.pacemaker_state == "offline":
-        return NOT_ONLINE_REASONS["offline"]
+        return "is not running Corosync"  # An agent reports "offline" only in that case.
+    if get_resource_state(node, resource) in NOT_RUNNING_STATES:
+        reported = report.resources[resource]
+        if reported.reason_code in STOP_REASONS:
+            return STOP_REASONS[reported.reason_code].format(quote_untrusted(reported.reason))
+        if report.pacemaker_state == "standby":
+            return NOT_ONLINE_REASONS["standby"]
     reasons = {"stopped": "is not running the resource", "failed": "reports the resource as failed"}
     return reasons.get(get_resource_state(node, resource))
 
