@@ -30,25 +30,16 @@ ACTIONS = (
 def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     cluster.settle_on_n1()
     payload = json.loads(path.read_text())
-    if "cluster" in payload:
+    if payload.get("cluster") == "web":  # The cluster differs from the demo's only in its name.
         payload["cluster"] = cluster.id
-    if payload["action"] == "cancel":
-        cluster.call_api("failover", target="n2", request_id=payload["request"])
     if payload["action"] == "silence":
         cluster.send(cluster.stands_by("n1"))
         payload["problem"] = payload["problem"].replace("web", cluster.id)
-    if payload.get("target", "").startswith("i-"):
-        payload["target"] = cluster.instance("n2")
-    if payload["action"] == "move-ip":
-        cluster.send(cluster.stands_by("n1"))
     if payload["action"] in ("failover", "switchover"):
         payload["wait_seconds"] = 0
     invocation = cluster.aws.invoke("Api", payload)
     response = invocation.result
-    if payload["action"] == "leave":  # The payload is valid, but the nodes have not left yet.
-        assert "sudo eip-agent setup --leave" in response["message"]
-    else:
-        assert response["outcome"] != "refused", response
+    assert response["outcome"] != "refused", response
     assert response["message"]
     if "wait_seconds" in payload and not payload.get("dry_run"):
         # No sample sets a request ID, because the sample would then do nothing on its second use.
