@@ -103,10 +103,10 @@ def test_report_after_an_outage_makes_only_one_aws_call(aws: AwsEmulator, web: H
     assert web.cluster.snapshot.version == version, "a new version could fail a move's commit"
 
 
-def test_silenced_outage_sends_no_alert(web: Harness) -> None:
+def test_silenced_outage_enters_the_timeline_but_sends_no_alert(web: Harness) -> None:
     web.local.fleet.save_silences(web.cluster.id, {f"{web.cluster.id}/eip/down": 2**42})
     web.report_after(20, "stopped")
-    assert web.cluster.snapshot.has_outage
+    assert web.local.fleet.read_last_check(web.cluster.id).timeline.state == "down"
     assert web.sent == {EVENT: [], EMAIL: []}
 
 

@@ -332,7 +332,8 @@ class AlertSender:
             return
         alerts, notifications = update_alerts(health, previous, now_ms)
         outages = {key: alert for key, alert in alerts.items() if alert.problem.kind == "down"}
-        result = replace(previous, alerts={**previous.alerts, **outages})
+        timeline = health.build_timeline(now_ms, last_run_ms=now_ms)
+        result = replace(previous, alerts={**previous.alerts, **outages}, timeline=timeline)
         due = [each for each in notifications if each.detail["key"] in outages]
         # Reports can arrive several times a second, so a change of wording alone is not stored.
         keys = result.outage_keys
