@@ -190,6 +190,7 @@ WITHOUT_NGINX = ResourceState("started", 0, missing_service=MissingService("ngin
         pytest.param({"failing": ("disk full",)}, {}, 0, id="failing health check"),
         pytest.param({"state": "failed"}, {}, 0, id="resource failed"),
         pytest.param({"state": "stopped"}, {}, 0, id="resource stopped"),
+        pytest.param({"state": "unknown"}, {}, 0, id="resource state unknown"),
         pytest.param({"resources": {"eip": WITHOUT_NGINX}}, {}, 0, id="service failed"),
         pytest.param({"lost": ("n2",)}, {"lost": ("n1",)}, 0, id="partition"),
     ],

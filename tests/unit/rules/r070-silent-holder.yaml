@@ -200,7 +200,7 @@
     nodes.n1.pacemaker: unknown
     nodes.n1.resources.eip: unknown for 2.8 s
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: holder-that-could-not-read-its-pacemaker-once
   description: A single failed Pacemaker query does not show whether the service is running.
@@ -255,7 +255,7 @@
     nodes.n1.pacemaker: unknown
     nodes.n1.resources.eip: unknown for 3 s
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: holder-state-is-unknown-for-just-under-3-seconds
   description: The holder has one millisecond left to read its state.
@@ -276,14 +276,14 @@
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.resources.eip: started for 60 s}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: holder-cannot-confirm-a-long-start
   description: Without Pacemaker's status, a start is a claim for 5 s, which ended 3 s ago.
   extends: holder-that-cannot-read-its-pacemaker
   changes: {nodes.n1.resources.eip: starting for 7.8 s}
   expect: {rule: R070, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 stopped reporting (3.0 s)"
+  message: "n2 gets 203.0.113.10 (eip): Corosync or Pacemaker stopped responding on n1"
 
 - name: restarted-holder-omits-the-resource
   description: >-

@@ -242,6 +242,9 @@ def r070_silent(context: RuleContext) -> Decision | None:
         return None
     silent_s = context.holder_silence_ms(context.best_claimant) / 1000
     reason = f"{_holder_name(context)} stopped reporting ({silent_s:.1f} s)"
+    report = context.holder.report if context.holder else None
+    if report and report.pacemaker_state == "unknown":  # For example, Corosync has crashed.
+        reason = f"Corosync or Pacemaker stopped responding on {report.node_name}"
     takeovers = liveness.record_takeover(context.state, context.address, context.now_ms)
     grant = _build_grant(context, "R070", context.best_claimant, reason)
     return replace(grant, takeovers=takeovers)

@@ -215,6 +215,8 @@ def describe_switchover_blocker(context: RuleContext, target: Node) -> str | Non
         return f"no node has {context.address.ip}"
     if reason := unreachable_reason(context, holder) or context.unavailable_reason(holder):
         return f"{holder.name} {reason}"
+    if context.resource_state(holder) == "unknown":
+        return f"{holder.name} does not report the state of {context.address.resource}"
     if is_split_from_holder(context, target):
         return f"{target.name} has lost contact with {holder.name}"
     outages = (find_outage(context.for_address(ip), Ec2Findings()) for ip in context.group)
