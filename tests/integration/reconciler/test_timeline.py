@@ -6,6 +6,7 @@ import re
 
 import pytest
 from eip_arbiter.health.models import TIMELINE_SLOTS, Timeline
+from eip_arbiter.reconciler.alerts import AlertSender
 from eip_arbiter_cli import output
 
 from tests.support.builders import NOW
@@ -62,6 +63,19 @@ def test_outage_of_seconds_stays_visible_for_a_day(checks: LocalReconciler) -> N
     assert list_states(checks) == ["ok", "down", "ok"]
     checks.local.wait(3_600)
     assert list_states(checks) == ["ok"]
+
+
+def test_outage_between_two_checks_is_recorded(
+    checks: LocalReconciler, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    local, cluster = checks.local, checks.cluster
+    monkeypatch.setattr(IsolatedFleetStore, "read_last_run", lambda _: local.now_ms)
+    sender = AlertSender(local.arbiter, checks.reconciler.fleet_store)
+    for report in (cluster.report("n1", state="failed", for_ms=6_000), cluster.runs("n1")):
+        local.deliver(cluster.stands_by("n2"), after_seconds=6)
+        sender.check_outages(local.arbiter.on_report(report, local.now_ms), "")
+    local.wait(3_600)
+    assert list_states(checks) == ["no_data", "ok", "down", "ok"]
 
 
 def test_move_between_two_checks_is_recorded(checks: LocalReconciler) -> None:

@@ -332,15 +332,15 @@ class AlertSender:
             return
         alerts, notifications = update_alerts(health, previous, now_ms)
         outages = {key: alert for key, alert in alerts.items() if alert.problem.kind == "down"}
-        timeline = health.build_timeline(now_ms, last_run_ms=now_ms)
-        result = replace(previous, alerts={**previous.alerts, **outages}, timeline=timeline)
+        result = replace(previous, alerts={**previous.alerts, **outages})
         due = [each for each in notifications if each.detail["key"] in outages]
         # Reports can arrive several times a second, so a change of wording alone is not stored.
         keys = result.outage_keys
         has_changed = keys != previous.outage_keys or bool(keys) != state.has_outage
         is_retry_due = result.unsent and now_ms >= result.sending_until_ms + RETRY_DELAY_MS
         if due or has_changed or is_retry_due:
-            self.save_and_send(state, result, due)
+            timeline = health.build_timeline(now_ms, self.fleet_store.read_last_run())
+            self.save_and_send(state, replace(result, timeline=timeline), due)
 
     def save_and_send(
         self, state: ClusterState, result: CheckResult, notifications: Sequence[Notification]
