@@ -11,6 +11,7 @@ stays pending until it completes, fails, expires or is canceled.
 from __future__ import annotations
 
 import contextlib
+import re
 import sys
 import time
 import uuid
@@ -65,6 +66,12 @@ _WATCH_INTERVAL_SECONDS = 2.0
 """The refresh interval of --watch."""
 _NO_PROGRESS_PRINTED = object()
 """A sentinel that differs from every `progress` value in a response, including None."""
+_MINUTES_PER_UNIT = {"m": 1, "h": 60, "d": 24 * 60}
+"""The units of a duration such as `2h`."""
+_PAUSE_WARNING = (
+    "A pause also blocks planned moves by Pacemaker, so standby mode or a reboot of the active "
+    "node stops the service. To patch nodes, use `eip-arbiter silence` instead."
+)
 _OK_STATES = {"ok", "not_set_up"}
 """The cluster states for which `list` and `status` succeed."""
 _EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": ExitCode.TIMEOUT}
@@ -748,21 +755,28 @@ def _send_change(context: Context, action: str, cluster: str, **fields: Any) -> 
 @options.cluster_argument
 @click.option("--minutes", type=click.IntRange(1, 10_080), default=60, help="Pause duration.")
 @_until_option
+@options.yes_option
 @options.reason_option
 @common_options
-def pause(context: Context, /, cluster: str | None, minutes: int, **fields: Any) -> None:
+def pause(context: Context, /, cluster: str | None, minutes: int, yes: bool, **fields: Any) -> None:
     """Pause automatic failover for a limited time.
+
+    A pause also blocks planned moves by Pacemaker, so standby mode or a reboot of the active node
+    stops the service. To patch nodes, use `silence` instead.
 
     \b
     Example:
-      eip-arbiter pause web --minutes 30 -m "kernel update"
+      eip-arbiter pause web --minutes 30 -m "network maintenance"
     """
+    cluster = context.resolve_cluster(cluster)
+    # A pause moves nothing by itself, so a script does not have to confirm it.
+    context.confirm(f"{_PAUSE_WARNING} Pause {cluster}?", yes=yes or not sys.stdin.isatty())
     source = click.get_current_context().get_parameter_source("minutes")
     # Send the duration unless the user passed only --until. If the user passed both --until and
     # --minutes, both values are sent, and the arbiter refuses the request.
     if not fields["until"] or source is not click.core.ParameterSource.DEFAULT:
         fields["minutes"] = minutes
-    _send_change(context, "pause", context.resolve_cluster(cluster), **fields)
+    _send_change(context, "pause", cluster, **fields)
 
 
 @cli.command()
@@ -785,26 +799,32 @@ def resume(context: Context, cluster: str | None, yes: bool, reason: str | None)
 
 
 @cli.command()
-@click.argument("problem")
-@click.option("--days", type=click.IntRange(1, 90), default=1, help="Silence duration.")
+@click.argument("key", metavar="CLUSTER|PROBLEM", shell_complete=options.complete_cluster)
+@click.option("--for", "duration", help="Duration, such as 30m, 2h or 7d. Defaults to one day.")
 @_until_option
 @click.option("--end", is_flag=True, help="End the silence.")
 @options.reason_option
 @common_options
-def silence(context: Context, /, problem: str, days: int, **fields: Any) -> None:
-    """Suppress the alerts for a known problem.
+def silence(context: Context, /, key: str, duration: str | None, **fields: Any) -> None:
+    """Suppress the alerts for a cluster or for a known problem.
 
+    Silence a CLUSTER before maintenance. DOWN alerts are still sent, and failover stays on.
     PROBLEM is the key that `list` and `status` show after each problem, such as web/eip/down.
 
     \b
     Examples:
-      eip-arbiter silence web/split-brain --days 7
-      eip-arbiter silence web/split-brain --end
+      eip-arbiter silence web --for 2h -m "kernel update"
+      eip-arbiter silence web --end
+      eip-arbiter silence web/split-brain --for 7d
     """
-    minutes = None if fields["end"] or fields["until"] else days * 24 * 60
+    # The arbiter refuses a duration that is too long, or is combined with --end or --until.
+    if duration or not (fields["end"] or fields["until"]):
+        if not (match := re.fullmatch(r"([0-9]+)([mhd])", duration or "1d")):
+            raise CommandError("--for requires a duration such as 30m, 2h or 7d", ExitCode.USAGE)
+        fields["minutes"] = int(match[1]) * _MINUTES_PER_UNIT[match[2]]
     # A problem's key starts with the name of its cluster.
-    cluster = problem.partition("/")[0]
-    _send_change(context, "silence", cluster, problem=problem, minutes=minutes, **fields)
+    cluster = key.partition("/")[0]
+    _send_change(context, "silence", cluster, problem=None if key == cluster else key, **fields)
 
 
 cli.add_command(onboarding.remove_node)

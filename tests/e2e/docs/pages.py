@@ -42,9 +42,14 @@ class Block:
         return f"{self.page}:{self.line}"
 
 
-def read_blocks(page: str) -> list[Block]:
-    """Return the marked blocks of a page, in order. The page's path is relative to `docs/`."""
+def read_blocks(page: str, section: str = "") -> list[Block]:
+    """Return the marked blocks of a page, or of the section with this second-level heading.
+
+    The page's path is relative to `docs/`.
+    """
     text = (DOCS / page).read_text()
+    start = text.index(f"## {section}\n") if section else 0
+    end = f"{text}\n## ".index("\n## ", start) if section else len(text)
     return [
         Block(
             page,
@@ -53,7 +58,7 @@ def read_blocks(page: str) -> list[Block]:
             # A block inside a numbered step is indented.
             text=re.sub(f"(?m)^{match['indent']}", "", match["text"]),
         )
-        for match in _MARKED_BLOCK.finditer(text)
+        for match in _MARKED_BLOCK.finditer(text, start, end)
     ]
 
 

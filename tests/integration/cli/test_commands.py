@@ -245,6 +245,28 @@ class TestActions:
         assert result.status == 3
         assert result.err.startswith("eip-arbiter: refused: n1 already has")
 
+    def test_pause_warns_about_planned_moves_in_its_help_and_prompt(
+        self, run: Run, web: Cluster, shell: pytest.MonkeyPatch
+    ) -> None:
+        texts = [" ".join(run("pause", "--help").out.split())]
+        shell.setattr("sys.stdin.isatty", lambda: True, raising=False)
+        shell.setattr("click.confirm", lambda prompt, **_: texts.append(prompt))
+        assert run("pause", web.id).status == 7
+        assert not web.snapshot.paused_until_ms
+        assert run("pause", web.id, "--yes").status == 0
+        assert ["blocks planned moves" in text and "silence" in text for text in texts] == [
+            True
+        ] * 2
+
+    def test_silence_of_a_healthy_cluster_lasts_for_the_given_duration(
+        self, run: Run, web: Cluster
+    ) -> None:
+        until_ms = run("silence", web.id, "--for", "2h", "--json").response["until_ms"]
+        assert until_ms / 1000 - time.time() == pytest.approx(7200, abs=120)
+        assert run("silence", web.id, "--for", "2").status == 2
+        assert run("silence", web.id, "--for", "91d").status == 3
+        assert run("silence", web.id, "--for", "2h", "--end").status == 3
+
     def test_pause_until_replaces_only_the_default_duration(self, run: Run, web: Cluster) -> None:
         until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 600))
         assert run("pause", web.id, "--until", until, "--minutes", "60").status == 3

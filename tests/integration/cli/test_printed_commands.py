@@ -120,7 +120,7 @@ def test_silence_requires_an_existing_problem_and_can_be_ended(
     channels.simulate_reports({}, BANNED)
     name, key = channels.cluster.id, f"{channels.cluster.id}/{channels.cluster.instance('n2')}/node"
     assert f"has no problem {name}/eip/down: it has {key}" in run("silence", f"{name}/eip/down").err
-    assert run("silence", key, "--days", "30", "-m", "until the audit").status == 0
+    assert run("silence", key, "--for", "30d", "-m", "until the audit").status == 0
     assert ", silenced)" in run("status", name).out
     assert "“until the audit”" in run("history", name).out
     assert run("silence", key, "--end").status == 0

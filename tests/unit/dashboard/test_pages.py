@@ -214,6 +214,12 @@ def test_failover_request_and_pause_are_shown_with_buttons_to_end_them() -> None
     assert "Pause for 1 hour" not in labels(wiki)
 
 
+def test_pause_prompt_and_paused_page_warn_about_planned_moves() -> None:
+    for warning in (actions(PAGES["one cluster"])["Pause for 1 hour"][1], text(PAGES["wiki"])):
+        assert "planned moves" in warning
+        assert "silence" in warning
+
+
 def test_down_cluster_offers_forced_failover_and_explains_its_effect() -> None:
     buttons = actions(PAGES["mail"])
     assert list(buttons)[1:] == ["Refresh", "Force a failover to n2", "Silence for a day"]

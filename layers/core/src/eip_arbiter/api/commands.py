@@ -141,11 +141,14 @@ def resume(deps: Dependencies, payload: Payload) -> dict[str, Any]:
 
 
 def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
-    """Suppress the alerts for one problem, and for the problems that it causes, for a limited time.
+    """Suppress the alerts for a cluster or for one problem, for a limited time.
+
+    A cluster's silence can be set in advance, and covers every problem except an outage. A
+    problem's silence also covers the problems that it causes. Neither affects failover.
 
     Request fields:
         problem: The key of the problem, such as `web/eip/down`. The problem must exist now, have
-            been detected recently, or already be silenced.
+            been detected recently, or already be silenced. Omit it to silence the cluster.
         minutes: The duration of the silence.
         until: The end of the silence, in ISO 8601 format, as an alternative to `minutes`.
         end: If true, end the silence instead. `minutes` and `until` are then not allowed.
@@ -163,14 +166,16 @@ def silence(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     # The record of the last scheduled health check also holds the cluster's alerts and silences.
     last_check = deps.fleet.read_last_check(state.cluster_id)
     open_keys = [problem.key for problem in deps.checker.check_cluster(state, last_check).problems]
-    if key not in (*open_keys, *last_check.alerts, *last_check.silences):
+    if key and key not in (*open_keys, *last_check.alerts, *last_check.silences):
         choices = ", ".join(open_keys) or "none"
         raise RefusedError(f"{state.cluster_id} has no problem {key}: it has {choices}")
+    note = "" if key or should_end else "; DOWN alerts are still sent, and failover is not affected"
+    key = key or state.cluster_id
     # Remove the expired silences in the same write, by setting their end times to 0.
     expired = {name: 0 for name, end_ms in last_check.silences.items() if end_ms <= now_ms}
     deps.fleet.save_silences(state.cluster_id, {**expired, key: until_ms})
     status = f"silenced until {format_time(until_ms)}" if until_ms else "no longer silenced"
-    message = f"{key} is {status}"
+    message = f"{key} is {status}{note}"
     facts = HistoryFacts(by=payload.operator)
     entry = history.build_standalone_entry(state, now_ms, "silence", message + audit_suffix, facts)
     deps.arbiter.write_history([entry])

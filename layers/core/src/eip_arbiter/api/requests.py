@@ -7,7 +7,8 @@ Terms:
     arbiter: The control plane, which decides which node of a cluster gets each floating IP.
     address: A floating IP, identified by the name of the Pacemaker resource that manages it.
     reconciler: The scheduled function that checks every cluster for problems once a minute.
-    silence: A period during which no alerts are sent for one problem.
+    silence: A period during which no alerts are sent for one problem, or only DOWN alerts are sent
+        for a cluster.
 """
 
 from __future__ import annotations
@@ -212,9 +213,9 @@ class Payload:
         return format_suffix(self.read_audit_note())
 
     def read_problem_key(self, name: str) -> str:
-        """Return a required field that contains the key of a problem, as `status` lists it."""
+        """Return a field that contains a problem's key as `status` lists it, or "" if missing."""
         example = "such as web/eip/down"
-        return self._read_string(name, PROBLEM_KEY_PATTERN, "a problem key", example, None)
+        return self._read_string(name, PROBLEM_KEY_PATTERN, "a problem key", example, "")
 
     def read_token(self, name: str) -> str:
         """Return a field that contains a pagination token, or "" if it is missing."""

@@ -7,7 +7,7 @@ In addition to each cluster's state and history (see the `dynamodb` module), thi
 following items of the same table (partition key / sort key):
 
 - `cluster#<id>` / `watch`: The *check item*. It holds the result of the cluster's last check as a
-  JSON document, and the cluster's silences. A *silence* suppresses alerts about one problem.
+  JSON document, and the cluster's silences. A *silence* suppresses alerts for a limited time.
 - `watch` / `clusters`, `clusters-1`, ...: The IDs of all clusters, split into pages.
 - `watch` / `ran`: The time of the reconciler's last run.
 - `outside` / `words`: The results of the optional external *probe*, which tests whether the Elastic
@@ -43,7 +43,7 @@ from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import StoreError
 
 SILENCE_PREFIX = "silence "
-"""The prefix of the check item's attributes that hold silences. The problem's key follows it."""
+"""The prefix of the check item's attributes that hold silences. The silence's key follows it."""
 MAX_IDS_PER_ITEM = 4_000
 """How many cluster IDs one item holds. An ID has up to 64 characters, and an item up to 400 KB."""
 MAX_PROBE_LAG_MS = 180_000

@@ -58,7 +58,14 @@ _ACTION_TEXTS = {
         "Cancel the move",
         "If Pacemaker has already moved the service, the floating IP will still follow it.",
     ),
-    "pause": ("Pause for 1 hour", "No floating IP will move automatically, even if a node fails."),
+    "pause": (
+        "Pause for 1 hour",
+        (
+            "No floating IP will move automatically, even if a node fails. A pause also "
+            "blocks planned moves by Pacemaker, so standby mode or a reboot of the active node "
+            "stops the service. To patch nodes, use eip-arbiter silence instead."
+        ),
+    ),
     "resume": ("Resume now", "A floating IP may move immediately."),
     "remove-node": ("Remove {node}", "The arbiter will no longer treat this instance as a node."),
     "silence": ("Silence for a day", "No alerts will be sent for this problem or its effects."),

@@ -255,7 +255,8 @@ class CheckResult:
         timeline: The cluster's states during the last 24 hours.
         tag_errors: Messages about tags of floating IPs that could not be applied.
         alerts: The alerting state of each current or recent problem, by problem key.
-        silences: The time until which an operator has suppressed alerts, by problem key.
+        silences: The time until which an operator has suppressed alerts, by problem key. The
+            silence of the whole cluster has the cluster ID as its key.
         unsent: The alerts that AWS has not accepted yet, by delivery channel, oldest first. Each
             is a pair of the notification's `detail_type` and `detail`.
         zone_emails: The emails about unreachable nodes that wait to be combined with those of other

@@ -43,6 +43,7 @@ from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
     MAX_RUN_GAP_MS,
+    PLANNED_KINDS,
     PROBLEM_KINDS,
     SEVERITIES,
     STATE_BY_SEVERITY,
@@ -54,7 +55,14 @@ from eip_arbiter.health.models import (
     Timeline,
 )
 from eip_arbiter.health.readiness import Outage, is_excluded_on_purpose, unreachable_reason
-from eip_arbiter.text import build_command, format_age, format_deadline, join_names, sanitize
+from eip_arbiter.text import (
+    build_command,
+    format_age,
+    format_deadline,
+    format_time,
+    join_names,
+    sanitize,
+)
 
 URGENT_GRACE_MS = 20_000
 """How long an urgent warning must last before it is alerted. A normal failover takes less time."""
@@ -175,6 +183,7 @@ class ClusterHealth:
         addresses: The health of each floating IP that is still in use.
         state: The cluster's state, or None if the state could not be read.
         timeline: The timeline as of the last stored check. See `build_timeline`.
+        silenced_until_ms: When the silence of the whole cluster ends, or 0 if there is none.
     """
 
     cluster_id: str
@@ -182,6 +191,7 @@ class ClusterHealth:
     addresses: Sequence[AddressHealth] = ()
     state: ClusterState | None = None
     timeline: Timeline = Timeline()  # noqa: RUF009 - Timeline is immutable
+    silenced_until_ms: int = 0
 
     def build_timeline(self, now_ms: int, last_run_ms: int) -> Timeline:
         """Return the stored timeline, extended with the latest move and the current state.
@@ -227,7 +237,9 @@ class ClusterHealth:
         contexts = (health.context for health in self.addresses)
         holders = sorted({context.node_name(context.address.holder) for context in contexts})
         running = f"the service is running on {join_names(holders)}"
-        return f"{self.cluster_id} is ok: {running}, and a failover would work."
+        until_ms = self.silenced_until_ms
+        silence = f" Only DOWN alerts are sent until {format_time(until_ms)}." if until_ms else ""
+        return f"{self.cluster_id} is ok: {running}, and a failover would work.{silence}"
 
     @property
     def zones(self) -> set[str]:
@@ -389,7 +401,11 @@ class HealthChecker:
             if not _is_retired(health):
                 addresses.append(health)
         problems = find_problems(state, addresses, last_check, now_ms, self.cli_options)
-        return ClusterHealth(state.cluster_id, problems, addresses, state, last_check.timeline)
+        until_ms = last_check.silences.get(state.cluster_id, 0)
+        silenced_until_ms = until_ms if until_ms > now_ms else 0
+        return ClusterHealth(
+            state.cluster_id, problems, addresses, state, last_check.timeline, silenced_until_ms
+        )
 
     def has_lasting_outage(self, state: ClusterState, min_age_ms: int) -> bool:
         """Return True if the reports show a confirmed outage of this age or of an unknown age.
@@ -443,6 +459,9 @@ def find_problems(
         alert = last_check.alerts.get(detected.key)
         previous_since_ms = alert.problem.since_ms if alert and not alert.cleared_at_ms else 0
         silenced_until_ms = last_check.silences.get(detected.key, 0)
+        # The cluster's silence never covers an outage, and planned problems have no alerts.
+        if detected.severity != CRITICAL and detected.kind not in PLANNED_KINDS:
+            silenced_until_ms = max(silenced_until_ms, last_check.silences.get(state.cluster_id, 0))
         problem = replace(
             detected,
             command=detected.command
@@ -719,6 +738,7 @@ class _ProblemFinder:
             deadline = format_deadline(state.paused_until_ms, context.now_ms)
             message = f"automatic failover is paused until {deadline}"
             details = [f"paused {state.paused_by}"] if state.paused_by else []
+            details.append("the IP does not follow planned moves either; to patch, use `silence`")
             yield self._build("pause", "", message, *details, remediation={"action": "resume"})
         reachable = [
             (node, node.report)

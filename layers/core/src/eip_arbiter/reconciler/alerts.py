@@ -134,9 +134,10 @@ def _update_active_problem(
     """
     is_new = previous is None or previous.cleared_at_ms > 0
     alert = replace(previous or AlertState(problem), problem=problem, cleared_at_ms=0)
-    # Count a new occurrence for flap detection, with two exceptions. A problem with a `cause` is
+    # Count a new occurrence for flap detection, with three exceptions. A problem with a `cause` is
     # only the effect of another problem. A brief outage during a requested failover is expected.
-    if is_new and not (problem.cause or has_request):
+    # So are the problems during a silence, such as several reboots for patching.
+    if is_new and not (problem.cause or has_request or problem.silenced_until_ms):
         alert = replace(alert, count=alert.count + 1)
     # While the problem is only an effect and has no open alert, reset its count. Otherwise an old
     # count would survive for as long as the cause does, and later mark the problem as flapping.
