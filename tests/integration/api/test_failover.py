@@ -32,9 +32,6 @@ def test_every_sample_payload_works(cluster: Cluster, path: Path) -> None:
     payload = json.loads(path.read_text())
     if payload.get("cluster") == "web":  # The cluster differs from the demo's only in its name.
         payload["cluster"] = cluster.id
-    if payload["action"] == "silence":
-        cluster.send(cluster.stands_by("n1"))
-        payload["problem"] = payload["problem"].replace("web", cluster.id)
     if payload["action"] in ("failover", "switchover"):
         payload["wait_seconds"] = 0
     invocation = cluster.aws.invoke("Api", payload)
