@@ -114,6 +114,7 @@ _PROBLEM = Codec(
     silenced_until_ms="silenced_until_ms",
     is_unconfirmed="is_unconfirmed",
     zone="zone",
+    is_repair="is_repair",
 )
 _ALERT_STATE = Codec(
     AlertState,

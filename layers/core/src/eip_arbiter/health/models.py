@@ -77,7 +77,7 @@ class Problem:
         details: Sentences that explain the problem. Untrusted text in them is sanitized or quoted.
         remediation: The recommended fix, as a request to the API function, which runs operator
             commands. The request omits the cluster ID.
-        command: The same remediation as a CLI command.
+        command: The same remediation as a CLI command, unless `is_repair` is set.
         since_ms: When the problem began. If that is unknown, when the problem was first detected.
         grace_ms: How long the problem must last before an alert is sent. The default is longer
             than a reboot takes.
@@ -88,6 +88,8 @@ class Problem:
         is_unconfirmed: True for an outage during which no node is reporting. In that case, the
             service might still be running on nodes that have lost contact with AWS.
         zone: The node's Availability Zone if the problem is an unreachable node, or else "".
+        is_repair: True if `command` removes the cause on a node or in EC2, as `details` explains.
+            `remediation` is then an alternative, which the dashboard can offer as a button.
     """
 
     cluster: str
@@ -104,6 +106,7 @@ class Problem:
     silenced_until_ms: int = 0
     is_unconfirmed: bool = False
     zone: str = ""
+    is_repair: bool = False
 
     @property
     def key(self) -> str:
@@ -129,7 +132,7 @@ class Problem:
             "details": self.details,
             "command": self.command,
             "since_ms": self.since_ms,
-            "action": self.remediation["action"],
+            "action": "repair" if self.is_repair else self.remediation["action"],
             "runbook": self.kind,
             "cause": self.cause or None,
             "silenced_until_ms": self.silenced_until_ms or None,

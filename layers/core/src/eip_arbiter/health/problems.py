@@ -462,10 +462,15 @@ def find_problems(
         # The cluster's silence never covers an outage, and planned problems have no alerts.
         if detected.severity != CRITICAL and detected.kind not in PLANNED_KINDS:
             silenced_until_ms = max(silenced_until_ms, last_check.silences.get(state.cluster_id, 0))
+        command = detected.command or build_command(
+            state.cluster_id, detected.remediation, cli_options
+        )
+        if command.startswith("aws "):
+            # The last of the options selects the Region, in the same way as for the AWS CLI.
+            command = " ".join([command, *cli_options.split()[-2:]])
         problem = replace(
             detected,
-            command=detected.command
-            or build_command(detected.cluster, detected.remediation, cli_options),
+            command=command,
             since_ms=min(filter(None, (detected.since_ms, previous_since_ms)), default=now_ms),
             silenced_until_ms=silenced_until_ms if silenced_until_ms > now_ms else 0,
         )
@@ -621,6 +626,7 @@ class _ProblemFinder:
                 *readiness.explain_no_takeover(context, health.readiness),
                 severity=CRITICAL,
                 remediation=remediation,
+                repair=readiness.find_outage_repair(context, health.findings, remediation),
                 since_ms=outage.since_ms,
                 is_unconfirmed=not outage.is_confirmed,
                 grace_ms=RECOVERY_GRACE_MS if is_recovering else OUTAGE_GRACE_MS,
@@ -686,7 +692,7 @@ class _ProblemFinder:
             reason = f"is not running {resource}"
         if reason:
             message = f"active node {node.name} is degraded"
-            yield self._build_for_node(context, node, message, reason, severity=WARNING)
+            yield self._build_for_node(health, node, message, reason, severity=WARNING)
 
     def _check_standbys(self, health: AddressHealth) -> Iterator[Problem]:
         """Yield problems for standby nodes that cannot take over and for a blocked failover."""
@@ -715,7 +721,7 @@ class _ProblemFinder:
             # service could be the reason for the exclusion.
             if reason and (not is_intended or (is_serious and not is_planned)):
                 message, severity = f"{node.name} cannot take over", WARNING if is_serious else INFO
-                problem = self._build_for_node(context, node, message, reason, severity=severity)
+                problem = self._build_for_node(health, node, message, reason, severity=severity)
                 yield replace(problem, cause=first_warning_key if is_intended else "")
                 if is_serious and not first_warning_key:
                     first_warning_key = problem.key
@@ -755,8 +761,12 @@ class _ProblemFinder:
             yield self._build("metadata", node.instance_id, message, impact)
         if names := readiness.list_nodes_without_quorum_device(context):
             message = f"quorum device unavailable on {join_names(names)}. Do not stop either node"
-            advice = f"run eip-agent doctor on {names[0]}"
-            yield self._build("quorum-device", "", message, advice, severity=WARNING)
+            # This problem hides the node's own problem, so it must offer the fix for that node.
+            node = next(node for node in state.verified_nodes.values() if node.name == names[0])
+            reason = unreachable_reason(context, node)
+            repair = readiness.find_repair(context, node, Ec2Findings()) if reason else None
+            advice = f"{node.name} {reason}" if repair else f"run eip-agent doctor on {node.name}"
+            yield self._build("quorum-device", "", message, advice, severity=WARNING, repair=repair)
         # Only an active node's list counts, because a former node can have any configuration.
         holders = {address.holder for address in state.addresses.values()}
         active_reports = [report for node, report in reachable if node.instance_id in holders]
@@ -774,12 +784,14 @@ class _ProblemFinder:
                 yield self._build("tags", instance_id, message, sanitize(node.tag_errors))
 
     def _build_for_node(
-        self, context: RuleContext, node: Node, message: str, reason: str, **fields: Any
+        self, health: AddressHealth, node: Node, message: str, reason: str, **fields: Any
     ) -> Problem:
         """Build a problem of kind "node", with advice that suits the node's condition.
 
         `reason` is a phrase that follows the node's name. `fields` are other `Problem` attributes.
         """
+        context = health.context
+        repair = readiness.find_repair(context, node, health.findings)
         advice = f"run eip-agent doctor on {node.name} to see how to fix it"
         if unreachable_reason(context, node):
             fields["zone"] = node.zone
@@ -788,8 +800,8 @@ class _ProblemFinder:
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
             fields["remediation"] = {"action": "remove-node", "node": node.instance_id}
             advice = "replace the instance"
-        explanation = f"{node.name} {reason}"
-        return self._build("node", node.instance_id, message, explanation, advice, **fields)
+        details = [f"{node.name} {reason}", *([] if repair else [advice])]
+        return self._build("node", node.instance_id, message, *details, repair=repair, **fields)
 
     def _build_for_unverified(self, context: RuleContext, node: Node) -> Problem:
         """Build the problem for an instance that has the cluster's tag but never joined it."""
@@ -813,6 +825,7 @@ class _ProblemFinder:
         message: str,
         *details: str,
         severity: str = INFO,
+        repair: readiness.Repair | None = None,
         **fields: Any,
     ) -> Problem:
         """Build a problem from sentence fragments.
@@ -824,8 +837,12 @@ class _ProblemFinder:
                 unless the severity is critical.
             *details: Explanations and advice. Each is capitalized and ended with a period.
             severity: One of `SEVERITIES`.
+            repair: The fix for the cause, if the cause is known.
             **fields: Other `Problem` attributes.
         """
+        if repair:
+            details += (repair.advice,)
+            fields |= {"command": repair.command, "is_repair": True}
         cluster = self.state.cluster_id
         prefix = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
         # A detail is not capitalized if it starts with a node name, a resource name or an instance

@@ -30,15 +30,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode, ResourceState
+from eip_contract.validation import SUBJECT_PATTERN
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
 from eip_arbiter.decision.models import LastReport, Node
 from eip_arbiter.health.models import Ec2Findings
-from eip_arbiter.text import format_age, join_names, quote_untrusted, sanitize
+from eip_arbiter.ports import TAG_CLUSTER, UNAUTHORIZED
+from eip_arbiter.text import defang_links, format_age, join_names, quote_untrusted, sanitize
 
 DESCRIBE_LAG_MS = 60_000
 """How long after a move EC2 and the instance metadata might still show the IP's old location."""
@@ -52,6 +54,42 @@ OVERRIDDEN_BY_FORCE = frozenset(
     }
 )
 """The reason codes that a forced failover can override. Each explains why a resource cannot run."""
+_CLEAR_BAN = (
+    "resource {subject} is banned from {node}",
+    "crm_resource --clear --resource {subject} --node {node_argument}",
+)
+_REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
+    ReasonCode.RESOURCE_FAILED: (
+        "resource {subject} failed on {node}",
+        "crm_resource --cleanup --resource {subject}",
+    ),
+    ReasonCode.BANNED_BY_COMMAND: _CLEAR_BAN,
+    ReasonCode.DEPENDENCY_BANNED_BY_COMMAND: _CLEAR_BAN,
+    ReasonCode.BANNED_BY_CONSTRAINT: (
+        "delete the constraint if it is unintended (with crmsh: crm configure delete {subject})",
+        "pcs constraint delete {subject}",
+    ),
+    ReasonCode.NODE_UNHEALTHY: (
+        "restart {subject}, unless Pacemaker manages it; if so, only remove it from health_units",
+        "systemctl restart {subject}",
+    ),
+}
+"""Templates for the advice and the command, for each reason code that has a subject.
+
+Pacemaker's own tools are preferred, because a cluster has either pcs or crmsh.
+"""
+
+
+class Repair(NamedTuple):
+    """A fix that the API function cannot apply, so that an operator must run it in a shell.
+
+    Attributes:
+        advice: Sentences that state where to run the command, or which IAM permission it needs.
+        command: The shell command. An `aws` command does not have its `--region` option yet.
+    """
+
+    advice: str
+    command: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -664,3 +702,80 @@ def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings)
         # of False rules out this node, and a `next_node` of "" rules out every node.
         return reported.could_run is not False and reported.next_node != ""
     return reported.reason_code in OVERRIDDEN_BY_FORCE
+
+
+def find_outage_repair(
+    context: RuleContext, findings: Ec2Findings, remediation: Mapping[str, Any]
+) -> Repair | None:
+    """Return the fix for the cause of an outage, or None if `remediation` is the best advice.
+
+    `remediation` is the result of `suggest_remediation`. Removing the cause is preferred to a
+    forced failover, because it overrides no safety rule.
+    """
+    if remediation["action"] not in ("doctor", "failover"):
+        return None
+    nodes = [context.holder] if context.holder else []
+    # A repaired standby node would not get the IP during a pause, or while the IP is misplaced.
+    if not (context.is_paused or _find_address_outage(context, findings)):
+        nodes += [n for n in list_standby_nodes(context) if not context.ineligible_reason(n)]
+    # A reachable node can serve sooner. If a failover to one would work, do not wait for a boot.
+    reachable = [node for node in nodes if not unreachable_reason(context, node)]
+    nodes = reachable if remediation["action"] == "failover" else reachable + nodes
+    return next(filter(None, (find_repair(context, node, findings) for node in nodes)), None)
+
+
+def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repair | None:
+    """Return the fix for the fault that keeps a node from serving, or None if it is unknown."""
+    if liveness.shutdown_state(node) in ("stopping", "stopped"):
+        # If the whole cluster is off, one node alone would not get quorum.
+        nodes = [node] if list_reachable_reports(context) else context.state.verified_nodes.values()
+        ids = {n.instance_id for n in nodes if n is node or liveness.shutdown_state(n) == "stopped"}
+        advice = "the suggested command needs the ec2:StartInstances permission"
+        return Repair(advice, f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}")
+    # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
+    # move comes first, because it makes the start of the IP's resource fail.
+    is_denied = findings.dry_run_errors.get(node.instance_id) == UNAUTHORIZED
+    # An overlay IP has no `private_ip_index`, and its permission does not depend on a node's tags.
+    is_denied &= context.address.private_ip_index is not None
+    if is_denied and (node is context.holder or not not_ready_reason(context, node)):
+        advice = (
+            "the arbiter is denied ec2:AssociateAddress, because of a missing tag or a service "
+            "control policy. The suggested command needs the ec2:CreateTags permission"
+        )
+        tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
+        resources = f"{node.instance_id} {node.interface_id}"
+        return Repair(advice, f"aws ec2 create-tags --tags {tag} --resources {resources}")
+    advice, command = _find_node_command(context, node) or ("", "")
+    # The instance ID is included because a node chooses its own name.
+    location = f"Run the suggested command as root on {node.name} ({node.instance_id})"
+    return Repair(f"{advice}. {location}", command) if command else None
+
+
+def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | None:
+    """Return advice and the command that fixes a node when run on it, or None if there is none.
+
+    The node might be compromised. A command therefore contains no text from a report except names
+    that a shell cannot interpret, that are not options, and that email does not turn into links.
+    """
+    if node.report is None or unreachable_reason(context, node):
+        # A node that its peers have lost has more than a stopped agent.
+        peers = [peer for peer in list_reachable_reports(context) if peer.members]
+        is_lost = any(node.name in p.suspects or node.name not in p.members for p in peers)
+        advice = "if the instance is running, its agent is stopped or cannot reach AWS"
+        is_off = liveness.shutdown_state(node) or (node.report and is_lost)
+        return None if is_off else (advice, "systemctl restart eip-agent")
+    if node.report.pacemaker_state == "standby":
+        return "end standby mode when the node is ready", "crm_standby --delete"
+    if node.report.pacemaker_state == "offline":
+        return "start Pacemaker when the node is ready", "systemctl start pacemaker"
+    reported = get_reported_resource(context, node)
+    code = ReasonCode.RESOURCE_FAILED if reported.failed_resource else reported.reason_code
+    subject = reported.failed_resource or reported.reason_subject
+    if code in _REPAIRS and SUBJECT_PATTERN.match(subject) and defang_links(subject) == subject:
+        argument = "$(crm_node --name)" if "." in node.name else node.name
+        values = {"subject": subject, "node": node.name, "node_argument": argument}
+        advice, command = (template.format_map(values) for template in _REPAIRS[code])
+        return advice, command
+    # Only the operator knows which program should respond to a TCP or HTTP check.
+    advice = "repair the service that the health check tests, then verify the result"
+    return (advice, "eip-agent status") if node.report.failing else None
