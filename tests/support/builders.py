@@ -47,7 +47,7 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
     }
     values |= {
         key: changes.pop(key)
-        for key in [*values, "reason", "reason_code", "claim", "group"]
+        for key in [*values, "reason", "reason_code", "reason_subject", "claim", "group"]
         if key in changes
     }
     return ResourceState(**values)

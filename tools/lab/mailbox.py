@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 import uuid
@@ -22,8 +23,14 @@ class Email:
 
     @property
     def commands(self) -> list[str]:
-        """The CLI commands that the message suggests."""
-        return [line for line in self.text.splitlines() if line.startswith("eip-arbiter ")]
+        """The commands that the message suggests. Each follows a line that ends with a colon."""
+        return re.findall(r":\n(.+)", self.text)
+
+    @property
+    def node(self) -> str | None:
+        """The node on which to run the first command, or None for the operator's workstation."""
+        match = re.search(r"Run the suggested command as root on (\S+)", self.text)
+        return match[1] if match else None
 
 
 class Mailbox:

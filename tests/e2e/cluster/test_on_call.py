@@ -26,7 +26,7 @@ def test_command_from_the_alert_ends_the_outage(ctx: OnCallContext) -> None:
     # A new stack raises ReconcilerAlarm if CloudWatch evaluates it before the first data point.
     messages = [message for message in ctx.messages if "ReconcilerAlarm" not in message]
     assert messages[0].startswith("email: DOWN: no node is serving web")
-    assert ctx.steps[0] == f"eip-arbiter failover web --to {ctx.standby} --force"
+    assert ctx.steps[0] == f"crm_resource --clear --resource eip --node {ctx.standby}"
 
 
 def test_pending_switchover_is_not_reported_as_an_outage(ctx: OnCallContext) -> None:

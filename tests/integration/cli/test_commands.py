@@ -78,7 +78,7 @@ class TestQueries:
         self, run: Run, web: Cluster, state: str, command: str, section: str
     ) -> None:
         web.send(web.runs("n1", state=state))
-        web.send(web.stands_by("n2", failing=("disk full",)))
+        web.send(web.stands_by("n2", could_run=False))
         other = "status" if command == "doctor" else "doctor"
         own = run(command, web.id).out
         assert f"  See docs/runbook.md#{section}\n" in own

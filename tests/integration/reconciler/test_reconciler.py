@@ -131,7 +131,8 @@ class TestReadiness:
         local_reconciler.run_once(1)
         assert local_reconciler.problems == (
             "n2 cannot get the floating IP: an EC2 dry run failed with UnauthorizedOperation. "
-            "Run eip-agent doctor on n2 to see how to fix it."
+            "The arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
+            "service control policy. The suggested command needs the ec2:CreateTags permission."
         )
 
     def test_dry_run_error_is_kept_until_next_dry_run(

@@ -112,11 +112,6 @@ DOWN = {
         assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
         "n2 stopped reporting 90 s ago.",
     ),
-    "both nodes in standby mode": (
-        assess(n1(state="stopped", pacemaker_state="standby"), n2(pacemaker_state="standby")),
-        FORCE,
-        "n1 is in standby mode. n2 is in standby mode.",
-    ),
     "IP disabled": (assess(n1(state="stopped", **DISABLED), n2(**DISABLED)), DOCTOR, "target-role"),
     "surviving node cannot fence": (
         assess(n1(ago_ms=35_000), n2(**LOST_N1, **NO_FENCING)),
@@ -167,10 +162,8 @@ def test_outage_is_the_first_problem_and_its_command_matches_the_cause(name: str
     assert cluster.addresses[0].failover == "no"
 
 
-@pytest.mark.parametrize(
-    "changes", [{}, {"ballot": Ballot()}, {"ballot": Ballot(8, 8), "ago_ms": 35_000}], ids=str
-)
-def test_old_broken_or_dead_agent_causes_one_quorum_device_warning(changes: Any) -> None:
+@pytest.mark.parametrize("changes", [{}, {"ballot": Ballot()}], ids=str)
+def test_old_or_broken_agent_causes_one_quorum_device_warning(changes: Any) -> None:
     cluster = assess(n1(ballot=Ballot(8, 8)), n2(**changes))
     assert list_root_causes(cluster) == ["quorum-device"]
     assert cluster.problems[0].full_message == (

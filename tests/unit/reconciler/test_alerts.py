@@ -215,8 +215,8 @@ def test_open_outage_alert_is_sent_again_when_a_remediation_becomes_available() 
     web = MonitoredCluster()
     web.run_for(3, "both dead")
     web.run_for(9, "holder dead, standby banned")
-    assert [each.detail["command"].split()[1] for _, each in web.notifications] == [
-        "doctor",
+    assert [each.detail["action"] for _, each in web.notifications] == [
+        "repair",
         "failover",
     ]
 

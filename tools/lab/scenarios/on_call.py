@@ -129,9 +129,13 @@ class OnCallContext(RealContext):
         self.log(f"operator: {description}")
 
     def run_suggested_command(self, alert_kind: str, *extra_arguments: str) -> None:
-        """Wait for an alert, and run the first command in its email."""
-        command = self.wait_for_email("Problem Opened", kind=alert_kind).commands[0]
+        """Wait for an alert, and run the first command in its email where the email says."""
+        email = self.wait_for_email("Problem Opened", kind=alert_kind)
+        command = email.commands[0]
         self.record_step(command.partition(" --stack")[0])
+        if email.node:
+            self.cluster.run(email.node, ["sh", "-c", command])
+            return
         process = run_cli_process(self.aws, *shlex.split(command)[1:], *extra_arguments)
         self.log((process.stderr + process.stdout).rstrip())
         if process.returncode not in (0, 1):

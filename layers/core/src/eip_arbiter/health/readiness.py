@@ -718,9 +718,12 @@ def find_outage_repair(
     # A repaired standby node would not get the IP during a pause, or while the IP is misplaced.
     if not (context.is_paused or _find_address_outage(context, findings)):
         nodes += [n for n in list_standby_nodes(context) if not context.ineligible_reason(n)]
-    # A reachable node can serve sooner. If a failover to one would work, do not wait for a boot.
-    reachable = [node for node in nodes if not unreachable_reason(context, node)]
-    nodes = reachable if remediation["action"] == "failover" else reachable + nodes
+    if "target" in remediation:
+        # The target can serve soon, so do not wait for a boot or change any other standby node.
+        preferred = (context.holder, *context.state.find_nodes(remediation["target"]))
+        nodes = [n for n in nodes if n in preferred and not unreachable_reason(context, n)]
+    # Online nodes come first, because an operator might be working on the others.
+    nodes.sort(key=lambda node: bool(context.unavailable_reason(node)))
     return next(filter(None, (find_repair(context, node, findings) for node in nodes)), None)
 
 
@@ -734,13 +737,15 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
         return Repair(advice, f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}")
     # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
     # move comes first, because it makes the start of the IP's resource fail.
-    is_denied = findings.dry_run_errors.get(node.instance_id) == UNAUTHORIZED
+    # An outage can be alerted before a dry run shows the error, so the usual error is assumed.
+    assumed_error = UNAUTHORIZED if node is context.holder and context.address.is_denied else None
+    is_denied = findings.dry_run_errors.get(node.instance_id, assumed_error) == UNAUTHORIZED
     # An overlay IP has no `private_ip_index`, and its permission does not depend on a node's tags.
     is_denied &= context.address.private_ip_index is not None
     if is_denied and (node is context.holder or not not_ready_reason(context, node)):
         advice = (
-            "the arbiter is denied ec2:AssociateAddress, because of a missing tag or a service "
-            "control policy. The suggested command needs the ec2:CreateTags permission"
+            "the arbiter is denied ec2:AssociateAddress, probably because of a missing tag or a "
+            "service control policy. The suggested command needs the ec2:CreateTags permission"
         )
         tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
         resources = f"{node.instance_id} {node.interface_id}"

@@ -1,0 +1,103 @@
+"""A problem with a known cause has the command that removes the cause, and says where to run it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from eip_arbiter.dashboard.components import Buttons
+from eip_contract.report import (
+    MissingService,
+    ReasonCode,
+    ReportRejected,
+    ResourceState,
+    parse_report,
+)
+from eip_contract.vote import Ballot
+
+from tests.support.builders import N1, N2, NOW, node_report, with_ec2_state
+from tests.unit.health.test_problems import LOST_N1, LOST_N2, assess, list_root_causes, n1, n2
+
+
+def block(code: ReasonCode, subject: str) -> dict[str, Any]:
+    """Return the report fields of a node on which Pacemaker would not run the resource."""
+    return {"could_run": False, "next_node": "", "reason_code": code, "reason_subject": subject}
+
+
+FAILED = block(ReasonCode.RESOURCE_FAILED, "nginx")
+BANNED = block(ReasonCode.BANNED_BY_COMMAND, "web")
+UNHEALTHY = {**block(ReasonCode.NODE_UNHEALTHY, "a@1.service"), "failing": ("unit a@1.service",)}
+CAUSES = [
+    (FAILED, "nginx failed on", "crm_resource --cleanup --resource nginx"),
+    (BANNED, "web is banned from", "crm_resource --clear --resource web --node {}"),
+    (
+        block(ReasonCode.BANNED_BY_CONSTRAINT, "c"),
+        "crm configure delete c",
+        "pcs constraint delete c",
+    ),
+    ({"pacemaker_state": "standby"}, "n2 is in standby mode", "crm_standby --delete"),
+    ({"pacemaker_state": "offline"}, "does not run Pacemaker", "systemctl start pacemaker"),
+    (UNHEALTHY, "“unit a@1.service”", "systemctl restart a@1.service"),
+    ({"failing": ("tcp db:5432",)}, "“tcp db:5432”", "eip-agent status"),
+    ({"ago_ms": 90_000}, "its agent is stopped", "systemctl restart eip-agent"),
+]
+
+
+@pytest.mark.parametrize(("fields", "cause", "command"), CAUSES)
+def test_risk_and_outage_name_the_cause_the_command_and_the_node(
+    fields: dict[str, Any], cause: str, command: str
+) -> None:
+    risk = assess(n1(), n2(**fields)).problems[0]
+    outage = assess(n1(state="stopped", **fields), n2(**fields)).problems[0]
+    assert (risk.kind, outage.kind) == ("node", "down")
+    for problem, name, instance_id in ((risk, "n2", N2), (outage, "n1", N1)):
+        assert (problem.command, problem.to_json()["action"]) == (command.format(name), "repair")
+        assert cause in problem.details
+        assert problem.details.endswith(f"as root on {name} ({instance_id}).")
+        assert "doctor" not in problem.details
+
+
+def test_outage_repairs_the_online_node_instead_of_ending_standby_mode() -> None:
+    cluster = assess(n1(state="stopped", pacemaker_state="standby"), n2(**FAILED))
+    assert "nginx failed on n2" in cluster.problems[0].details
+
+
+def test_outage_repairs_the_survivor_and_the_dashboard_still_offers_a_failover() -> None:
+    problem = assess(with_ec2_state("stopped", n1()), n2(**LOST_N1, **BANNED)).problems[0]
+    assert problem.command == "crm_resource --clear --resource web --node n2"
+    assert problem.remediation == {"action": "failover", "target": "n2", "force": True}
+    assert len(Buttons("api", "widget", NOW).render_for_problem(problem)) == 2
+
+
+def test_node_that_is_lost_for_an_unknown_reason_gets_doctor() -> None:
+    assert assess(n1(**LOST_N2), n2(ago_ms=90_000)).problems[0].command == "eip-arbiter doctor web"
+
+
+def test_dead_agent_causes_one_quorum_device_warning_that_restarts_the_agent() -> None:
+    cluster = assess(n1(ballot=Ballot(8, 8)), n2(ballot=Ballot(8, 8), ago_ms=35_000))
+    assert list_root_causes(cluster) == ["quorum-device"]
+    assert cluster.problems[0].command == "systemctl restart eip-agent"
+
+
+def test_node_name_that_looks_like_a_link_is_not_put_in_a_command() -> None:
+    cluster = assess(n1(members=("n1", "a.example")), n2(node_name="a.example", **BANNED))
+    assert cluster.problems[0].command.endswith("--node $(crm_node --name)")
+
+
+HOSTILE = ["a; reboot", "--force", "a --force", "$(id)", "a\n", "*"]
+
+
+@pytest.mark.parametrize("name", HOSTILE)
+def test_report_with_shell_text_or_an_option_as_its_subject_is_rejected(name: str) -> None:
+    with pytest.raises(ReportRejected, match="reason_subject"):
+        parse_report(node_report(reason_subject=name).to_detail())
+
+
+@pytest.mark.parametrize("name", ["nginx", "evil.example", *HOSTILE])
+def test_failed_service_is_put_in_a_command_only_if_its_name_is_safe(name: str) -> None:
+    node = n1()
+    assert node.report
+    resource = ResourceState("started", 0, True, missing_service=MissingService(name, "failed"))
+    node = replace(node, report=replace(node.report, resources={"eip": resource}))
+    assert (name in assess(node, n2()).problems[0].command) is (name == "nginx")
