@@ -589,12 +589,19 @@ Resources:
             Resource: !Sub arn:${AWS::Partition}:cloudwatch::${AWS::AccountId}:dashboard/${CloudWatchDashboard}
           - Sid: QueryLogs
             Effect: Allow
-            Action: logs:StartQuery
+            Action: [logs:FilterLogEvents, logs:StartQuery]
             Resource: [!GetAtt ArbitrationLogs.Arn, !GetAtt ApiLogs.Arn, !GetAtt ReconcilerLogs.Arn]
-          # These actions do not support resource-level permissions.
-          - Sid: ReadMetricsAndQueryResults
+          - Sid: ReadDeadLetters
             Effect: Allow
-            Action: [cloudwatch:GetMetricData, cloudwatch:ListMetrics, logs:GetQueryResults, logs:StopQuery]
+            Action: sqs:ReceiveMessage
+            Resource: !GetAtt DeadLetters.Arn
+          # The CloudWatch console and the commands that we print need these actions. They do not support
+          # resource-level permissions, except for DescribeAlarms, which needs "*" to list alarms.
+          - Sid: ReadDiagnostics
+            Effect: Allow
+            Action: [cloudwatch:DescribeAlarms, cloudwatch:GetMetricData, cloudwatch:ListDashboards,
+                     cloudwatch:ListMetrics, ec2:DescribeAddresses, ec2:DescribeInstances,
+                     lambda:GetAccountSettings, logs:GetQueryResults, logs:StopQuery]
             Resource: "*"
 
   NodePolicy:
@@ -641,7 +648,8 @@ Resources:
 
   # These alarms monitor the arbiter itself. An alarm cannot name the affected cluster, so cluster problems
   # are sent as events and emails instead. Each description states the problem, a command to run and the
-  # runbook section.
+  # runbook section. The alarms have no OKActions, because CloudWatch also runs those when a new alarm
+  # changes from INSUFFICIENT_DATA to OK.
   ReconcilerAlarm:
     Type: AWS::CloudWatch::Alarm
     Properties:
@@ -665,8 +673,10 @@ Resources:
       EvaluationPeriods: 3
       # Missing data means that the reconciler is not running.
       TreatMissingData: breaching
+      # The minutes before the stack existed would also count as missing. The warm-up ends as soon as there
+      # are three data points. If the reconciler never runs, the alarm fires when the warm-up expires.
+      WarmUpConfiguration: {WarmUpPeriodDurationInMinutes: 15}
       AlarmActions: &Notify [!Ref AlertTopic]
-      OKActions: *Notify
 
   EventsLostAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -692,7 +702,6 @@ Resources:
       DatapointsToAlarm: 1
       TreatMissingData: notBreaching
       AlarmActions: *Notify
-      OKActions: *Notify
 
   ArbitrationErrorsAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -735,7 +744,6 @@ Resources:
       DatapointsToAlarm: 2
       TreatMissingData: notBreaching
       AlarmActions: *Notify
-      OKActions: *Notify
 
   DeadLettersAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -764,7 +772,6 @@ Resources:
       DatapointsToAlarm: 1
       TreatMissingData: notBreaching
       AlarmActions: *Notify
-      OKActions: *Notify
 
   ThrottledAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -806,7 +813,6 @@ Resources:
       DatapointsToAlarm: 2
       TreatMissingData: notBreaching
       AlarmActions: *Notify
-      OKActions: *Notify
 
   EventsDroppedAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -818,7 +824,7 @@ Resources:
           and timeouts. If there are none, check the metrics. AsyncEventsDropped alone means that the event
           expired; see ThrottledAlarm. Any other metric means that a role or policy was changed; redeploy the
           stack.
-          Run: aws cloudformation detect-stack-drift --stack-name ${AWS::StackName} --region ${AWS::Region}
+          Run: aws logs tail ${ArbitrationLogs} --since 15m --region ${AWS::Region}
           Clusters: https://${AWS::Region}.console.aws.amazon.com/cloudwatch/home?region=${AWS::Region}#dashboards:name=${CloudWatchDashboard}
           Runbook: ${Runbook}eventsdroppedalarm
         - *Runbook
@@ -898,7 +904,6 @@ Resources:
       DatapointsToAlarm: 1
       TreatMissingData: notBreaching
       AlarmActions: *Notify
-      OKActions: *Notify
 
   RejectedReportsAlarm:
     Type: AWS::CloudWatch::Alarm
@@ -924,7 +929,6 @@ Resources:
       EvaluationPeriods: 5
       TreatMissingData: notBreaching
       AlarmActions: *Notify
-      OKActions: *Notify
 
   CloudWatchDashboard:
     Type: AWS::CloudWatch::Dashboard

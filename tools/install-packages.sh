@@ -2,7 +2,7 @@
 # Install the missing Debian packages for tests/e2e, tests/tools and the lab. Needs root.
 set -eu
 # Real clusters
-packages="awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables"
+packages="awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables procps"
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"
 # The service in the on-call tests
 packages="$packages nginx"

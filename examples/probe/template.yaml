@@ -110,5 +110,7 @@ Resources:
       EvaluationPeriods: 3
       DatapointsToAlarm: 2
       TreatMissingData: breaching
+      # Without a warm-up, the alarm would fire before the probe's first run.
+      WarmUpConfiguration: {WarmUpPeriodDurationInMinutes: 15}
       AlarmActions: [!Ref AlertTopicArn]
       OKActions: [!Ref AlertTopicArn]

@@ -23,9 +23,7 @@ def ctx() -> Iterator[OnCallContext]:
 
 def test_command_from_the_alert_ends_the_outage(ctx: OnCallContext) -> None:
     assert SUITE.run_scenario(ctx, "banned-standby").failures == []
-    # A new stack raises ReconcilerAlarm if CloudWatch evaluates it before the first data point.
-    messages = [message for message in ctx.messages if "ReconcilerAlarm" not in message]
-    assert messages[0].startswith("email: DOWN: no node is serving web")
+    assert ctx.messages[0].startswith("email: DOWN: no node is serving web")
     assert ctx.steps[0] == f"crm_resource --clear --resource eip --node {ctx.standby}"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from typing import Any
 
 import pytest
@@ -11,6 +12,9 @@ from eip_arbiter.aws.telemetry import ALARM_METRICS, PowertoolsTelemetry
 
 from tests.integration.template.translated import ROOT, SECTIONS, properties
 from tools.acceptance.plan import COST_ITEMS
+from tools.lab.emulator.alarms import Alarms
+from tools.lab.emulator.cloud import AwsEmulator
+from tools.lab.emulator.metrics import Metric, Metrics
 
 GAUGES = {"Unchecked"}
 """The metrics that the reconciler emits every minute and that have an alarm."""
@@ -89,7 +93,7 @@ def test_each_alarm_notifies_topic_with_command_dashboard_and_runbook_section(
     resources: dict[str, Any],
 ) -> None:
     for alarm in alarms(resources):
-        assert alarm["AlarmActions"] == alarm["OKActions"] == [{"Ref": "AlertTopic"}]
+        assert alarm["AlarmActions"] == [{"Ref": "AlertTopic"}]
         text, _ = alarm["AlarmDescription"]["Fn::Sub"]
         explanation, command, dashboard_url, runbook = re.split(
             r" (?:Run|Clusters|Runbook): ", text
@@ -198,3 +202,33 @@ def test_alarms_evaluate_late_data_points(resources: dict[str, Any]) -> None:
     dead_letters_alarm = properties(resources, "DeadLettersAlarm")
     assert dead_letters_alarm["EvaluationPeriods"] * dead_letters_alarm["Period"] >= 2 * 15 * 60
     assert dead_letters_alarm["DatapointsToAlarm"] == 1
+
+
+@pytest.mark.parametrize(
+    ("running_minutes", "alarm_minutes"),
+    [
+        pytest.param(range(40), [], id="starts immediately"),
+        pytest.param(range(10, 40), [], id="starts late"),
+        pytest.param(range(0), [15], id="never runs"),
+        pytest.param(range(1), [15], id="runs once"),
+        pytest.param(range(4), [9], id="stops early"),
+        pytest.param(range(20), [25], id="stops later"),
+    ],
+)
+def test_new_stack_sends_alarm_email_only_if_reconciler_is_not_running(
+    module_aws: AwsEmulator, running_minutes: range, alarm_minutes: list[int]
+) -> None:
+    metrics, emails = Metrics(), list[tuple[int, str]]()
+    cloudwatch = Alarms(
+        metrics, lambda _topic, subject, _text: emails.append((minute, subject)), lambda _: None
+    )
+    for name, resource in module_aws.stack.resources.items():
+        if resource.type == "AWS::CloudWatch::Alarm":
+            cloudwatch.add(name, resource.properties)
+    stack, created_at = module_aws.context.name, time.time()
+    for minute in range(40):
+        now = created_at + minute * 60
+        if minute in running_minutes:
+            metrics.put(Metric.of(f"EipArbiter/{stack}", "Unchecked", Stack=stack), 0, now)
+        cloudwatch.evaluate(now)
+    assert emails == [(minute, 'ALARM: "ReconcilerAlarm"') for minute in alarm_minutes]

@@ -26,6 +26,12 @@ GRAPHS = {
     "logs:StopQuery",
 }
 """The actions that the dashboard's graphs and its table of decisions require."""
+DIAGNOSTICS = {
+    "cloudwatch:DescribeAlarms",
+    "cloudwatch:ListDashboards",
+    "lambda:GetAccountSettings",
+}
+"""The account-wide reads that an operator needs after an alarm."""
 DESCRIBE = {"ec2:DescribeAddresses", "ec2:DescribeInstances"}
 MOVE = {"ec2:AssociateAddress", "ec2:DisassociateAddress"}
 READ_ROUTES = {"ec2:DescribeRouteTables", "ec2:GetManagedPrefixListEntries"}
@@ -104,9 +110,9 @@ def test_wildcard_resource_is_used_only_for_actions_without_resource_permissions
     wildcard_statements = [
         s for s in statements(resources) if "*" in as_list(s.get("Resource", []))
     ]
-    assert actions(wildcard_statements) == DESCRIBE | READ_ROUTES | GRAPHS
+    assert actions(wildcard_statements) == DESCRIBE | READ_ROUTES | GRAPHS | DIAGNOSTICS
     operator_actions = actions(statements(resources, "OperatorPolicy"))
-    assert actions(statements(resources)) - operator_actions >= DESCRIBE
+    assert {a for a in operator_actions if a.startswith(("ec2:", "iam:"))} == DESCRIBE
     assert operator_actions >= GRAPHS
     for statement in statements(resources):
         external_actions = DESCRIBE | MOVE | READ_ROUTES | CHANGE_ROUTES | GRAPHS

@@ -110,7 +110,7 @@ def test_event_latency_is_read_for_the_node_report_rule(run: Run) -> None:
 
 
 def test_alarm_check_passes_only_for_the_state_change_that_it_triggered(run: Run) -> None:
-    name = run.stacks.get_resources(run.names.arbiter_stack)["ReconcilerAlarm"]
+    name = run.stacks.get_resources(run.names.arbiter_stack)["EventsLostAlarm"]
     topic = run.stacks.get_outputs(run.names.arbiter_stack)["AlertTopicArn"]
     run.client("sns").publish(TopicArn=topic, Message=f"{name}: no data points")
     impatient = replace(run, timing=replace(SHORT, propagation_timeout=0.5))

@@ -14,11 +14,12 @@ ALARM_REASON = "Triggered by the acceptance test"
 
 def check_alarm(run: Run) -> list[Result]:
     """Put an alarm into the ALARM state and wait for its message. CloudWatch resets the state."""
-    name = run.stacks.get_resources(run.names.arbiter_stack)["ReconcilerAlarm"]
+    # ReconcilerAlarm is unsuitable, because it runs no actions during its warm-up.
+    name = run.stacks.get_resources(run.names.arbiter_stack)["EventsLostAlarm"]
     run.client("cloudwatch").set_alarm_state(
         AlarmName=name, StateValue="ALARM", StateReason=ALARM_REASON
     )
-    # Match the reason instead of the name, because a new alarm also publishes its initial state.
+    # Match the reason instead of the name, because the alarm could also fire by itself.
     return [_wait_for_message(run, "alarm", ALARM_REASON)]
 
 

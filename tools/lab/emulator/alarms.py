@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import operator
+import time
 from datetime import UTC, datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Any
@@ -100,6 +101,7 @@ class Alarm:
     def __init__(self, name: str, properties: Mapping[str, Any]) -> None:
         self.name, self.properties = name, properties
         self.state = State.INSUFFICIENT_DATA
+        self.was_evaluated = False
         periods = int(properties["EvaluationPeriods"])
         datapoints_to_alarm = int(properties.get("DatapointsToAlarm", periods))
         self.rule = EvaluationRule(
@@ -111,6 +113,19 @@ class Alarm:
         if self._breaches is None or {stat for _, stat, _ in self._inputs} - STATISTICS.keys():
             raise UnsupportedAlarmError(f"{name}: the comparison or statistic is not supported")
         (self._period,) = {period for _, _, period in self._inputs}
+        warm_up = properties.get("WarmUpConfiguration", {})
+        if warm_up.keys() - {"WarmUpPeriodDurationInMinutes"}:
+            raise UnsupportedAlarmError(f"{name}: only the duration of a warm-up is supported")
+        minutes = int(warm_up.get("WarmUpPeriodDurationInMinutes", 0))
+        self._warm_up_until = time.time() + minutes * MINUTE if minutes else 0.0
+
+    def is_warming_up(self, points: Sequence[bool | None], now: float) -> bool:
+        """Return True if the alarm is new and still waits for data to fill its evaluation window.
+
+        The source is the description of `WarmUpConfiguration` in the CloudWatch API model.
+        """
+        has_enough_data = sum(point is not None for point in points) >= self.rule.periods
+        return not (self.was_evaluated or has_enough_data) and now < self._warm_up_until
 
     def find_breaches(self, metrics: Metrics, now: float) -> list[bool | None]:
         """Return whether each period in the evaluation range breaches, oldest first.
@@ -189,6 +204,9 @@ class Alarms:
         changed = []
         for alarm in self.by_name.values():
             points = alarm.find_breaches(self._metrics, now)
+            if alarm.is_warming_up(points, now):
+                continue
+            alarm.was_evaluated = True
             state = evaluate_state(points, alarm.rule, alarm.state)
             if state is not alarm.state:
                 pattern = "".join("-" if p is None else "X" if p else "0" for p in points)

@@ -99,10 +99,8 @@ class OnCallContext(RealContext):
         def poll() -> object:
             time.sleep(0.3)
             for email in self._mailbox.receive():
-                # A new CloudWatch alarm sends "OK" when it gets its first data point.
-                if not email.subject.startswith("OK: "):
-                    self._emails.append(email)
-                    self.receive("email", email.subject)
+                self._emails.append(email)
+                self.receive("email", email.subject)
             return condition()
 
         self.wait(poll, description)
