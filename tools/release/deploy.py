@@ -121,7 +121,10 @@ def describe_blocker(target: Target, stack: Stack) -> str:
         command = target.format_aws_command(
             f"cloudformation continue-update-rollback --stack-name {target.name}"
         )
-        return f"An update of {target} could not be rolled back. Run: {command}"
+        return (
+            f"An update of {target} could not be rolled back. "
+            f"You need cloudformation:ContinueUpdateRollback. Run: {command}"
+        )
     if is_busy(stack):
         return f"{target} is busy ({status}). Repeat the command in a few minutes."
     return ""
@@ -359,7 +362,8 @@ def _summarize_removal(target: Target, table: str, stack: Stack) -> str:
         unprotect = f"dynamodb update-table --table-name {table} --no-deletion-protection-enabled"
         delete = f"dynamodb delete-table --table-name {table}"
         lines.append(
-            f"Not deleted: the table {table}, which contains the history. To delete it, run:"
+            f"Not deleted: the table {table}, which contains the history. "
+            "To delete it, you need dynamodb:UpdateTable and dynamodb:DeleteTable. Run:"
         )
         lines += [
             f"  {target.format_aws_command(unprotect)}",

@@ -16,6 +16,7 @@ import json
 import logging
 import os
 import re
+import shlex
 import socket
 import time
 from collections.abc import Iterator, Mapping
@@ -325,6 +326,8 @@ class ControlPlane:
         if response.get("FunctionError") or not isinstance(body, dict):
             details = body.get("errorMessage", body) if isinstance(body, dict) else body
             command = f"aws logs tail /aws/lambda/{self.stack_name}-api --since 15m"
+            command += f" --region {self.region_name}"
+            command += f" --profile {shlex.quote(self.profile)}" if self.profile else ""
             raise CommandError(f"Function {function} failed: {details}. Run: {command}", exit_code)
         return body
 

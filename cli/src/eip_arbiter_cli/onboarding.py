@@ -159,6 +159,7 @@ def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
         if node.get("MetadataOptions", {}).get("HttpEndpoint") == "disabled":
             raise PreconditionError(
                 f"The agent needs instance metadata, which is disabled on {format_instance(node)}. "
+                "You need ec2:ModifyInstanceMetadataOptions. "
                 "Run: aws ec2 modify-instance-metadata-options "
                 f"--instance-id {node['InstanceId']} --http-endpoint enabled"
             )
@@ -321,7 +322,8 @@ class _JoinPlanner:
         if node := nodes_by_role.get(""):
             raise PreconditionError(
                 f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
-                "for EC2 (it needs no policy). Then run: aws ec2 associate-iam-instance-profile "
+                "for EC2 (it needs no policy). You need ec2:AssociateIamInstanceProfile and "
+                "iam:PassRole to attach it. Run: aws ec2 associate-iam-instance-profile "
                 f"--instance-id {node['InstanceId']} --iam-instance-profile Name=PROFILE"
             )
         for role in (role for role in nodes_by_role if not self.account.has_node_policy(role)):
@@ -529,8 +531,9 @@ class _JoinPlanner:
         if control_plane.parameters.get("RouteTablesRole"):
             tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
             self.warnings.append(
-                "Another account owns the route tables. If they are not tagged yet, run in that "
-                f"account: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags}"
+                "Another account owns the route tables. If they are not tagged yet, tag them in "
+                "that account. You need ec2:CreateTags. "
+                f"Run: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags}"
             )
         else:
             current_tags = {table_id: get_tags(tables[table_id]) for table_id in selected}

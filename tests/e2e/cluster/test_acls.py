@@ -63,9 +63,10 @@ def test_missing_acl_role_is_reported_by_log_status_and_doctor(
     env.cluster.wait_until(
         lambda: get_agent_status(env, "n1")["cluster_polls"] != "ok", "the ACLs block the agent"
     )
-    assert "ACLs may hide them" in get_agent_status(env, "n1")["cluster_polls"]
+    assert "run: eip-agent doctor" in get_agent_status(env, "n1")["cluster_polls"]
     assert (
-        "ACLs may hide them" in (env.cluster.node("n1").home / "log" / "eip-agent.log").read_text()
+        "run: eip-agent doctor"
+        in (env.cluster.node("n1").home / "log" / "eip-agent.log").read_text()
     )
     findings = run_doctor(env, "n1")
     assert findings["Pacemaker ACLs"]["level"] == "failure"

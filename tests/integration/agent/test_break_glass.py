@@ -150,7 +150,7 @@ def test_break_glass_prints_commands_without_the_agent_or_the_arbiter(node: Fake
     assert result.returncode == 0, result.stderr
     for line in (
         f"1. On this node, as root:\n     {CLEAN_UP}\n",
-        f"EC2 permissions:\n     {ASSOCIATE}\n",
+        f"the permission ec2:AssociateAddress:\n     {ASSOCIATE}\n",
     ):
         assert line in result.stdout
     assert "Corosync cannot reach n2" in result.stdout

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import pty
 import re
@@ -15,6 +16,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from botocore.client import BaseClient
 from eip_contract.report import ReasonCode
 
 from tests.support.alert_receivers import ROOT, render_payloads
@@ -171,3 +173,18 @@ def test_markup_from_a_node_does_not_crash_watch_mode_or_become_a_link(
     assert is_running
     assert b"[/data] is full" in output
     assert b"\x1b]8" not in output
+
+
+def test_failed_api_function_prints_command_for_its_log_group_and_region(
+    run: Run, aws: AwsEmulator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call_api = vars(BaseClient)["_make_api_call"]
+
+    def fail_invocation(client: Any, operation: str, parameters: Any) -> Any:
+        if operation == "Invoke":
+            return {"FunctionError": "Unhandled", "Payload": io.BytesIO(b"{}")}
+        return call_api(client, operation, parameters)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", fail_invocation)
+    group = aws.stack.resources["Api"].properties["LoggingConfig"]["LogGroup"]
+    assert f"Run: aws logs tail {group} --since 15m --region {aws.region}" in run("list").err

@@ -34,7 +34,12 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from eip_agent.aws.errors import ErrorCode, classify_connect_error, classify_tls_error
+from eip_agent.aws.errors import (
+    ErrorCode,
+    classify_connect_error,
+    classify_proxy_status,
+    classify_tls_error,
+)
 from eip_agent.config import Settings
 from eip_agent.system import HttpHeadReader
 
@@ -451,8 +456,7 @@ class _TunnelError(OSError):
 
     def __init__(self, status: int | None, status_line: str) -> None:
         super().__init__(f"the proxy refused the tunnel: {status_line[:80]!a}")
-        needs_password = status == http.HTTPStatus.PROXY_AUTHENTICATION_REQUIRED
-        self.code = ErrorCode.PROXY_AUTHENTICATION if needs_password else ErrorCode.PROXY_REJECTED
+        self.code = classify_proxy_status(status)
 
 
 class _BoundedStream(io.RawIOBase):

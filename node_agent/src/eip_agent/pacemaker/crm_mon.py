@@ -242,7 +242,8 @@ def _explain_missing_node(node_name: str, root: ET.Element, nodes: Collection[st
     if errors:  # If the CIB daemon is down, crm_mon reports an error with status 0.
         return f"crm_mon reported {'; '.join(errors)!a}"
     if not nodes:
-        return "crm_mon shows no nodes: Pacemaker's ACLs may hide them from the agent"
+        # ACLs that hide the nodes cause the same output. Only the doctor can read the ACLs.
+        return "crm_mon shows no nodes. Unless Pacemaker is still starting, run: eip-agent doctor"
     if _match_node_name(node_name, nodes):
         return f"the node name {node_name!a} is not valid in reports to the arbiter"
     return f"Pacemaker has no node {node_name}; its nodes are {', '.join(sorted(nodes))}"

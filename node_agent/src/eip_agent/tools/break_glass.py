@@ -446,9 +446,10 @@ def _format_steps(plan: FailoverPlan, node: str) -> list[str]:
     if not plan.pacemaker_command:
         lines.append("  Pacemaker is already running or starting the resource on this node.")
     lines.append(f"  To move the IP to {node}:")
+    permission = "ec2:ReplaceRoute" if plan.confirm_command else "ec2:AssociateAddress"
     all_steps = [
         ("On this node, as root", plan.pacemaker_command),
-        ("Within a minute, on any machine with EC2 permissions", plan.ec2_command),
+        (f"Within a minute, on any machine with the permission {permission}", plan.ec2_command),
         ("After that succeeds, confirm the new routes on this node, as root", plan.confirm_command),
         ("After the resource has started, allow it on the other node again", plan.clear_command),
     ]

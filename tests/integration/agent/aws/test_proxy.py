@@ -96,8 +96,10 @@ def test_tunnel_error_quotes_the_proxy_response(
             "Allow this node to use the proxy without a password",
         ),
         ("403 Forbidden", "Allow CONNECT"),
-        ("502 Bad Gateway", "Allow CONNECT"),
-        ("503 Service Unavailable", "Allow CONNECT"),
+        ("502 Bad Gateway", "Check the proxy's log"),
+        ("503 Service Unavailable", "Check the proxy's log"),
+        ("429 Too Many Requests", "Check the proxy's log"),
+        ("is not a status line", "Check that a proxy is running"),
         ("", "Check that a proxy is running"),
     ],
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from eip_agent.pacemaker.crm_mon import parse_crm_mon
 from eip_agent.state import ClusterView, Membership, Placement
 from eip_agent.tools.doctor import node
 from eip_agent.tools.doctor.resources import check_placement
@@ -110,3 +111,14 @@ def test_placement_check_passes_only_for_a_definite_prediction(
     finding = check_placement("eip", placement, "n1", ("n1", "n2"))
     assert finding.level == level
     assert expected in finding.message
+
+
+def test_starting_pacemaker_is_not_blamed_on_acls() -> None:
+    starting = parse_crm_mon("<pacemaker-result><nodes/></pacemaker-result>", "n1", ["eip"])
+    for (finding,) in (
+        node.check_node_state(starting),
+        node.check_agent_view(build_agent_status(poll_error=starting.error), starting),
+        node.check_agent_view(build_agent_status("offline"), ClusterView("pending", "n1")),
+    ):
+        assert "still starting" in finding.message + finding.remediation
+        assert "ACL" not in finding.message + finding.remediation

@@ -301,7 +301,7 @@ def test_exact_node_name_wins_over_case_insensitive_match() -> None:
     ("text", "reason"),
     [
         ("", "crm_mon did not return XML"),
-        ("<pacemaker-result><nodes/></pacemaker-result>", "shows no nodes: Pacemaker's ACLs may"),
+        ("<pacemaker-result><nodes/></pacemaker-result>", "Unless Pacemaker is still starting"),
         (
             "<r><status code='4' message='Denied'><errors><error>why</error></errors></status></r>",
             "crm_mon reported 'Denied'; why",

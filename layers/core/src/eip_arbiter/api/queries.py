@@ -579,7 +579,7 @@ def _check_node_tags(state: ClusterState, result: CheckResult) -> Iterator[Check
     if resource_ids := " ".join(f"{node.instance_id} {node.interface_id}" for node in nodes):
         tag = f"Key={TAG_CLUSTER},Value={state.cluster_id}"
         command = f"aws ec2 create-tags --tags {tag} --resources {resource_ids}"
-        yield "tags", False, f"A tag may be missing: {command}"
+        yield "tags", False, f"A tag may be missing. You need ec2:CreateTags. Run: {command}"
 
 
 def _list_passed_checks(
@@ -613,4 +613,5 @@ def _list_passed_checks(
     for address in scan.for_cluster(state).addresses:
         if address.stack_tag_advice:
             risk = f"A second stack could take {address.ip}."
-            yield "stack", True, f"{risk} To prevent that: {address.stack_tag_advice}"
+            advice = f"To prevent that, you need ec2:CreateTags. Run: {address.stack_tag_advice}"
+            yield "stack", True, f"{risk} {advice}"

@@ -440,7 +440,7 @@ def _diagnose_unregistered_node(
         " function's log shows other causes."
     )
     remediation = (
-        f"Run: aws ec2 create-tags --resources {instance_id}"
+        f"You need ec2:CreateTags. Run: aws ec2 create-tags --resources {instance_id}"
         f" --tags Key={_CLUSTER_TAG},Value={cluster_id}"
     )
     return failure(_ARBITER_CHECK, message, remediation)
@@ -545,13 +545,13 @@ def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Findin
         return ok("Address", location)
     if is_overlay:
         remediation = (
-            "Run: aws ec2 modify-network-interface-attribute --no-source-dest-check"
-            " --network-interface-id ID"
+            "You need ec2:ModifyNetworkInterfaceAttribute. Run: aws ec2"
+            " modify-network-interface-attribute --no-source-dest-check --network-interface-id ID"
         )
     else:
         remediation = (
             "Use aws ec2 assign-private-ip-addresses to add the private IP that the Elastic IP's"
-            " eip-arbiter:private-ip-index tag selects."
+            " eip-arbiter:private-ip-index tag selects. You need ec2:AssignPrivateIpAddresses."
         )
     message = f"{location} and cannot move to this instance, which {problem}"
     return warning("Address", message, remediation)

@@ -112,7 +112,8 @@ _IMDS_REMEDIATIONS = {
         " ec2.amazonaws.com."
     ),
     ErrorCode.IMDS_DISABLED: (
-        "Run: aws ec2 modify-instance-metadata-options --http-endpoint enabled --instance-id ID"
+        "You need ec2:ModifyInstanceMetadataOptions."
+        " Run: aws ec2 modify-instance-metadata-options --http-endpoint enabled --instance-id ID"
     ),
     ErrorCode.THROTTLED: "Find the process that exceeds the metadata service's request limit.",
     ErrorCode.SERVER_ERROR: "If the error persists, stop and start the instance.",
@@ -136,6 +137,7 @@ _API_REMEDIATIONS = {
     # The proxy.
     ErrorCode.PROXY_AUTHENTICATION: "Allow this node to use the proxy without a password.",
     ErrorCode.PROXY_REJECTED: "Allow CONNECT to AWS endpoints on port 443 in the proxy.",
+    ErrorCode.PROXY_FAILED: "Check the proxy's log. The proxy is overloaded or cannot reach AWS.",
     ErrorCode.PROXY_UNREACHABLE: "Check that a proxy is running at the address in `proxy`.",
     # Authentication.
     ErrorCode.CREDENTIALS: "Fix the failure to get credentials from the metadata service first.",

@@ -76,7 +76,7 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
         is_config_valid = False
 
     findings += node.check_versions(
-        _get_output("crm_mon", "--version"), _get_output("corosync", "-v")
+        node.get_output("crm_mon", "--version"), node.get_output("corosync", "-v")
     )
     crm_mon = CrmMonCommand(settings)
     # `view` is the parsed cluster status. The raw XML is not needed.
@@ -94,13 +94,13 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
         agent_status, holders = {}, {}
         findings.append(node.diagnose_unavailable_agent(error))
     findings += _run_socket_check(settings.socket)
-    unit_state = _get_output("systemctl", "is-enabled", "eip-agent.service").strip()
+    unit_state = node.get_output("systemctl", "is-enabled", "eip-agent.service").strip()
     findings += node.check_service(unit_state)
     findings += node.check_node_names(view, crm_mon.name_query.error, settings.node_name)
 
     # Like the agent, the remaining checks prefer Pacemaker's name for this node.
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
-    findings += _run_cluster_checks(settings, view, holders)
+    findings += _run_cluster_checks(settings, view, holders, agent_status)
     findings += node.check_node_state(view)
     if is_config_valid:
         findings += aws.check_aws(settings, credentials, agent_status)
@@ -133,7 +133,7 @@ def _run_socket_check(path: str) -> list[Finding]:
 
 
 def _run_cluster_checks(
-    settings: Settings, view: ClusterView, holders: Mapping[str, str]
+    settings: Settings, view: ClusterView, holders: Mapping[str, str], agent_status: AgentStatus
 ) -> list[Finding]:
     """Read the configuration of Corosync and Pacemaker, and check both.
 
@@ -151,22 +151,18 @@ def _run_cluster_checks(
             constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
             has_constraint = constraint is not None
             pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders))
+            pacemaker_findings += node.check_health_checks(cib, agent_status)
         except (system.CommandError, OSError) as error:
             message = f"cannot read the CIB: {error}"
             remediation = "Run the doctor as root while Pacemaker is running."
             pacemaker_findings = [failure("Pacemaker", message, remediation)]
     corosync_findings = cluster.check_corosync(
-        _get_output("corosync-cmapctl"),
-        _get_output("corosync-quorumtool", "-s"),
+        node.get_output("corosync-cmapctl"),
+        node.get_output("corosync-quorumtool", "-s"),
         no_quorum_policy,
         has_unit_and_constraint=has_constraint and os.path.exists(cluster.QDEVICE_UNIT_PATH),
     )
     return [*corosync_findings, *pacemaker_findings]
-
-
-def _get_output(*command: str) -> str:
-    """Run a command and return its standard output, regardless of its exit status."""
-    return system.run_command(list(command), system.QUERY_TIMEOUT_SECONDS).output
 
 
 def format_report(findings: list[Finding], *, verbose: bool, use_color: bool) -> str:

@@ -11,8 +11,9 @@ import re
 import stat
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
+from urllib.parse import urlsplit
 
-from eip_agent import __version__
+from eip_agent import __version__, health, system
 from eip_agent.pacemaker.cib import Cib, parse_xml
 from eip_agent.state import ClusterView
 from eip_agent.tools.doctor.findings import (
@@ -54,6 +55,10 @@ _STATE_REMEDIATIONS = {
     "standby": "Clean up any failure with on-fail=standby. Then run: pcs node unstandby",
     "maintenance": "Unless the whole cluster is in maintenance mode, run: pcs node unmaintenance",
 }
+
+_IP_PARAMETERS = ".//primitive[@class='ocf']/instance_attributes/nvpair[@name='ip']"
+_STARTED_BY_PACEMAKER = "the resource that listens on this port"
+_REMOVE_HEALTH_CHECK = f"Remove the check from eip-agent.conf on every node. {RESTART_AGENT}"
 
 _AGENT_USER = "eip-agent"
 _ACL_PERMISSIONS = (
@@ -162,7 +167,8 @@ def check_agent_view(agent_status: AgentStatus, doctor_view: ClusterView) -> Ite
     if is_outdated(agent_status):
         return  # The status has an old format, which `check_agent` already reports.
     check = "Agent view"
-    remediation = f"Pacemaker ACLs are a possible cause. {READ_AGENT_LOG}"
+    # If ACLs are the cause, `check_acls` reports that.
+    remediation = f"If Pacemaker is still starting, wait. Otherwise, read the log. {READ_AGENT_LOG}"
     # "cluster_polls" shows a problem if the agent cannot read Pacemaker's status.
     if poll_errors := describe_problems(agent_status, "cluster_polls"):
         yield failure(check, poll_errors[0], remediation)
@@ -259,7 +265,7 @@ def check_node_state(view: ClusterView) -> Iterator[Finding]:
         yield failure(check, message, "Run: systemctl start pacemaker")
     elif view.state == "unknown":
         message = f"cannot find this node in Pacemaker's status: {view.error}"
-        yield failure(check, message, "Check `node_name`, and run the doctor as root.")
+        yield failure(check, message, "If this persists, check `node_name`, and run as root.")
     elif view.state != "online":
         remediation = _STATE_REMEDIATIONS.get(view.state, "Wait until the node is online.")
         yield warning(check, f"this node cannot take over in the state {view.state}", remediation)
@@ -268,6 +274,58 @@ def check_node_state(view: ClusterView) -> Iterator[Finding]:
         yield warning(check, message, "Run: crm_mon -1 -A")
     else:
         yield ok(check, "this node is online in Pacemaker")
+
+
+def check_health_checks(cib: Cib, agent_status: AgentStatus) -> Iterator[Finding]:
+    """Check that each local health check passes, and would also pass on a standby node.
+
+    Pacemaker starts nothing on a red node, so a check that depends on a resource keeps the node red
+    forever. The active node recognizes such a check by its unit, its IP or the process that serves
+    its port. On a standby node, the check also fails, whatever it depends on.
+
+    A clone is no exception: after it has stopped once, the node is red and cannot restart it.
+
+    Raises:
+        CommandError: A Pacemaker command failed.
+    """
+    # The agent "systemd:nginx.service" becomes "nginx".
+    agents = [resource.get("resource_agent", "") for resource in cib.status.iter("resource")]
+    services = [agent.rpartition(":")[2].removesuffix(".service") for agent in agents]
+    ips = [pair.get("value") for pair in cib.root.iterfind(_IP_PARAMETERS)]
+    ips += [address.get("address") for address in agent_status.get("addresses", {}).values()]
+    managed = {*services, *ips, _STARTED_BY_PACEMAKER}
+    red_checks = agent_status.get("failing_checks", ())
+    for name, run_check in health.build_checks(cib.settings).items():
+        if found := [target for target in _list_dependencies(name) if target in managed]:
+            message = f"{name} cannot pass on a node where Pacemaker has stopped {found[0]}"
+            yield failure("Health checks", message, _REMOVE_HEALTH_CHECK)
+        elif name in red_checks or run_check(cib.settings.health_timeout_seconds) is False:
+            remediation = "Fix the cause, or remove the check if only the active node can pass it."
+            yield failure("Health checks", f"{name} is failing on this node", remediation)
+
+
+def _list_dependencies(check_name: str) -> list[str]:
+    """Return the units (without ".service"), IPs and programs that a health check depends on.
+
+    `check_name` is a key of `health.build_checks`: "unit NAME", "tcp HOST:PORT" or a URL.
+    """
+    kind, _, target = check_name.rpartition(" ")
+    if kind == "unit":
+        return [target.removesuffix(".service")]
+    url = urlsplit(f"//{target}" if kind == "tcp" else target)
+    names = get_output("getent", "ahosts", url.hostname or "").split()[:1] or [url.hostname or ""]
+    if get_output("ip", "route", "get", names[0]).startswith("local"):
+        listeners = get_output("ss", "-ltnp", f"sport = :{url.port or 80}")
+        pids = ",".join(re.findall(r"pid=([0-9]+)", listeners))
+        names += get_output("ps", "-o", "comm=", "-o", "unit:256=", "-p", pids).split()
+    # A daemon that an OCF or LSB agent started stays in Pacemaker's own unit.
+    names = [_STARTED_BY_PACEMAKER if name == "pacemaker.service" else name for name in names]
+    return [name.removesuffix(".service") for name in names]
+
+
+def get_output(*command: str) -> str:
+    """Run a command and return its standard output, regardless of its exit status."""
+    return system.run_command(list(command), system.QUERY_TIMEOUT_SECONDS).output
 
 
 def check_acls(cib: Cib) -> Iterator[Finding]:
