@@ -15,11 +15,12 @@ from botocore.parsers import create_parser
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.aws import codec
 from eip_arbiter.aws.dynamodb import DynamoDbStore
-from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
+from eip_arbiter.aws.fleet_store import DynamoDbFleetStore, encode_check_result
 from eip_arbiter.decision.models import ELASTIC_IP, Node
+from eip_arbiter.health.models import CheckResult, Timeline
 from eip_arbiter.ports import Association, TaggedAddresses, TagScan
 from eip_arbiter.reconciler.loop import Reconciler
-from eip_contract.state import to_attribute
+from eip_contract.state import FINDINGS, to_attribute
 from moto import mock_aws
 
 from tests.support import builders
@@ -51,6 +52,8 @@ class FakeAws:
             codec.INSTANCE_EVENTS: {},
         }
         self._state = json.dumps({name: to_attribute(value) for name, value in item.items()})
+        last_check = CheckResult(timeline=Timeline().record("ok", builders.NOW))
+        self._check = {FINDINGS: to_attribute(encode_check_result(last_check))}
 
     def _make_ids_unique(self, text: str, cluster: str) -> str:
         """Append the cluster's ID to the template's allocation and instance IDs in the text."""
@@ -59,13 +62,15 @@ class FakeAws:
         return text
 
     def batch_get_item(self, RequestItems: Any) -> Any:  # noqa: N803 - boto3's name
-        """Return the requested state items. No results of earlier checks exist."""
+        """Return the requested items. Each cluster was also healthy at its last check."""
         self.calls["BatchGetItem"] += 1
         items = []
         for key in RequestItems[TABLE]["Keys"]:
             if key["sk"]["S"] == "state":
                 cluster = key["pk"]["S"].removeprefix("cluster#")
                 items.append({**key, **json.loads(self._make_ids_unique(self._state, cluster))})
+            else:
+                items.append({**key, **self._check})
         return {"Responses": {TABLE: items}}
 
     def get_item(self, **_request: Any) -> Any:
