@@ -648,12 +648,21 @@ class _Evacuation:
             one_per_cluster = {key[0]: key for key in due}
             self._send_batch(list(one_per_cluster.values())[:_BATCH_SIZE], dry_run=False)
 
+    def _list_clusters(self) -> Json:
+        """Return a `list` response. Retry, because a zone outage can make Lambda throttle calls."""
+        send = partial(self._control_plane.send, "list", limit=10_000)
+        for delay_seconds in (1, 2, 4):
+            with contextlib.suppress(CommandError):
+                return send()
+            time.sleep(delay_seconds)
+        return send()
+
     def _refresh(self, state: str, message: str) -> set[str | None]:
         """Update `moves` from a `list` response, and return the zones of all nodes.
 
         A service that is found for the first time starts with `state` and `message`.
         """
-        response = self._control_plane.send("list", limit=10_000)
+        response = self._list_clusters()
         clusters = response["clusters"]
         # A cluster whose state is unknown might be in the zone, so it must not be ignored.
         unread = [cluster["cluster"] for cluster in clusters if not cluster["instances"]]

@@ -47,6 +47,7 @@ class FakeCluster:
         changes: How each node's reports differ from those of a healthy node.
         dead: The nodes that do not report.
         is_start_failing: Whether every failover request fails on its target.
+        priorities: The priority tag of each node that has one.
     """
 
     instances: dict[str, str]
@@ -56,6 +57,7 @@ class FakeCluster:
     changes: dict[str, dict[str, Any]] = field(default_factory=dict)
     dead: tuple[str, ...] = ()
     is_start_failing: bool = False
+    priorities: dict[str, int] = field(default_factory=dict)
 
 
 class Fleet(FakeEc2):
@@ -191,7 +193,8 @@ class Fleet(FakeEc2):
             for node, instance in cluster.instances.items():
                 if instance == instance_id:
                     ips, zone = ("10.0.0.10", "10.0.0.11"), f"eu-central-1{cluster.zones[node]}"
-                    return name, Node(instance, f"eni-{instance}", ips, zone=zone)
+                    found = Node(instance, f"eni-{instance}", ips, zone=zone)
+                    return name, replace(found, priority=cluster.priorities.get(node, 0))
         return None
 
     def describe_addresses(self, cluster_id: str) -> tuple[Address, ...]:
@@ -303,6 +306,12 @@ def test_cluster_that_still_uses_awseip_is_moved_by_pacemaker(fleet: Fleet, evac
     assert web.running == {"eip": "n2"}
 
 
+def test_target_with_the_highest_priority_is_preferred(fleet: Fleet, evacuate: Run) -> None:
+    fleet.add("web", "abc", priorities={"n3": 10})
+    assert evacuate().status == ExitCode.OK
+    assert fleet.locate_ips("web") == ["n3"]
+
+
 def test_unverified_instance_is_not_a_target(fleet: Fleet, evacuate: Run) -> None:
     fleet.add("web", "aa")
     fleet.sleep(30)
@@ -387,7 +396,10 @@ def test_second_run_after_ctrl_c_keeps_the_pending_requests(fleet: Fleet, evacua
 def test_lambda_throttling_and_lost_responses_are_retried(
     fleet: Fleet, evacuate: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    faults = {"list": ["", "throttled"], "switchover": ["throttled", "throttled", "lost"]}
+    faults = {
+        "list": ["throttled", ""] + ["throttled"] * 4,
+        "switchover": ["throttled", "throttled", "lost"],
+    }
 
     def invoke(_self: object, action: str, payload: Mapping[str, Any]) -> Any:
         fault = faults[action].pop(0) if faults[action] else ""

@@ -20,6 +20,7 @@ from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.reconciler import loop
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
+from eip_contract.vote import Ballot
 
 from tests.support.builders import NOW, holding, snapshot, standing_by
 from tests.support.fake_region import Region
@@ -145,6 +146,22 @@ def test_outages_and_unrelated_problems_keep_their_own_emails() -> None:
         "c04 is at risk: n2 cannot take over.",
         "c05 is at risk: n2 cannot take over.",
     ]
+
+
+def test_nodes_that_lose_only_the_quorum_device_share_one_alert(run_list: RunList) -> None:
+    fleet = Fleet(3)
+    fleet.fail(fleet.zones)
+    fleet.faults |= {(name, 1): {"ballot": Ballot(ring=1)} for name in fleet.zones}
+    assert fleet.run(4) == [OPENED.format(3)]
+    assert "Do not stop either node" in fleet.emails[0]
+    assert run_list(fleet)[1][-1].endswith(f"{ZONE_B}: 3.")
+
+
+def test_nodes_that_are_partitioned_but_still_report_share_one_alert() -> None:
+    fleet = Fleet(3)
+    isolated = {"members": ("n2",), "quorate": False, "quorum_mode": "majority"}
+    fleet.faults = {(name, 2): isolated for name in fleet.zones}
+    assert fleet.run(4) == [OPENED.format(3)]
 
 
 def test_single_failure_is_emailed_without_waiting() -> None:

@@ -96,7 +96,8 @@ def list_clusters(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     counts["not read in time"] = fleet.unread_count
     breakdown = ", ".join(f"{count} {label}" for label, count in counts.items() if count)
     totals = f"{total} cluster{'s' if total > 1 else ''}: {breakdown}."
-    failed = Counter(item.zone for cluster in clusters for item in cluster.problems if item.zone)
+    problems = (problem for cluster in clusters for problem in cluster.problems)
+    failed = Counter(item.zone for item in problems if item.zone and item.kind == "node")
     totals += "".join(f" Unreachable nodes in {name}: {failed[name]}." for name in sorted(failed))
     worst_problem = f"{worst.message} " if worst and worst.problems else ""
     return {
@@ -271,7 +272,8 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
 
     `severity` is the severity of the worst problem, or None if there are no problems. The two
     `paused_until` fields are None unless the cluster is paused. `instances` lists all
-    registered instances, including unverified ones. An instance's `zone` is None if unknown.
+    registered instances, including unverified ones, with the highest priority first. `evacuate`
+    tries its targets in that order. An instance's `zone` is None if unknown.
     """
     contexts = (health.context for health in cluster.addresses)
     pause_ends = (context.state.paused_until_ms for context in contexts if context.is_paused)
@@ -288,7 +290,7 @@ def format_summary(cluster: ClusterHealth) -> dict[str, Any]:
         "paused_until_ms": until_ms,
         "instances": [
             {"node": node.name, "instance": node.instance_id, "zone": node.zone or None}
-            for node in nodes
+            for node in sorted(nodes, key=lambda node: -node.priority)
         ],
         "addresses": [_format_address(cluster, health) for health in cluster.addresses],
     }

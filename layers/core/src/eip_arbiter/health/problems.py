@@ -766,7 +766,10 @@ class _ProblemFinder:
             reason = unreachable_reason(context, node)
             repair = readiness.find_repair(context, node, Ec2Findings()) if reason else None
             advice = f"{node.name} {reason}" if repair else f"run eip-agent doctor on {node.name}"
-            yield self._build("quorum-device", "", message, advice, severity=WARNING, repair=repair)
+            problem = self._build(
+                "quorum-device", "", message, advice, severity=WARNING, repair=repair
+            )
+            yield replace(problem, zone=node.zone if reason else "")
         # Only an active node's list counts, because a former node can have any configuration.
         holders = {address.holder for address in state.addresses.values()}
         active_reports = [report for node, report in reachable if node.instance_id in holders]
@@ -797,6 +800,8 @@ class _ProblemFinder:
             fields["zone"] = node.zone
             fields["since_ms"] = node.report.sent_at_ms if node.report else 0
             advice = f"check that {node.instance_id} and its agent are running"
+        elif readiness.partitioned_reason(context, node):
+            fields["zone"] = node.zone
         if liveness.shutdown_state(node) == "terminated" and node is not context.holder:
             fields["remediation"] = {"action": "remove-node", "node": node.instance_id}
             advice = "replace the instance"
