@@ -22,14 +22,15 @@ logger = app.telemetry.logger
 arbiter = app.create_arbiter()
 
 
-def check_outages(state: ClusterState) -> None:
+def check_outages(state: ClusterState, may_retry: bool) -> None:
     """Send the cluster's DOWN alerts and their resolutions."""
     # These modules are imported after the first report, so that they do not delay its move.
     from eip_arbiter.aws.fleet_store import DynamoDbFleetStore  # noqa: PLC0415
     from eip_arbiter.reconciler.alerts import AlertSender  # noqa: PLC0415
 
     fleet_store = DynamoDbFleetStore(app.dynamodb, app.settings.table_name)
-    AlertSender(arbiter, fleet_store).check_outages(state, app.settings.cli_options)
+    sender = AlertSender(arbiter, fleet_store)
+    sender.check_outages(state, app.settings.cli_options, may_retry=may_retry)
 
 
 handler = ArbitrationHandler(arbiter, encode_state_response, check_outages)

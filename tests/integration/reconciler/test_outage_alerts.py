@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from eip_arbiter.arbitration.handler import ArbitrationHandler
 from eip_arbiter.arbitration.notifications import (
     EMAIL,
     EVENT,
@@ -20,7 +22,9 @@ from eip_contract.report import MissingService, NodeReport, ResourceState
 from tests.support.cluster_driver import Cluster
 from tests.support.fake_notifier import NullNotifier
 from tests.support.invocations import lines
+from tests.support.lambda_context import FakeLambdaContext
 from tests.support.local_arbiter import LocalArbiter
+from tests.support.local_reconciler import LocalReconciler
 from tools.lab.emulator.cloud import AwsEmulator
 from tools.lab.limits import Limit
 
@@ -45,6 +49,20 @@ class Harness(NullNotifier):
         self.local.wait(after_seconds)
         self.sender.check_outages(self.local.arbiter.on_report(report, self.local.now_ms), "")
 
+    def deliver_via_url(self, report: NodeReport, after_seconds: float = 0) -> None:
+        self.local.wait(after_seconds)
+        handler = ArbitrationHandler(
+            self.local.arbiter,
+            lambda _: {},
+            lambda state, may_retry: self.sender.check_outages(state, "", may_retry=may_retry),
+        )
+        caller = f"arn:aws:sts::{self.cluster.aws.account_id}:assumed-role/n/{report.instance_id}"
+        request = {"authorizer": {"iam": {"userArn": caller}}, "timeEpoch": self.local.now_ms}
+        event = {"requestContext": request, "body": json.dumps(report.to_detail())}
+        response = handler(event, FakeLambdaContext(self.local.timeouts_ms["Arbitration"]))
+        assert response is not None
+        assert response["statusCode"] == 200
+
     def report_after(self, seconds: float, state: str) -> None:
         """Report that the resource on n1 has been in a state for the time that now passes."""
         self.deliver(self.cluster.runs("n1", state=state, for_ms=int(seconds * 1000)), seconds)
@@ -67,6 +85,58 @@ def test_ten_outages_in_an_hour_each_send_an_alert_in_time_and_a_resolution(web:
     assert len(web.sent[EMAIL]) == 20, "a brief gap is not alerted, however often it occurs"
 
 
+def test_survivor_that_uses_only_the_function_url_triggers_both_alerts(web: Harness) -> None:
+    web.deliver_via_url(web.cluster.stands_by("n2", lost=("n1",)))
+    assert web.sent[EMAIL] == [PROBLEM_OPENED]
+    web.deliver_via_url(web.cluster.runs("n1", lost=("n2",)), 1)
+    assert web.sent[EMAIL] == ONE_OUTAGE
+
+
+def test_function_url_checks_for_outages_only_once_a_claim_is_old(web: Harness) -> None:
+    web.deliver_via_url(web.cluster.claims("n1", lost=(), for_ms=6_000))
+    assert not web.cluster.snapshot.has_outage
+    web.deliver_via_url(web.cluster.claims("n1", lost=(), for_ms=106_000), 100)
+    assert web.sent[EMAIL] == [PROBLEM_OPENED]
+
+
+def test_failed_delivery_is_not_retried_while_a_node_waits_for_the_response(web: Harness) -> None:
+    web.accepts = lambda channel: channel == EMAIL
+    web.report_after(20, "stopped")
+    web.accepts = lambda _channel: True
+    web.deliver_via_url(web.cluster.runs("n1", state="stopped"), 20)
+    assert web.sent[EVENT] == []
+    web.report_after(1, "stopped")
+    assert web.sent[EVENT] == [PROBLEM_OPENED]
+
+
+def test_node_that_backdates_its_outages_cannot_flood_operators(web: Harness) -> None:
+    for state in ("stopped", "started") * 3:
+        web.deliver(web.cluster.runs("n1", state=state, for_ms=60_000), 1)
+    assert web.sent[EMAIL] == ONE_OUTAGE
+
+
+def test_new_cluster_has_the_grace_period_of_a_start(local: LocalArbiter, cluster: Cluster) -> None:
+    web = Harness(local, cluster)
+    for seconds in (0, 10, 60):
+        web.deliver(cluster.report("n1"), seconds)
+    assert web.sent[EMAIL] == []
+    web.deliver(cluster.report("n1"), 40)
+    assert web.sent[EMAIL] == [PROBLEM_OPENED]
+
+
+@pytest.mark.parametrize(("up_seconds", "expected"), [(60, []), (300, [PROBLEM_OPENED])])
+def test_silence_of_an_outage_covers_a_relapse_but_not_a_later_outage(
+    web: Harness, up_seconds: int, expected: list[str]
+) -> None:
+    web.local.fleet.save_silences(web.cluster.id, {f"{web.cluster.id}/eip/down": 2**42})
+    web.report_after(20, "stopped")
+    web.report_after(5, "started")
+    web.report_after(up_seconds, "started")
+    LocalReconciler(web.local, web.cluster).run_once(0)
+    web.report_after(20, "stopped")
+    assert web.sent[EMAIL] == expected
+
+
 def test_slow_start_is_timed_from_the_stop_before_it(web: Harness) -> None:
     web.report_after(12, "stopped")
     web.report_after(80, "starting")
@@ -76,7 +146,15 @@ def test_slow_start_is_timed_from_the_stop_before_it(web: Harness) -> None:
     assert web.sent[EMAIL] == [PROBLEM_OPENED]
 
 
-def test_stopped_service_is_alerted_without_a_second_grace_period(web: Harness) -> None:
+@pytest.mark.parametrize("has_request", [False, True])
+def test_stopped_service_is_alerted_without_a_second_grace_period(
+    web: Harness, has_request: bool
+) -> None:
+    if has_request:
+        web.deliver(web.cluster.runs("n1"))
+        web.deliver(web.cluster.stands_by("n2"))
+        web.local.call_api({"action": "failover", "cluster": web.cluster.id, "target": "n2"})
+        assert web.cluster.address.request
     resource = ResourceState("started", 60_000, missing_service=MissingService("nginx", "failed"))
     web.deliver(replace(web.cluster.runs("n1"), resources={"eip": resource}))
     assert web.sent[EMAIL] == [PROBLEM_OPENED]

@@ -18,7 +18,7 @@ from eip_contract.envelope import (
     parse_instance_state,
     parse_url_request,
 )
-from eip_contract.report import ReportRejected
+from eip_contract.report import OUTAGE_GRACE_MS, NodeReport, ReportRejected
 
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.ratelimit import ReportLimiter
@@ -37,14 +37,15 @@ class ArbitrationHandler:
     Args:
         arbiter: The control loop that stores each event and moves the floating IPs.
         encode_state: Converts a cluster's state to the JSON body of a function URL response.
-        check_outages: Sends the cluster's DOWN alerts and their resolutions.
+        check_outages: Sends the cluster's DOWN alerts and their resolutions. Its second argument
+            is True if it may also retry failed deliveries.
     """
 
     def __init__(
         self,
         arbiter: Arbiter,
         encode_state: Callable[[ClusterState], dict[str, Any]],
-        check_outages: Callable[[ClusterState], None] = lambda _state: None,
+        check_outages: Callable[[ClusterState, bool], None] = lambda _state, _may_retry: None,
     ) -> None:
         self._arbiter = arbiter
         self._encode_state = encode_state
@@ -68,9 +69,7 @@ class ArbitrationHandler:
         """
         arbiter = self._arbiter.for_invocation(context.get_remaining_time_in_millis())
         if is_url_request(event):
-            # The ARN has the form arn:partition:lambda:region:account:function:name.
-            account = context.invoked_function_arn.split(":")[4]
-            return self._respond(arbiter, event, account)
+            return self._respond(arbiter, event, context)
         source = event.get("source") if isinstance(event, dict) else None
         try:
             if source == "aws.ec2":
@@ -79,31 +78,34 @@ class ArbitrationHandler:
                 envelope = parse_envelope(event)
                 if not self._limiter.should_drop(envelope.report):
                     state = arbiter.on_report(envelope.report, envelope.sent_at_ms)
-                    self._send_outage_alerts(state, context)
+                    self._send_outage_alerts(state, context, may_retry=True)
         except ReportRejected as rejection:
             # The source is untrusted input, so escape and truncate it for the log.
             self._log_rejection(rejection, ascii(source)[:120])
         return None
 
-    def _send_outage_alerts(self, state: ClusterState, context: LambdaContext) -> None:
-        """Check for outages after all moves, and leave any failure to the next report.
-
-        Requests to the function URL skip this step, because a node is waiting for the response.
-        """
+    def _send_outage_alerts(
+        self, state: ClusterState, context: LambdaContext, *, may_retry: bool
+    ) -> None:
+        """Check for outages after all moves, and leave any failure to the next report."""
         try:
             if context.get_remaining_time_in_millis() >= OUTAGE_CHECK_MS:
-                self._check_outages(state)
+                self._check_outages(state, may_retry)
         except Exception as error:  # noqa: BLE001 - the report itself was handled successfully
             self._arbiter.telemetry.error(
                 "Outage check failed; will retry", cluster=state.cluster_id, error=repr(error)
             )
 
-    def _respond(self, arbiter: Arbiter, request: dict[str, Any], account: str) -> dict[str, Any]:
+    def _respond(
+        self, arbiter: Arbiter, request: dict[str, Any], context: LambdaContext
+    ) -> dict[str, Any]:
         """Apply a report sent to the function URL, and return the HTTP response.
 
         The response has status 200 and the cluster's state, or status 400 if the report is
-        rejected. `account` is the ID of the AWS account that the sender must belong to.
+        rejected. The sender must belong to the function's AWS account.
         """
+        # The ARN has the form arn:partition:lambda:region:account:function:name.
+        account = context.invoked_function_arn.split(":")[4]
         try:
             envelope = parse_url_request(request, account)
             if self._limiter.should_drop(envelope.report):
@@ -112,6 +114,10 @@ class ArbitrationHandler:
                 )
                 return build_error_response(rate_limited)
             state = arbiter.on_report(envelope.report, envelope.sent_at_ms)
+            # A node that has lost its peer sends all reports this way, so they must trigger alerts.
+            # The node waits for the response, so it is spared the retries of a failing channel.
+            if not _has_new_claim(envelope.report):
+                self._send_outage_alerts(state, context, may_retry=False)
             return _build_response(200, self._encode_state(state))
         except ReportRejected as rejection:
             self._log_rejection(rejection, URL_SOURCE)
@@ -126,6 +132,12 @@ class ArbitrationHandler:
         """Log a rejected event, unless too many events from its source have been rejected."""
         if self._limiter.should_log_rejection(source):
             self._arbiter.telemetry.rejected(rejection.reason, str(rejection), event_source=source)
+
+
+def _has_new_claim(report: NodeReport) -> bool:
+    """Return True if the node has just begun to wait for an IP, so a delay would slow its start."""
+    awaited = (status for name, status in report.resources.items() if name in report.awaiting)
+    return any(status.for_ms < OUTAGE_GRACE_MS for status in awaited)
 
 
 def build_error_response(rejection: ReportRejected) -> dict[str, Any]:

@@ -618,6 +618,11 @@ class _ProblemFinder:
             # A move is part of the recovery too, until its first attempt has timed out.
             move_age_ms = context.now_ms - address.changed_at_ms
             is_recovering |= context.is_moving and move_age_ms < context.policy.move_timeout_ms
+            # An IP that was never assigned belongs to a cluster that is still starting up.
+            is_recovering |= not (address.rule or address.holder)
+            # The agent reports a missing service only after it has waited for a recovery itself.
+            if missing and missing.is_fault and health.running_nodes:
+                is_recovering = False
             yield self._build(
                 "down",
                 service,

@@ -21,6 +21,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
+from eip_contract.report import OUTAGE_GRACE_MS
+
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.arbitration.history import build_standalone_entry
 from eip_arbiter.arbitration.notifications import (
@@ -165,6 +167,11 @@ def _update_active_problem(
         is_due = duration_ms >= problem.grace_ms or (is_flapping and not has_request)
     if not is_due:
         return alert, None
+    # Nodes state the age of an outage themselves, so a compromised node could trigger an alert with
+    # every other report. Real outages are at least one grace period apart. Keeping the previous
+    # state postpones the alert instead of dropping it.
+    if previous and problem.kind == "down" and now_ms - previous.notified_at_ms < OUTAGE_GRACE_MS:
+        return previous, None
     details = problem.details
     if is_flapping:
         details += f" This problem has occurred {alert.count} times, so the alert stays open until"
@@ -310,11 +317,14 @@ class AlertSender:
     arbiter: Arbiter
     fleet_store: CheckStore
 
-    def check_outages(self, state: ClusterState, cli_options: str) -> None:
+    def check_outages(
+        self, state: ClusterState, cli_options: str, *, may_retry: bool = True
+    ) -> None:
         """Open and resolve a cluster's DOWN alerts after a report. Leave other alerts unchanged.
 
         This method calls AWS only if `state` shows an outage or has the `has_outage` flag.
-        `cli_options` is appended to the commands that the alerts suggest.
+        `cli_options` is appended to the commands that the alerts suggest. If `may_retry` is False,
+        unsent alerts are retried only when an outage begins, is alerted or ends.
 
         Raises:
             StoreError: DynamoDB failed.
@@ -339,7 +349,7 @@ class AlertSender:
         keys = result.outage_keys
         has_changed = keys != previous.outage_keys or bool(keys) != state.has_outage
         is_retry_due = result.unsent and now_ms >= result.sending_until_ms + RETRY_DELAY_MS
-        if due or has_changed or is_retry_due:
+        if due or has_changed or (may_retry and is_retry_due):
             timeline = health.build_timeline(now_ms, self.fleet_store.read_last_run())
             self.save_and_send(state, replace(result, timeline=timeline), due)
 

@@ -55,7 +55,12 @@ from eip_arbiter.health.models import (
     Ec2Findings,
     Ec2Reader,
 )
-from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
+from eip_arbiter.health.problems import (
+    SAME_FAULT_WINDOW_MS,
+    ClusterHealth,
+    ClusterRecord,
+    HealthChecker,
+)
 from eip_arbiter.health.readiness import DESCRIBE_LAG_MS
 from eip_arbiter.ports import (
     Association,
@@ -585,9 +590,12 @@ class _Run:
             alerts, notifications = dict(result.alerts), []
             duration = format_duration(self.gap_ms)
             sender.record(state, [f"The control plane was unavailable for up to {duration}."])
-        # End the silence of an outage that is over, so that it does not hide the next outage. The
-        # key of an outage ends in "/down", and an end time of 0 ends the silence.
-        if ended := {key: 0 for key in (result.silences.keys() - alerts) if key.endswith("/down")}:
+        # End the silence of an outage that is over, so that it does not hide the next outage. A
+        # prompt relapse stays silenced, because operators could not silence a crash loop otherwise.
+        cutoff_ms = now_ms - SAME_FAULT_WINDOW_MS
+        recent = {key for key, alert in alerts.items() if not 0 < alert.cleared_at_ms <= cutoff_ms}
+        # The key of an outage ends in "/down", and an end time of 0 ends the silence.
+        if ended := {key: 0 for key in (result.silences.keys() - recent) if key.endswith("/down")}:
             self.reconciler.fleet_store.save_silences(state.cluster_id, ended)
         result = replace(result, alerts=alerts)
         # Save the result if it has changed, and at every check while a problem is open. The second
