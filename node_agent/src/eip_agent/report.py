@@ -16,6 +16,7 @@ Terms:
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Mapping
 
 from eip_contract.report import MAX_RESOURCES, NodeReport, ReasonCode, ResourceState
@@ -267,6 +268,10 @@ def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> 
     if placement.reason_code is ReasonCode.NODE_UNHEALTHY:
         checks = (name.partition(" ") for name in snapshot.failing_checks)
         subject = next((target for kind, _, target in checks if kind == "unit"), "")
+        # Alerts suggest restarting this unit, which could run a Pacemaker resource on two nodes.
+        service = re.escape(subject.removesuffix(".service"))
+        if re.search(rf'resource_agent="[^"]*:{service}(\.service)?"', snapshot.poll.crm_mon_xml):
+            subject = ""
     return dataclasses.replace(
         state,
         could_run=placement.could_run,

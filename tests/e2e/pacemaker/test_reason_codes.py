@@ -56,3 +56,13 @@ def test_constraint_with_a_rule_is_not_offered_for_deletion(
     )
     result = OfflineCluster(tmp_path, monkeypatch).predict(cib(EIP, constraints=constraint))
     assert (result.reason_code, result.reason_subject) == (ReasonCode.BANNED_BY_CONSTRAINT, "")
+
+
+def test_standby_mode_after_a_failure_names_the_failed_resource(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    operation = "<op id='start' name='start' interval='0' on-fail='standby'/></operations>"
+    resources = EIP + primitive("db").replace("</operations>", operation)
+    text = cib(resources, nodes={"n1": op_history("eip"), "n2": op_history("db", rc=1)})
+    result = OfflineCluster(tmp_path, monkeypatch).predict(text)
+    assert (result.reason_code, result.reason_subject) == (ReasonCode.RESOURCE_FAILED, "db")

@@ -60,3 +60,13 @@ def test_failing_checks_are_named_only_if_pacemaker_acts_on_them() -> None:
     red = build_node_state(pacemaker=with_view(health_problems=("red",)), failing_checks=checks)
     assert list_health_failures(red) == ("http://db/ok", *["x" * 120] * 7)
     assert list_health_failures(build_node_state(failing_checks=checks)) == ()
+
+
+@pytest.mark.parametrize("agent", ["systemd:nginx", "systemd:nginx.service", "ocf:heartbeat:nginx"])
+def test_unit_that_pacemaker_manages_is_not_offered_for_a_restart(agent: str) -> None:
+    entry = build_entry(
+        readiness__placements={"eip": Placement(False, reason_code=ReasonCode.NODE_UNHEALTHY)},
+        failing_checks=("unit nginx.service",),
+        poll__crm_mon_xml=f'<resource id="web" resource_agent="{agent}"/>',
+    )
+    assert entry.reason_subject == ""

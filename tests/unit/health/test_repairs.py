@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from eip_arbiter.arbitration.notifications import build_move_notification
 from eip_arbiter.dashboard.components import Buttons
 from eip_contract.report import (
     MissingService,
@@ -16,7 +17,7 @@ from eip_contract.report import (
 )
 from eip_contract.vote import Ballot
 
-from tests.support.builders import N1, N2, NOW, node_report, with_ec2_state
+from tests.support.builders import N1, N2, NOW, address, node_report, snapshot, with_ec2_state
 from tests.unit.health.test_problems import LOST_N1, LOST_N2, assess, list_root_causes, n1, n2
 
 
@@ -30,6 +31,8 @@ BANNED = block(ReasonCode.BANNED_BY_COMMAND, "web")
 UNHEALTHY = {**block(ReasonCode.NODE_UNHEALTHY, "a@1.service"), "failing": ("unit a@1.service",)}
 CAUSES = [
     (FAILED, "nginx failed on", "crm_resource --cleanup --resource nginx"),
+    ({**FAILED, "pacemaker_state": "standby"}, "failed", "crm_resource --cleanup --resource nginx"),
+    (block(ReasonCode.RESOURCE_BLOCKED, ""), "blocked resource", "crm_resource --cleanup"),
     (BANNED, "web is banned from", "crm_resource --clear --resource web --node {}"),
     (
         block(ReasonCode.BANNED_BY_CONSTRAINT, "c"),
@@ -101,3 +104,24 @@ def test_failed_service_is_put_in_a_command_only_if_its_name_is_safe(name: str) 
     resource = ResourceState("started", 0, True, missing_service=MissingService(name, "failed"))
     node = replace(node, report=replace(node.report, resources={"eip": resource}))
     assert (name in assess(node, n2()).problems[0].command) is (name == "nginx")
+    assert ("--why" in assess(node, n2()).problems[0].details) is (name != "nginx")
+
+
+@pytest.mark.parametrize(
+    ("code", "options"),
+    [
+        (ReasonCode.MAINTENANCE_MODE, "--name maintenance-mode"),
+        (ReasonCode.NODE_MAINTENANCE, "--node n2 --name maintenance"),
+    ],
+)
+def test_maintenance_alert_has_the_command_that_ends_it(code: ReasonCode, options: str) -> None:
+    standby = n2(pacemaker_state="maintenance", **block(code, ""))
+    problem = assess(n1(pacemaker_state="maintenance"), standby).problems[0]
+    assert (problem.kind, problem.command) == ("maintenance", f"crm_attribute {options} --delete")
+
+
+def test_resumed_move_names_the_fault_of_the_previous_node() -> None:
+    previous = n1(state="stopped", pacemaker_state="standby")
+    state = snapshot(previous, n2())
+    moved = build_move_notification(state, address(holder=N2), previous.interface_id, "")
+    assert moved.detail["details"] == "Reason: n1 is in standby mode (move delayed)."

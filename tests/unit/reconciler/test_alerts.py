@@ -11,6 +11,7 @@ from eip_arbiter.decision.models import FailoverRequest, Node
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.health.problems import HealthChecker
 from eip_arbiter.reconciler.alerts import update_alerts
+from eip_contract.report import ReasonCode
 
 from tests.support.builders import (
     N1,
@@ -266,3 +267,12 @@ def test_problem_that_recurs_as_a_consequence_does_not_keep_its_old_count() -> N
         web.run_for(4, kind)
         web.run_for(45)
     assert [each.detail["count"] for _, each in web.notifications][-1] == 1
+
+
+def test_outage_is_alerted_once_more_when_its_repair_becomes_known() -> None:
+    unknown = {"state": "stopped", "for_ms": 20_000, "could_run": False}
+    known = {**unknown, "reason_code": ReasonCode.BANNED_BY_CONSTRAINT, "reason_subject": "c"}
+    cluster = MonitoredCluster()
+    for fields in (unknown, known, unknown, known):
+        cluster.check(fields, fields)
+    assert [each.detail["action"] for _, each in cluster.notifications] == ["doctor", "repair"]

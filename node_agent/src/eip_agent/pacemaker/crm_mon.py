@@ -298,7 +298,7 @@ def _parse_resources(
             roles[name] = "starting"
             partially_started[name] = final_state
 
-    failed_here = _find_failed_resources(root, local_name)
+    failed_here = find_failed_resources(root, local_name)
     # The top-level groups of the watched resources, if they are not fully started on this node.
     incomplete_groups = frozenset(
         name
@@ -347,7 +347,7 @@ def find_not_installed(root: ET.Element, node: str) -> frozenset[str]:
     )
 
 
-def _find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
+def find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
     """Return the resources whose start, monitor or promotion has failed on a node."""
     return frozenset(
         operation["resource"]

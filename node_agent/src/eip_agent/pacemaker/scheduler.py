@@ -52,6 +52,7 @@ from eip_agent.pacemaker.cib import (
 from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
+    find_failed_resources,
     find_group_or_self,
     find_not_installed,
     find_primitives,
@@ -585,7 +586,9 @@ def _explain_missing(cib: Cib, graph: ServiceGraph, name: str) -> MissingService
             if is_unmanaged and node not in find_running_nodes(status, part):
                 return MissingService(_sanitize(part), "unmanaged")
     state = "unpromoted" if (name, node) in find_unpromoted(status) else "stopped"
-    has_failed = (name, node) in find_failed_starts(status)
+    code, _, subject = _explain_stopped(status, name, node)
+    has_failed = code is ReasonCode.RESOURCE_FAILED and subject == name
+    has_failed |= (name, node) in find_failed_starts(status)
     return MissingService(_sanitize(name), "failed" if has_failed else state)
 
 
@@ -781,6 +784,9 @@ def _find_node_reasons(status: ET.Element, node: str) -> Iterator[Reason]:
         if get_cluster_options(status).get(option) == "true":
             yield Reason(code, f"{option} is true")
     for element in status.iterfind(f"nodes/node[@name='{node}']"):
+        if element.get("standby_onfail") == "true":
+            for name in sorted(find_failed_resources(status, node)):
+                yield Reason(ReasonCode.RESOURCE_FAILED, f"{name} has failed", name)
         for state, code in _REASON_BY_NODE_STATE.items():
             if element.get(state) == "true":
                 yield Reason(code, f"the node is in {state}")

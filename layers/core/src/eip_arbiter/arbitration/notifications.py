@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from eip_arbiter.decision.liveness import release_reason
 from eip_arbiter.decision.models import DRIFT_RULE, Address, ClusterState, Node
 
 SOURCE = "eip-arbiter"
@@ -86,6 +87,10 @@ def build_move_notification(
     direction = f"from {previous_node.name} to" if previous_node else "to"
     # The drift rule restores an IP that was moved outside of the arbiter.
     direction = "back to" if previous_node is holder or address.rule == DRIFT_RULE else direction
+    if not reason and previous_node and previous_node is not holder:
+        # Only the history has the grant's reason, so describe the previous node's current state.
+        status = release_reason(previous_node, address.resource)
+        reason = f"{previous_node.name} {status} (move delayed)" if status else ""
     reason = reason or "an earlier move was delayed and has now completed"
     confirmed_at_ms = state.addresses[address.resource].changed_at_ms
     failover_count = address.consecutive_failovers

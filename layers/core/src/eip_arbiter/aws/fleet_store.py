@@ -123,6 +123,7 @@ _ALERT_STATE = Codec(
     # The severity is "" if no alert is open.
     notified_severity=Key("notified_severity", _build_choice_decoder(("", *SEVERITIES))),
     notified_zone="notified_zone",
+    awaits_repair="awaits_repair",
     notified_at_ms="notified_at_ms",
     cleared_at_ms=Key("cleared_at_ms", always=True),
 )

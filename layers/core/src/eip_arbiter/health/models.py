@@ -151,6 +151,7 @@ class AlertState:
         cleared_at_ms: When the problem cleared, or 0 while the problem exists.
         notified_zone: `Problem.zone` when the last alert was sent. A booting node is reachable
             before it is healthy, and its resolution still belongs in the zone's email.
+        awaits_repair: True if the last alert reported an outage without a command that ends it.
     """
 
     problem: Problem
@@ -159,6 +160,7 @@ class AlertState:
     notified_at_ms: int = 0
     cleared_at_ms: int = 0
     notified_zone: str = ""
+    awaits_repair: bool = False
 
 
 @dataclass(frozen=True, slots=True)

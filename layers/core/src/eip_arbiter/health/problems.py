@@ -453,7 +453,7 @@ def find_problems(
     Silenced problems come last. `cli_options` is appended to each problem's suggested command.
     """
     by_key = dict[str, Problem]()
-    for detected in _ProblemFinder(state, addresses, last_check).find_all(now_ms):
+    for detected in _ProblemFinder(state, addresses, last_check, cli_options).find_all(now_ms):
         # A problem that already existed at the last check keeps its earliest known start time. A
         # start time of 0 means unknown. If both start times are unknown, the current time is used.
         alert = last_check.alerts.get(detected.key)
@@ -465,9 +465,6 @@ def find_problems(
         command = detected.command or build_command(
             state.cluster_id, detected.remediation, cli_options
         )
-        if command.startswith("aws "):
-            # The last of the options selects the Region, in the same way as for the AWS CLI.
-            command = " ".join([command, *cli_options.split()[-2:]])
         problem = replace(
             detected,
             command=command,
@@ -561,11 +558,13 @@ class _ProblemFinder:
         state: The cluster's state.
         addresses: The health of each floating IP that is still in use.
         last_check: The stored result of the last periodic check of the cluster.
+        cli_options: The options that select this deployment. They end with `--region REGION`.
     """
 
     state: ClusterState
     addresses: list[AddressHealth]
     last_check: CheckResult
+    cli_options: str
 
     def find_all(self, now_ms: int) -> Iterator[Problem]:
         """Yield all problems of the cluster, its floating IPs and its nodes."""
@@ -758,7 +757,9 @@ class _ProblemFinder:
         ]
         if reachable and all(report.pacemaker_state == "maintenance" for _, report in reachable):
             message = "Pacemaker is in maintenance mode and will not fail over"
-            yield self._build("maintenance", "", message, severity=WARNING)
+            repairs = (readiness.find_repair(context, node, Ec2Findings()) for node, _ in reachable)
+            repair = next(filter(None, repairs), None)
+            yield self._build("maintenance", "", message, severity=WARNING, repair=repair)
         # A node reports `public_ips` as None if the instance metadata service did not respond.
         for node in (node for node, report in reachable if report.public_ips is None):
             message = f"{node.name} cannot read its instance metadata"
@@ -852,7 +853,8 @@ class _ProblemFinder:
         """
         if repair:
             details += (repair.advice,)
-            fields |= {"command": repair.command, "is_repair": True}
+            region = self.cli_options.split()[-2:] if repair.needs_region else []
+            fields |= {"command": " ".join([repair.command, *region]), "is_repair": True}
         cluster = self.state.cluster_id
         prefix = {CRITICAL: "", WARNING: f"{cluster} is at risk: ", INFO: f"{cluster}: "}[severity]
         # A detail is not capitalized if it starts with a node name, a resource name or an instance

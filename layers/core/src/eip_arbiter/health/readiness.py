@@ -29,6 +29,7 @@ as "is in standby mode".
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -73,8 +74,20 @@ _REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
         "restart {subject}, unless Pacemaker manages it; if so, only remove it from health_units",
         "systemctl restart {subject}",
     ),
+    ReasonCode.RESOURCE_BLOCKED: (
+        "stop the blocked resource manually first",
+        "crm_resource --cleanup",
+    ),
+    ReasonCode.MAINTENANCE_MODE: (
+        "end maintenance mode when the work is finished",
+        "crm_attribute --name maintenance-mode --delete",
+    ),
+    ReasonCode.NODE_MAINTENANCE: (
+        "end the maintenance of {node} when the work is finished",
+        "crm_attribute --node {node_argument} --name maintenance --delete",
+    ),
 }
-"""Templates for the advice and the command, for each reason code that has a subject.
+"""Templates for the advice and the command, for each reason code that has a known fix.
 
 Pacemaker's own tools are preferred, because a cluster has either pcs or crmsh.
 """
@@ -85,11 +98,13 @@ class Repair(NamedTuple):
 
     Attributes:
         advice: Sentences that state where to run the command, or which IAM permission it needs.
-        command: The shell command. An `aws` command does not have its `--region` option yet.
+        command: The shell command.
+        needs_region: True for an `aws` command, which does not have its `--region` option yet.
     """
 
     advice: str
     command: str
+    needs_region: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -606,8 +621,9 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
         since_ms = max(since_ms, node.report.sent_at_ms - OUTAGE_GRACE_MS)
         fact = f"{sanitize(missing.resource)} is {missing.state} there"
         suffix = format_pacemaker_reason(reported) if reported.could_run is False else ""
-        advice = f"To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
-        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}. {advice}", since_ms)
+        advice = f". To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
+        suffix += "" if _find_node_command(context, node) else advice
+        return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)
     # The IP's resource can be running while Pacemaker reports that the node cannot run it
     # (`could_run` is False). That normally means that another part of the service is down, which is
     # an outage. However, a planned move looks the same. There is therefore no outage if a failover
@@ -734,7 +750,8 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
         nodes = [node] if list_reachable_reports(context) else context.state.verified_nodes.values()
         ids = {n.instance_id for n in nodes if n is node or liveness.shutdown_state(n) == "stopped"}
         advice = "the suggested command needs the ec2:StartInstances permission"
-        return Repair(advice, f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}")
+        command = f"aws ec2 start-instances --instance-ids {' '.join(sorted(ids))}"
+        return Repair(advice, command, needs_region=True)
     # A standby node gets no new dry run until its other faults are fixed. On the holder, the denied
     # move comes first, because it makes the start of the IP's resource fail.
     # An outage can be alerted before a dry run shows the error, so the usual error is assumed.
@@ -748,8 +765,8 @@ def find_repair(context: RuleContext, node: Node, findings: Ec2Findings) -> Repa
             "service control policy. The suggested command needs the ec2:CreateTags permission"
         )
         tag = f"Key={TAG_CLUSTER},Value={context.state.cluster_id}"
-        resources = f"{node.instance_id} {node.interface_id}"
-        return Repair(advice, f"aws ec2 create-tags --tags {tag} --resources {resources}")
+        options = f"--tags {tag} --resources {node.instance_id} {node.interface_id}"
+        return Repair(advice, f"aws ec2 create-tags {options}", needs_region=True)
     advice, command = _find_node_command(context, node) or ("", "")
     # The instance ID is included because a node chooses its own name.
     location = f"Run the suggested command as root on {node.name} ({node.instance_id})"
@@ -769,18 +786,21 @@ def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | No
         advice = "if the instance is running, its agent is stopped or cannot reach AWS"
         is_off = liveness.shutdown_state(node) or (node.report and is_lost)
         return None if is_off else (advice, "systemctl restart eip-agent")
-    if node.report.pacemaker_state == "standby":
+    reported = get_reported_resource(context, node)
+    # If a failure with on-fail=standby caused the standby mode, only a cleanup ends it.
+    if node.report.pacemaker_state == "standby" and not reported.failed_resource:
         return "end standby mode when the node is ready", "crm_standby --delete"
     if node.report.pacemaker_state == "offline":
         return "start Pacemaker when the node is ready", "systemctl start pacemaker"
-    reported = get_reported_resource(context, node)
     code = ReasonCode.RESOURCE_FAILED if reported.failed_resource else reported.reason_code
     subject = reported.failed_resource or reported.reason_subject
-    if code in _REPAIRS and SUBJECT_PATTERN.match(subject) and defang_links(subject) == subject:
-        argument = "$(crm_node --name)" if "." in node.name else node.name
-        values = {"subject": subject, "node": node.name, "node_argument": argument}
+    values = {"node": node.name}
+    values["node_argument"] = "$(crm_node --name)" if "." in node.name else node.name
+    if SUBJECT_PATTERN.match(subject) and defang_links(subject) == subject:
+        values["subject"] = subject
+    with suppress(KeyError):  # The code has no repair, or its repair needs a usable subject.
         advice, command = (template.format_map(values) for template in _REPAIRS[code])
         return advice, command
     # Only the operator knows which program should respond to a TCP or HTTP check.
-    advice = "repair the service that the health check tests, then verify the result"
+    advice = "repair the checked service, or remove the check if Pacemaker manages that service"
     return (advice, "eip-agent status") if node.report.failing else None

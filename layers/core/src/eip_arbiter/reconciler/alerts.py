@@ -155,14 +155,16 @@ def _update_active_problem(
         return alert, None
     duration_ms = now_ms - problem.since_ms
     is_flapping = _is_flapping(alert)
+    is_recoverable = problem.remediation["action"] in RECOVERY_ACTIONS
     if previous and alert.notified_severity:
         # The alert is already open, so it is sent again only if the situation has changed.
         # `SEVERITIES` lists the most severe level first.
         is_worse = SEVERITIES.index(problem.severity) < SEVERITIES.index(alert.notified_severity)
-        is_recoverable = problem.remediation["action"] in RECOVERY_ACTIONS
         was_recoverable = previous.problem.remediation["action"] in RECOVERY_ACTIONS
         has_returned = alert.notified_at_ms < problem.since_ms and duration_ms >= REALERT_DELAY_MS
         is_due = is_worse or has_returned or (is_recoverable and not was_recoverable)
+        # An outage can be alerted before an agent has found its cause.
+        is_due |= alert.awaits_repair and problem.is_repair
     else:
         is_due = duration_ms >= problem.grace_ms or (is_flapping and not has_request)
     if not is_due:
@@ -177,7 +179,8 @@ def _update_active_problem(
         details += f" This problem has occurred {alert.count} times, so the alert stays open until"
         details += f" the problem has been clear for {format_duration(FLAP_RESOLVE_DELAY_MS)}."
     alert = replace(alert, notified_severity=problem.severity, notified_at_ms=now_ms)
-    alert = replace(alert, notified_zone=problem.zone)
+    awaits_repair = problem.kind == "down" and not (problem.is_repair or is_recoverable)
+    alert = replace(alert, notified_zone=problem.zone, awaits_repair=awaits_repair)
     return alert, _build_notification(PROBLEM_OPENED, alert, now_ms, details=details.strip())
 
 
