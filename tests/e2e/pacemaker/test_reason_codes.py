@@ -63,6 +63,7 @@ def test_standby_mode_after_a_failure_names_the_failed_resource(
 ) -> None:
     operation = "<op id='start' name='start' interval='0' on-fail='standby'/></operations>"
     resources = EIP + primitive("db").replace("</operations>", operation)
-    text = cib(resources, nodes={"n1": op_history("eip"), "n2": op_history("db", rc=1)})
+    failure = op_history("db", rc=1).replace("_last_0", "_last_failure_0")
+    text = cib(resources, nodes={"n1": op_history("eip"), "n2": failure})
     result = OfflineCluster(tmp_path, monkeypatch).predict(text)
     assert (result.reason_code, result.reason_subject) == (ReasonCode.RESOURCE_FAILED, "db")

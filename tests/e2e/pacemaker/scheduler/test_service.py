@@ -132,6 +132,14 @@ CASES = {
     "demoted": (build_takeover("", FOLLOWS_DB, meta="target-role=Unpromoted"), "db disabled"),
     "after disabled member": (build_cib(group(EIP, DISABLED_FS, APP)), "fs disabled"),
     "before disabled member": (build_cib(group(EIP, APP, DISABLED_FS)), "app stopped"),
+    "failed monitor": (
+        cib(
+            group(EIP, primitive("app", "migration-threshold=1")),
+            nodes={"n1": op_history("eip") + op_history("app", task="stop"), "n2": ""},
+            transient={"n1": "fail-count-app#monitor_10000=1"},
+        ),
+        "app failed",
+    ),
     "failed start": (
         cib(
             group(EIP, APP),
