@@ -111,6 +111,8 @@ class Cluster:
         """Make n1 the active node and the holder under term 1, and n2 a standby node."""
         self.local.now_ms = int(time.time() * 1000)
         self.local.settle_on_n1(self)
+        # That advanced the fake clock. The functions must not find reports from the future.
+        time.sleep(max(0.0, self.local.now_ms / 1000 - time.time()))
 
     def call_api(self, action: str, **request: Any) -> dict[str, Any]:
         """Invoke the API function with an action, and return the response.

@@ -67,6 +67,8 @@ def run_with_bug(root: Path, bug: Bug) -> PytestRun:
     with tempfile.TemporaryDirectory(prefix="planted-bug-") as folder:
         copy = shutil.copytree(root, Path(folder) / "project", symlinks=True)
         (copy / bug.file).write_text(bug.apply(copy), encoding="utf-8")
+        # Python would reuse the bytecode of a file with the same size and modification second.
+        shutil.rmtree((copy / bug.file).with_name("__pycache__"), ignore_errors=True)
         return run_tests(copy, [bug.test])
 
 
