@@ -731,7 +731,7 @@ class _Evacuation:
         for action, target in product(("switchover", "failover"), targets):
             move.update(to=target["node"], action=action)
             try:
-                response = send(action, target=target["instance"])
+                response = send(action=action, target=target["instance"])
             except CommandError as error:
                 refusals[target["instance"]] = move["message"] = getattr(
                     error, "reason", str(error)

@@ -81,7 +81,7 @@ def test_status_shows_the_author_of_a_pause_and_the_pause_that_it_replaced(
     first = local.call_api({**pause, "minutes": 5, "by": "bob", "reason": "kernel"})
     second = local.call_api({**pause, "minutes": 60, "by": "alice"})
     status = local.call_api({"action": "status", "cluster": cluster.id})
-    assert status["message"].endswith(" UTC. Paused by alice.")
+    assert " UTC. Paused by alice. The IP does not follow planned moves" in status["message"]
     assert status["paused_by"] == "by alice"
     assert status["replaced_pause"] == f"until {first['until']} (by bob: “kernel”)"
     (check,) = [

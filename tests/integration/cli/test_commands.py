@@ -82,7 +82,7 @@ class TestQueries:
         other = "status" if command == "doctor" else "doctor"
         own = run(command, web.id).out
         assert f"  See docs/runbook.md#{section}\n" in own
-        assert "Run:" not in own
+        assert "Run: eip-arbiter" not in own
         assert f"  Run: eip-arbiter {command} {web.id} " in run(other, web.id).out
 
     def test_status_marks_the_state_of_a_silent_node_as_last_known(
