@@ -66,7 +66,7 @@ def proxy() -> Iterator[Proxy]:
 
 
 def test_proxy_is_used_for_aws_but_not_for_imds(node: FakeNode, proxy: Proxy) -> None:
-    node.write_config(proxy=proxy.url)
+    node.write_config(proxy=proxy.url, connect_seconds=5, read_seconds=10, report_seconds=20)
     node.start()
     wait_until(lambda: node.region.reads, "the agent reads the state")
     target = node.url.removeprefix("http://")
