@@ -20,6 +20,7 @@ class Proxy:
 
     def __init__(self) -> None:
         self.requests: list[str] = []
+        self.forwarded = bytearray()
         self.response = b"HTTP/1.1 200 Connection established\r\nVia: here\r\n\r\n"
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -41,20 +42,20 @@ class Proxy:
                 client.close()
                 return
             server = socket.create_connection((host, int(port)))
-            threading.Thread(target=_forward, args=(server, client), daemon=True).start()
-            _forward(client, server)
+            threading.Thread(target=self._forward, args=(server, client), daemon=True).start()
+            self._forward(client, server)
 
     def close(self) -> None:
         """Stop accepting connections."""
         self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
 
-
-def _forward(source: socket.socket, destination: socket.socket) -> None:
-    with suppress(OSError):
-        while chunk := source.recv(4096):
-            destination.sendall(chunk)
-        destination.shutdown(socket.SHUT_WR)
+    def _forward(self, source: socket.socket, destination: socket.socket) -> None:
+        with suppress(OSError):
+            while chunk := source.recv(4096):
+                self.forwarded.extend(chunk)
+                destination.sendall(chunk)
+            destination.shutdown(socket.SHUT_WR)
 
 
 @pytest.fixture
@@ -66,13 +67,28 @@ def proxy() -> Iterator[Proxy]:
 
 
 def test_proxy_is_used_for_aws_but_not_for_imds(node: FakeNode, proxy: Proxy) -> None:
-    node.write_config(proxy=proxy.url, connect_seconds=5, read_seconds=10, report_seconds=20)
+    node.write_config(proxy=proxy.url)
     node.start()
-    wait_until(lambda: node.region.reads, "the agent reads the state")
+
+    def has_reused_connections() -> bool:
+        """Wait for more reports and reads. Return True if none of them opened a tunnel."""
+        region = node.region
+        tunnels, reads, reports = len(proxy.requests), len(region.reads), len(region.reports)
+        wait_until(
+            lambda: len(region.reads) > reads + 1 and len(region.reports) > reports,
+            "the agent reports and reads the state",
+            30,
+        )
+        return len(proxy.requests) == tunnels
+
+    # The number of connections varies during startup and after a timeout.
+    wait_until(has_reused_connections, "each service has a persistent connection", 60)
+    assert node.region.metadata_reads > 0
+    assert b"/latest/" not in proxy.forwarded, "IMDS requests must bypass the proxy"
+    assert b"PutEvents" in proxy.forwarded
+    assert b"GetItem" in proxy.forwarded
     target = node.url.removeprefix("http://")
     assert set(proxy.requests) == {f"CONNECT {target} HTTP/1.1"}
-    # On a busy machine, a response may time out, which causes one more connection.
-    assert len(proxy.requests) in (2, 3), "one persistent connection for each service"
 
 
 @pytest.mark.parametrize(
