@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 from eip_arbiter.aws.fleet_store import DynamoDbFleetStore
@@ -114,11 +115,32 @@ def record_gaps(env: Environment) -> Iterator[list[tuple[float, float]]]:
         client.result()
 
 
+def open_store(env: Environment) -> DynamoDbFleetStore:
+    return DynamoDbFleetStore(env.aws.client("dynamodb", "inspector"), env.aws.outputs["TableName"])
+
+
+def reconcile_until_clear(env: Environment) -> None:
+    """Run the reconciler until it has recorded the end of every problem and sent every alert.
+
+    The test is faster than the reconciler's schedule. Without this step, one late report on a busy
+    machine would count as the continuation of a backdated problem.
+    """
+    store = open_store(env)
+
+    def is_clear() -> bool:
+        env.aws.invoke("Reconciler", {})
+        check = store.read_last_check(CLUSTER_ID)
+        return not check.unsent and all(alert.cleared_at_ms for alert in check.alerts.values())
+
+    env.cluster.wait_until(is_clear, "the reconciler finds no problem", 120)
+
+
 def skip_downtime(env: Environment) -> None:
-    """Backdate the cluster's problems by `DOWNTIME_MS`, and run the reconciler on them."""
-    store = DynamoDbFleetStore(
-        env.aws.client("dynamodb", "inspector"), env.aws.outputs["TableName"]
-    )
+    """Backdate the cluster's warnings by `DOWNTIME_MS`, and run the reconciler on them.
+
+    Outages keep their real age. Otherwise, one late report could become a ten-minute outage.
+    """
+    store = open_store(env)
     since_ms = int(time.time() * 1000) - DOWNTIME_MS
 
     def backdate_and_check() -> bool:
@@ -126,8 +148,9 @@ def skip_downtime(env: Environment) -> None:
         alerts = {
             key: replace(alert, problem=replace(alert.problem, since_ms=since_ms))
             for key, alert in check.alerts.items()
+            if alert.problem.kind != "down"
         }
-        store.save_check(CLUSTER_ID, replace(check, alerts=alerts))
+        store.save_check(CLUSTER_ID, replace(check, alerts={**check.alerts, **alerts}))
         assert not env.aws.invoke("Reconciler", {}).error
         problems = get_status(env.aws)["problems"]
         return ("warning", since_ms) in [(each["severity"], each["since_ms"]) for each in problems]
@@ -156,9 +179,9 @@ def test_patching_as_documented_sends_no_alert_and_interrupts_only_for_switchove
     steps = read_blocks("operations.md", "Patch or reboot a node")
     begin, switch_over, reboot, rejoin, verify, end = steps
     nodes = wait_until_healthy(env)
-    env.aws.invoke("Reconciler", {})
-    mailbox, events, switchovers = Mailbox(env.aws), list[str](), list[tuple[float, float]]()
-    env.aws.events.subscribe(lambda _bus, event: events.append(event["detail-type"]))
+    reconcile_until_clear(env)
+    mailbox, events, switchovers = Mailbox(env.aws), list[Any](), list[tuple[float, float]]()
+    env.aws.events.subscribe(lambda _bus, event: events.append(event))
     earlier_moves = len(list_ip_changes(env))
 
     with record_gaps(env) as gaps:
@@ -173,11 +196,13 @@ def test_patching_as_documented_sends_no_alert_and_interrupts_only_for_switchove
             run_documented_step(env, rejoin, node)
             wait_until_healthy(env)
             run_documented_step(env, verify, node)
+            reconcile_until_clear(env)
         run_documented_step(env, end)
         env.aws.invoke("Reconciler", {})
 
-    assert "Address Moved" in events
-    assert "Problem Opened" not in events
+    assert any(event["detail-type"] == "Address Moved" for event in events)
+    alerts = [event["detail"] for event in events if event["detail-type"] == "Problem Opened"]
+    assert not alerts, str(alerts)
     assert not [mail for mail in mailbox.receive() if re.search("DOWN|at risk", mail.subject)]
     # Durations vary with the machine's load. Instead of comparing them, require that each gap is
     # the one gap of a planned switchover, so that the other steps add nothing.
