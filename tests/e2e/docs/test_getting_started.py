@@ -18,6 +18,7 @@ import pytest
 from tests import ROOT
 from tests.e2e.docs.pages import RUN, RUN_UNTIL, Block, read_blocks
 from tests.support.prerequisites import require
+from tools.lab.cluster.sandbox import set_session_priority
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -76,6 +77,8 @@ class Shell:
                 command, cwd=self._clone, env=self._environment, stdout=output, stderr=output,
                 start_new_session=True,
             )  # fmt: skip
+        # The real clusters of other tests would otherwise starve the server's AWS emulator.
+        set_session_priority(pid=server.pid)
         try:
             deadline = time.monotonic() + TIMEOUT_SECONDS
             while block.mark.removeprefix(RUN_UNTIL) not in log.read_text():

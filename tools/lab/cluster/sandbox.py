@@ -170,10 +170,10 @@ def _wait_for_exit(process: subprocess.Popen[bytes]) -> int:
     return code if code >= 0 else 128 - code
 
 
-def set_session_priority(*, high: bool = True) -> None:
-    """Give this session a high or a normal share of CPU time, if the system permits it."""
+def set_session_priority(*, high: bool = True, pid: int | str = "self") -> None:
+    """Give a process's session a high or a normal share of CPU time, if the system permits it."""
     with contextlib.suppress(OSError):
-        Path("/proc/self/autogroup").write_text(str(_SESSION_NICENESS if high else 0))
+        Path(f"/proc/{pid}/autogroup").write_text(str(_SESSION_NICENESS if high else 0))
 
 
 def main() -> int:

@@ -92,15 +92,21 @@ def serve(port: int, aws_port: int) -> None:
             socket.create_server((LOOPBACK, number)).close()
     with _start_cluster(aws_port) as deployment:
         aws, doctor = deployment.aws, {"action": "doctor", "cluster": CLUSTER_ID}
+
+        def is_ready() -> bool:
+            active = deployment.world.holder()
+            if active not in deployment.running_on():
+                return False
+            is_healthy = (aws.invoke("Api", doctor).result or {}).get("outcome") == "ok"
+            # A slow start can leave n2 active, but the tutorial and the samples expect n1.
+            if is_healthy and active != "n1":
+                aws.invoke("Api", {"action": "failover", "cluster": CLUSTER_ID, "target": "n1"})
+            return is_healthy and active == "n1"
+
         # The user's first command may be a switchover, which needs a ready standby node.
         print("Waiting until the cluster is ready for a failover...", flush=True)
         deployment.cluster.wait_until(
-            lambda: (
-                deployment.world.holder() in deployment.running_on()
-                and (aws.invoke("Api", doctor).result or {}).get("outcome") == "ok"
-            ),
-            "one node serves and the doctor finds no problem",
-            _READY_TIMEOUT_SECONDS,
+            is_ready, "n1 serves and the doctor finds no problem", _READY_TIMEOUT_SECONDS
         )
         key, secret = aws.credentials("operator")
         variables = {
