@@ -524,7 +524,8 @@ def is_failure_cleared(snapshot: NodeState, resource: str, since: float) -> bool
     """
     has_settled = snapshot.poll.read_at > since + SETTLING_SECONDS
     is_view_reliable = snapshot.pacemaker.state in ("online", "standby")
-    return has_settled and is_view_reliable and resource not in snapshot.resources.failed_here
+    failed = snapshot.resources.failed_here | snapshot.resources.unrecorded_failures
+    return has_settled and is_view_reliable and resource not in failed
 
 
 def is_any_resource_starting(snapshot: NodeState) -> bool:

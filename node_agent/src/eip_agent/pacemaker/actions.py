@@ -229,7 +229,8 @@ class FailureCleanup:
             cleanup.ready_since = snapshot.now
         is_stable = snapshot.now - cleanup.ready_since >= _CLEANUP_DELAY_SECONDS
         # Repeat a successful cleanup only if Pacemaker still shows a failure on this node.
-        is_needed = not cleanup.was_cleaned or resource in snapshot.resources.failed_here
+        failed = snapshot.resources.failed_here | snapshot.resources.unrecorded_failures
+        is_needed = not cleanup.was_cleaned or resource in failed
         seconds_since_attempt = snapshot.now - self._attempted_at.get(resource, NEVER)
         if is_stable and is_needed and seconds_since_attempt >= self._backoff_seconds[resource]:
             self._clean_up(snapshot, resource, cleanup)

@@ -319,6 +319,7 @@ def _parse_resources(
         running_on=running_on,
         top_level=top_level,
         failed_here=failed_here,
+        unrecorded_failures=_find_unrecorded_failures(root, local_name),
         partially_started=partially_started,
         incomplete_groups=incomplete_groups,
         failed_groups=groups_with_failed_member & incomplete_groups,
@@ -345,6 +346,19 @@ def find_not_installed(root: ET.Element, node: str) -> frozenset[str]:
         if get_base_name(instance) == get_base_name(history)
         and instance.get("resource_agent", "").endswith(":eip-arbiter:eip")
     )
+
+
+def _find_unrecorded_failures(root: ET.Element, node: str) -> frozenset[str]:
+    """Return the resources that have a fail count on a node, but no failure record.
+
+    Pacemaker 2.1.5 can retry a start before a cleanup has finished. That start fails internally and
+    leaves only a fail count, which still bans the resource from the node.
+    """
+    counted = root.iterfind(f"node_history/node[@name='{node}']/resource_history[@fail-count]")
+    failures = root.iterfind(f"failures/failure[@node='{node}']")
+    operations = (_OPERATION_KEY.match(failure.get("op_key", "")) for failure in failures)
+    recorded = {operation["resource"] for operation in operations if operation}
+    return frozenset(map(get_base_name, counted)) - recorded
 
 
 def find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
