@@ -50,7 +50,7 @@ before the move.
 _MAX_POLL_FAILURES = 10
 """How many failed polls of a failover request are tolerated before the command gives up."""
 _HISTORY_PAGE_SIZE = 100
-"""The most history entries that the API function returns in one response."""
+"""The maximum number of history entries that the API function returns in one response."""
 _BATCH_SIZE = 4
 """How many requests `evacuate` sends concurrently. Any number of moves can be in progress.
 
