@@ -1,4 +1,4 @@
-"""Two incidents from the operator's view. `python -m tools.lab run on-call` runs all six."""
+"""Two incidents from the operator's view. `python -m tools.lab run on-call` runs them all."""
 
 from __future__ import annotations
 

@@ -7,6 +7,7 @@ whether the service is up, or if an alert is never resolved.
 from __future__ import annotations
 
 import contextlib
+import re
 import shlex
 import time
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from typing import Any
 from tools.lab.cluster.protocol import ClusterError
 from tools.lab.deployment import CLUSTER_ID, get_status
 from tools.lab.environment import Environment, install, real_cluster
+from tools.lab.limits import Limit
 from tools.lab.mailbox import Email, Mailbox, run_cli_process
 from tools.lab.scenarios.context import Condition, RealContext
 from tools.lab.scenarios.runner import Options, Scenario, Suite
@@ -24,6 +26,7 @@ _OUTAGE_PREFIX, _WARNING_MARKER, _RESOLVED_PREFIX = "DOWN", " is at risk: ", "Re
 _HOOK_OUTPUT = "/run/eip-agent/hook-output"
 _HOOK = f"sh -c 'echo \"$EIP_EVENT|$EIP_MESSAGE|$EIP_COMMAND\" > {_HOOK_OUTPUT}'"
 _PAGER_TIMEOUT_SECONDS = 90
+_IDLE_SECONDS = 30
 _PACEMAKER_PIDS = "$(pidof pacemakerd pacemaker-controld)"
 
 
@@ -33,6 +36,7 @@ class OnCallContext(RealContext):
     Attributes:
         messages: The messages that the operator received in this scenario, as "channel: text".
         steps: The actions that the operator took in this scenario.
+        service_is_up: Checks the part of the service that a client of the sample page cannot see.
         last_heartbeat_at: When the control plane last sent a heartbeat, or 0 before the first one.
     """
 
@@ -42,6 +46,7 @@ class OnCallContext(RealContext):
         super().__init__(environment)
         self.messages: list[str] = []
         self.steps: list[str] = []
+        self.service_is_up: Condition = lambda: True
         self.last_heartbeat_at = 0.0
         self._emails: list[Email] = []
         self._events: list[dict[str, Any]] = []
@@ -87,7 +92,7 @@ class OnCallContext(RealContext):
             self.record(first_message_seconds=self.elapsed_seconds)
         self.messages.append(f"{channel}: {text}")
         self.log(self.messages[-1])
-        is_serving = self.deployment.probe_client() is not None
+        is_serving = self.deployment.probe_client() is not None and self.service_is_up()
         if text.startswith(_OUTAGE_PREFIX):
             self.expect(not is_serving, f"the service is down when this arrives: {text}")
         if _WARNING_MARKER in text:
@@ -120,6 +125,37 @@ class OnCallContext(RealContext):
 
         self.read_email_until(find_emails, f"an email for {detail_type} {fields}")
         return find_emails()[0]
+
+    def measure_down_alert(self, limit: Limit) -> None:
+        """Wait for the DOWN email, and compare the time since the fault with a limit."""
+        self.wait_for_email("Problem Opened", kind="down")
+        self.record_with_limit("down_alert_seconds", self.elapsed_seconds, limit.seconds)
+
+    @contextlib.contextmanager
+    def add_service(self, *parameters: str) -> Iterator[None]:
+        """Add the `Delay` resource `app`, which starts after the IP and on the same node."""
+
+        def is_started() -> bool:
+            status = self.run_on_standby("crm_mon --one-shot --exclude all --include resources")
+            return bool(re.search(r"\bapp\b.*Started", status))
+
+        create = "resource create app ocf:heartbeat:Delay mondelay=0"
+        operations = "op monitor interval=3s start timeout=200s stop timeout=200s"
+        for command in (
+            f"{create} {' '.join(parameters)} {operations} --disabled",
+            "constraint colocation add app with eip",
+            "constraint order eip then app",
+            "resource enable app",
+        ):
+            self.cluster.pcs(self.active, *command.split())
+        self.wait(is_started, "app starts")
+        # The agents treat actions that are less than 15 s apart as one recovery.
+        time.sleep(_IDLE_SECONDS)
+        self.service_is_up = is_started
+        yield
+        self.wait_for_email("Problem Resolved", kind="down")
+        self.service_is_up = lambda: True
+        self.cluster.run(self.active, ["pcs", "resource", "delete", "app"], seconds=200)
 
     def record_step(self, description: str) -> None:
         """Record an action of the operator."""
@@ -162,12 +198,40 @@ def _power_off_active_node(ctx: OnCallContext) -> None:
 def _ban_then_power_off(ctx: OnCallContext) -> None:
     ctx.cluster.pcs(ctx.active, "resource", "ban", "eip", ctx.standby)
     ctx.power_off_active_node()
+    ctx.measure_down_alert(Limit.DOWN_ALERT)
     ctx.run_suggested_command("down", "--yes")
     ctx.read_email_until(
         lambda: ctx.deployment.probe_client() == ctx.standby, "the command ends the outage"
     )
     ctx.record_step(f"start {ctx.active}")
     ctx.cluster.power_on(ctx.active)
+
+
+def _put_both_nodes_in_standby_mode(ctx: OnCallContext) -> None:
+    ctx.announce_fault("both nodes enter standby mode")
+    ctx.cluster.pcs(ctx.active, "node", "standby", "--all")
+    ctx.measure_down_alert(Limit.DOWN_ALERT)
+    ctx.record_step("end standby mode")
+    ctx.cluster.pcs(ctx.active, "node", "unstandby", "--all")
+
+
+def _crash_service_behind_ip(ctx: OnCallContext) -> None:
+    with ctx.add_service("startdelay=0", "stopdelay=0"):
+        ctx.cluster.pcs(ctx.active, "resource", "ban", "app", ctx.standby)
+        ctx.announce_fault(f"app crashes on {ctx.active}")
+        ctx.cluster.run(ctx.active, ["crm_resource", "--resource", "app", "--force-stop"])
+        ctx.measure_down_alert(Limit.DOWN_ALERT)
+        ctx.run_suggested_command("down")
+
+
+def _switch_over_slowly(ctx: OnCallContext) -> None:
+    # Neither action alone lasts long enough for an alert.
+    with ctx.add_service("startdelay=75", "stopdelay=60"):
+        ctx.announce_fault(f"{ctx.active} enters standby mode")
+        ctx.cluster.pcs(ctx.active, "node", "standby", ctx.active)
+        ctx.wait(lambda: ctx.world.holder() == ctx.standby, "the IP moves")
+        ctx.cluster.pcs(ctx.active, "node", "unstandby", ctx.active)
+        ctx.measure_down_alert(Limit.DOWN_ALERT_IN_RECOVERY)
 
 
 def _move_ip_manually(ctx: OnCallContext) -> None:
@@ -240,6 +304,9 @@ SUITE = Suite(
         Scenario("split-brain", "Network partition (split-brain)", _partition),
         Scenario("power-loss", "Power loss on the active node", _power_off_active_node),
         Scenario("banned-standby", "Power loss with a banned standby node", _ban_then_power_off),
+        Scenario("standby-mode", "Both nodes in standby mode", _put_both_nodes_in_standby_mode),
+        Scenario("service-crash", "Service crash while the IP stays up", _crash_service_behind_ip),
+        Scenario("slow-switchover", "Slow stop, followed by a slow start", _switch_over_slowly),
         Scenario("drift", "Manual move of the IP", _move_ip_manually),
         Scenario("control-plane-outage", "Outage of the control plane", _fail_control_plane),
         Scenario("stuck-switchover", "Switchover to a frozen Pacemaker", _switch_to_frozen_node),

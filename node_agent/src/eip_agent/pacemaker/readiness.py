@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 import os
 import re
 import xml.etree.ElementTree as ET
@@ -173,13 +174,13 @@ class ReadinessCheck:
         self._missing: dict[str, MissingService] = {}
         self._missing_since: dict[str, float] = {}  # When each fault was first seen.
         self._in_transition_at = NEVER  # When Pacemaker was last seen changing any resource.
+        self._busy_since = math.inf  # When the current series of changes began, on any node.
 
     def step(self) -> float:
         """Update the forecast if it is due. Return the number of seconds until the next step."""
         snapshot, now = self._store.peek(), self._system.monotonic()
         self._detect_changes(snapshot, now)
-        if snapshot.pacemaker.is_in_transition or snapshot.pacemaker.state != "online":
-            self._in_transition_at = now
+        self._track_transitions(snapshot, now)
         if not self._should_postpone(snapshot, now):
             self._poll_votes(now)
             self._poll_cib_version(now)
@@ -195,6 +196,15 @@ class ReadinessCheck:
         is_active = self._has_recent_change(now) or self._missing_since
         return _ACTIVE_STEP_SECONDS if is_active else _IDLE_STEP_SECONDS
 
+    def _track_transitions(self, snapshot: NodeState, now: float) -> None:
+        """Record when Pacemaker began to change resources, and when it last changed one."""
+        if snapshot.pacemaker.state != "online":
+            self._in_transition_at, self._busy_since = now, math.inf
+        elif snapshot.pacemaker.is_in_transition:
+            self._in_transition_at, self._busy_since = now, min(self._busy_since, now)
+        elif now - self._in_transition_at >= SERVICE_GRACE_SECONDS:
+            self._busy_since = math.inf
+
     def _publish_missing_services(self, now: float) -> None:
         """Store the missing parts of each service. A fault must first outlast a grace period.
 
@@ -209,8 +219,12 @@ class ReadinessCheck:
         confirmed = {}
         for name, part in self._missing.items():
             is_certain = is_idle or name in stored or part.state == "failed"
-            grace_seconds = SERVICE_GRACE_SECONDS if is_certain else _MAX_TRANSITION_SECONDS
-            if not part.is_fault or now - self._missing_since[name] >= grace_seconds:
+            missing_seconds = now - self._missing_since.get(name, now)
+            # In a switchover, the outage begins with the stop on the other node, so the extended
+            # grace period counts from Pacemaker's first action.
+            is_overdue = max(missing_seconds, now - self._busy_since) >= _MAX_TRANSITION_SECONDS
+            is_due = missing_seconds >= SERVICE_GRACE_SECONDS and (is_certain or is_overdue)
+            if is_due or not part.is_fault:
                 confirmed[name] = part
         if confirmed != stored:
             self._store.update_record("readiness", missing_services=confirmed)

@@ -303,6 +303,18 @@ def test_slow_start_is_reported_after_a_longer_grace_period(harness: Harness) ->
     assert report_service(harness, "unpromoted", 20, is_in_transition=True) == "unpromoted"
 
 
+def test_slow_stop_on_the_peer_counts_toward_the_grace_period_of_a_start(harness: Harness) -> None:
+    assert report_service(harness, "", 60, is_in_transition=True) == ""
+    assert report_service(harness, "stopped", 25, is_in_transition=True) == ""
+    assert report_service(harness, "stopped", 20, is_in_transition=True) == "stopped"
+
+
+def test_finished_transition_does_not_shorten_the_next_grace_period(harness: Harness) -> None:
+    assert report_service(harness, "", 80, is_in_transition=True) == ""
+    assert report_service(harness, "", 30) == ""
+    assert report_service(harness, "stopped", 80, is_in_transition=True) == ""
+
+
 def test_failed_start_is_reported_while_pacemaker_retries(harness: Harness) -> None:
     assert report_service(harness, "failed", 70, is_in_transition=True) == "failed"
 

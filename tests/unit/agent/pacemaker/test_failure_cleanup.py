@@ -33,6 +33,19 @@ def test_refused_start_is_cleaned_up_shortly_after_partition_ends(
     assert cleanup.resources == []
 
 
+def test_cleanup_is_repeated_if_it_leaves_a_fail_count_without_a_record(tmp_path: Path) -> None:
+    pacemaker = FakeCrmResource()
+    cleanup = build_failure_cleanup(tmp_path, pacemaker.run)
+    cleanup.record_failure("eip", 10.0)
+    for now in (12.0, 14.0):
+        cleanup.step(failed_start_state(now))
+    assert len(pacemaker.calls) == 1
+    view = with_view(resources__unrecorded_failures=frozenset({"eip"}))
+    for now in (40.0, 42.0):
+        cleanup.step(failed_start_state(now, pacemaker=view))
+    assert len(pacemaker.calls) > 1
+
+
 def test_failure_that_reappears_after_a_join_is_cleaned_up(
     tmp_path: Path,
 ) -> None:
