@@ -32,6 +32,8 @@ NEW_CLAIM_SECONDS = 30.0
 """Up to this age, a pending claim is repeated at the shortest interval, `claim_seconds`."""
 RECENT_CLAIM_SECONDS = 300.0
 """Up to this age, a pending claim is repeated at least every `fast_report_seconds`."""
+LEASE_RENEWAL_SECONDS = 4.0
+"""The report interval of a lone node. Its vote then outlasts 15 seconds without AWS."""
 DELIVERY_SECONDS = 3.0
 """The time allowed for a report to reach the arbiter. Delivery usually takes under 0.5 seconds."""
 PLACEMENT_MAX_AGE_SECONDS = 600.0
@@ -118,7 +120,8 @@ def choose_report_interval(
         pending_claims and claim_age_seconds < NEW_CLAIM_SECONDS
     ):
         return settings.claim_seconds
-    if _needs_quorum_vote(snapshot) or (
+    is_lone_voter = _is_lone_voter(snapshot)
+    if (_needs_quorum_vote(snapshot) and not is_lone_voter) or (
         pending_claims and claim_age_seconds < RECENT_CLAIM_SECONDS
     ):
         return settings.fast_report_seconds
@@ -132,10 +135,12 @@ def choose_report_interval(
     is_resource_down = any(
         _is_stopped_everywhere(snapshot, name) for name in snapshot.pending_cleanups
     )
-    needs_fast_reports = (
-        suspects or _has_contested_or_moving_ip(snapshot) or is_state_uncertain or is_resource_down
-    )
-    return settings.fast_report_seconds if needs_fast_reports else settings.report_seconds
+    if _has_contested_or_moving_ip(snapshot) or is_state_uncertain or is_resource_down:
+        return settings.fast_report_seconds
+    # A lost peer cannot take an IP from the node that has the vote, so only the lease matters.
+    if is_lone_voter:
+        return min(LEASE_RENEWAL_SECONDS, settings.report_seconds)
+    return settings.fast_report_seconds if suspects else settings.report_seconds
 
 
 def is_urgent(snapshot: NodeState, report: NodeReport) -> bool:
@@ -189,9 +194,14 @@ def get_current_ballot(snapshot: NodeState) -> Ballot | None:
 def _needs_quorum_vote(snapshot: NodeState) -> bool:
     """Return True if this node must keep reporting in order to have the arbiter's quorum vote."""
     ballot = get_current_ballot(snapshot)
-    # `needs_vote` means that the node is alone in its partition. `keeps_vote` means that it may use
-    # the vote even while its reports do not reach the arbiter.
-    return ballot is not None and ballot.needs_vote and not ballot.keeps_vote
+    return ballot is not None and ballot.needs_vote
+
+
+def _is_lone_voter(snapshot: NodeState) -> bool:
+    """Return True if this node has the vote, its renewals succeed, and no peer requests it."""
+    ballot, status = snapshot.quorum_vote.ballot, snapshot.arbiter.status
+    is_renewing = ballot and ballot.is_casting and not ballot.reconnected
+    return bool(is_renewing and status and status.votes.keys() == {snapshot.instance_id})
 
 
 def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
@@ -301,7 +311,7 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
         _get_request_state(report),
         report.peers,
         report.followed,  # The resources whose IP is moved by another resource agent.
-        report.ballot,
+        report.ballot and report.ballot._replace(ring_age_ms=0),
         report.next_report_within_ms,
     )
 

@@ -128,6 +128,7 @@ class ClusterView:
         error: A message that explains why `state` is `unknown`.
         health_problems: Messages that explain why Pacemaker considers this node unhealthy.
         is_in_transition: Whether Pacemaker is starting, stopping, promoting or moving any resource.
+        has_services: Whether this node runs any resource that its peer could start too.
         membership: The cluster's nodes and quorum.
         resources: The cluster's resources.
     """
@@ -137,6 +138,7 @@ class ClusterView:
     error: str = ""
     health_problems: tuple[str, ...] = ()
     is_in_transition: bool = False
+    has_services: bool = False
     membership: Membership = Membership()
     resources: ResourceStatus = ResourceStatus()
 

@@ -265,6 +265,7 @@ _VERSIONED_FIELDS = (
     "replaced_pause",
     "membership",
     "votes",
+    "votes_known_since_ms",
     "tombstones",
 )
 

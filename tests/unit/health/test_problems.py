@@ -12,7 +12,7 @@ from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.text import quote_untrusted
 from eip_contract.report import ReasonCode, ResourceState
-from eip_contract.vote import KEPT, Ballot, Vote
+from eip_contract.vote import LENT, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -143,9 +143,9 @@ DOWN = {
         assess(n1(ago_ms=35_000), replace(n2(**LOST_N1), nofailover=True)), DOCTOR, "nofailover",
     ),
     "silent node keeps the quorum device's vote": (
-        assess(n1(ago_ms=35_000, ballot=Ballot(12, 8, keeps_vote=True)),
+        assess(n1(ago_ms=35_000, ballot=Ballot(12, 8, is_casting=True)),
                n2(**LOST_N1, next_node=""),
-           votes={N1: Vote(KEPT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
+           votes={N1: Vote(LENT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
     ),
     "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
 }  # fmt: skip

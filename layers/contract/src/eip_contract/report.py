@@ -31,7 +31,7 @@ from eip_contract.validation import (
     FieldReader,
     format_untrusted,
 )
-from eip_contract.vote import Ballot
+from eip_contract.vote import DEVICE_TIMEOUT_MS, Ballot
 
 SCHEMA_VERSION = 3
 """The format version. Adding a property does not raise it; see docs/internals/architecture.md."""
@@ -552,10 +552,14 @@ def _read_request(report: FieldReader) -> RequestProgress:
 def _read_ballot(report: FieldReader) -> Ballot:
     """Read the report's `ballot` object, which describes the node's quorum device."""
     ballot = report.read_object("ballot", MAX_PROPERTIES)
+    # Older agents omit these properties.
+    ballot.values = {"is_casting": False, "sync_timeout_ms": 0, "ring_age_ms": 0, **ballot.values}
     return Ballot(
         ring=ballot.read_integer("ring"),
         last_full_ring=ballot.read_integer("last_full_ring"),
         votes_returned=ballot.read_integer("votes_returned"),
-        keeps_vote=ballot.read_boolean("keeps_vote"),
+        is_casting=ballot.read_boolean("is_casting"),
         reconnected=ballot.read_boolean("reconnected"),
+        sync_timeout_ms=ballot.read_integer("sync_timeout_ms", high=DEVICE_TIMEOUT_MS),
+        ring_age_ms=ballot.read_integer("ring_age_ms", high=DEVICE_TIMEOUT_MS),
     )

@@ -358,7 +358,7 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         paused_until_ms=_require_int(item.get(PAUSED_UNTIL, 0)),
         table_id=_require_str(item.get(TABLE_ID, "")),
         tombstones={node: _read_report_number(record) for node, record in tombstones.items()},
-        # A stored vote is a list of the four fields of `Vote`. A later release might append more
+        # Nodes need only the first four fields of `Vote`. A later release might append more
         # values, which are ignored.
         votes={
             instance_id: Vote(_require_str(values[0]), *map(_require_int, values[1:4]))

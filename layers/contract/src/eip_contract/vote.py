@@ -15,15 +15,13 @@ from typing import NamedTuple
 # The values of `Vote.state`.
 LENT = "lent"
 """The node is allowed to cast the vote as long as its reports reach the arbiter."""
-KEPT = "kept"
-"""The node is allowed to cast the vote even if its reports do not reach the arbiter."""
 RECALLED = "recalled"
-"""The node must return the vote."""
+"""The node must stop its services and then return the vote. It keeps voting until then."""
 REFUSED = "refused"
 """The other node has the vote."""
 
 LEASE_MS = 20_000
-"""How long a `LENT` vote stays valid after the node sends a report that reaches the arbiter."""
+"""How long a vote stays valid after the node sends a report that reaches the arbiter."""
 
 DEVICE_TIMEOUT_MS = 10_000
 """How long Corosync keeps counting the vote after the agent dies.
@@ -35,20 +33,29 @@ The arbiter waits for `LEASE_MS` plus this time before it gives the vote to the 
 class Ballot(NamedTuple):
     """The state of a node's quorum device. All fields are zero if the device is not working.
 
+    An agent that has just started sends `is_casting` without a ring, because Corosync might still
+    count the vote of the previous agent process.
+
     Attributes:
         ring: The sequence number of Corosync's current membership.
         last_full_ring: The sequence number of the last membership that included both nodes.
-        votes_returned: How many times the node has returned the vote in this membership.
-        keeps_vote: The node is allowed to vote even while its reports do not reach the arbiter.
+        votes_returned: How many times the node has returned the vote or withdrawn its request
+            since it last saw its peer.
+        is_casting: The node is voting under a lease.
         reconnected: The node's reports did not reach the arbiter until a moment ago. The cause
             might be an AWS outage, which would also explain why other nodes are not reporting.
+        sync_timeout_ms: How long the node keeps quorum after a membership change while it waits
+            for the arbiter's response.
+        ring_age_ms: The time since the last membership change, up to `DEVICE_TIMEOUT_MS`.
     """
 
     ring: int = 0
     last_full_ring: int = 0
     votes_returned: int = 0
-    keeps_vote: bool = False
+    is_casting: bool = False
     reconnected: bool = False
+    sync_timeout_ms: int = 0
+    ring_age_ms: int = 0
 
     @property
     def needs_vote(self) -> bool:
@@ -63,17 +70,19 @@ class Vote(NamedTuple):
     """The arbiter's reply to a node that requested the vote.
 
     Attributes:
-        state: `LENT`, `KEPT`, `RECALLED` or `REFUSED`.
+        state: `LENT`, `RECALLED` or `REFUSED`.
         ring: The `ring` of the ballot that this reply is for.
         votes_returned: How many times the node had given the vote back when it sent that ballot.
             Together with `ring`, this count identifies the ballot.
         at_ms: When the arbiter gave the vote, in milliseconds since the epoch; 0 if it refused.
+        handovers: How many recalls preceded this vote in the current partition.
     """
 
     state: str
     ring: int
     votes_returned: int
     at_ms: int = 0
+    handovers: int = 0
 
     def is_for_ballot(self, ballot: Ballot | None) -> bool:
         """Return True if this is the reply to the given ballot and not to an earlier request.

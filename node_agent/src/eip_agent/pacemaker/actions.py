@@ -28,7 +28,7 @@ from dataclasses import dataclass, field
 
 from eip_contract.report import RequestProgress
 from eip_contract.state import AddressStatus
-from eip_contract.vote import REFUSED
+from eip_contract.vote import RECALLED, REFUSED
 
 from eip_agent.config import Settings
 from eip_agent.health import GREEN, RED
@@ -596,7 +596,8 @@ class NodeAttribute:
         """Write the attribute if Pacemaker does not show the correct value."""
         is_reporting = is_arbiter_receiving(snapshot, self._settings)
         # This node is outvoted if the arbiter, as the quorum device, votes for the other node.
-        is_outvoted = is_reporting and snapshot.quorum_vote.state == REFUSED
+        # A recall has the same effect, because the services must stop before the vote can move.
+        is_outvoted = is_reporting and snapshot.quorum_vote.state in (REFUSED, RECALLED)
         phase = self._update_vote_phase(snapshot.now, is_outvoted=is_outvoted)
         # Determine what the attribute's current value in Pacemaker says about this node.
         shows_id = snapshot.instance_id in snapshot.membership.instance_ids

@@ -228,11 +228,22 @@ def read_qdevice_node_count() -> int:
 
     Return 0 if the file is unreadable or does not configure this agent as the quorum device.
     """
+    return count_qdevice_nodes(_read_conf())
+
+
+def read_sync_timeout_ms() -> int:
+    """Return the quorum device's `sync_timeout` in corosync.conf, or else Corosync's default."""
+    match = re.search(r"^\s*sync_timeout:\s*([0-9]+)", _read_conf(), re.MULTILINE)
+    return int(match[1]) if match else 30_000
+
+
+def _read_conf() -> str:
+    """Return the text of the local corosync.conf, or "" if the file is unreadable."""
     try:
         with open(COROSYNC_CONF, encoding="utf-8", errors="replace") as file:
-            return count_qdevice_nodes(file.read())
+            return file.read()
     except OSError:
-        return 0
+        return ""
 
 
 def find_unconfigured(snapshot: NodeState, system: System = REAL_SYSTEM) -> tuple[str, ...]:

@@ -118,6 +118,7 @@ def parse_crm_mon(text: str, node_name: str, watched: Iterable[str]) -> ClusterV
         node_name=local_name,
         health_problems=("Pacemaker node health is red",) if is_health_red else (),
         is_in_transition=any(map(_is_in_transition, root.iter("resource"))),
+        has_services=any(_is_service_on(each, local_name) for each in root.iter("resource")),
         membership=membership,
         resources=_parse_resources(root, local_name, membership.node_ids, watched),
     )
@@ -453,6 +454,15 @@ def _get_state_from_history(node: str, instance_id: str, root: ET.Element) -> st
 def _is_in_transition(instance: ET.Element) -> bool:
     """Return True if a resource is being started, stopped, promoted, demoted or migrated."""
     return any(instance.get(name, "") in _TRANSITIONAL_ROLES for name in ("role", "pending"))
+
+
+def _is_service_on(instance: ET.Element, node: str) -> bool:
+    """Return True if a resource is active on the node, unless an operator made it unmanaged.
+
+    A resource whose stop failed also appears as unmanaged, but the peer would start it.
+    """
+    is_managed = "true" in (instance.get("managed"), instance.get("failed"))
+    return is_managed and any(each.get("name") == node for each in instance.iter("node"))
 
 
 def find_running_nodes(root: ET.Element, name: str) -> frozenset[str]:

@@ -5,8 +5,7 @@ vote by including a ballot in its reports to the arbiter, the service on AWS tha
 The node then reads the response from the arbiter's status:
 
 - `LENT`: the node may vote for the duration of a lease, which each acknowledged report renews.
-- `KEPT`: the node may vote even if its reports no longer reach the arbiter.
-- `RECALLED`: the node must return the vote.
+- `RECALLED`: the same, but the node must stop its services and then return the vote.
 - `REFUSED`: the other node has the vote.
 
 A report is acknowledged when its number appears in the arbiter's status. The node measures the
@@ -23,27 +22,23 @@ import ctypes
 import select
 import time
 
-from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED, Ballot
+from eip_contract.vote import DEVICE_TIMEOUT_MS, LEASE_MS, LENT, RECALLED, REFUSED, Ballot
 
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import CallStatus, Logger
-from eip_agent.ownership import find_lost_peers
-from eip_agent.pacemaker.corosync import QDEVICE_MODEL, is_corosync_stopped, read_qdevice_node_count
+from eip_agent.ownership import find_lost_peers, is_view_current
+from eip_agent.pacemaker import corosync
 from eip_agent.report import is_arbiter_receiving
 from eip_agent.state import NEVER, VOTE_PENDING, NodeState, QuorumVote, StateStore
 
 logger = Logger(__name__)
 
 # After this time without an acknowledgment, a node considers itself disconnected from the arbiter.
-# It stops waiting for the vote, because the other node can get the vote by then.
 _ACK_TIMEOUT_SECONDS = 2.5
 # How long the ballot states that this node has just reconnected to the arbiter. After an AWS
 # outage, the other node may need this much time to reconnect too.
 _RECONNECT_GRACE_SECONDS = 10.0
-# How long the device waits for the arbiter after a membership change. It sends Corosync nothing
-# meanwhile, because a negative vote would be final. `sync_timeout` limits Corosync's own wait.
-_RESPONSE_TIMEOUT_SECONDS = DEVICE_TIMEOUT_MS / 1000
 # The interval between votes, and the shorter interval while the arbiter's response is pending.
 _POLL_SECONDS = 0.25
 _PENDING_POLL_SECONDS = 0.02
@@ -78,23 +73,27 @@ class QuorumDevice:
     def __init__(self, store: StateStore, settings: Settings, reporter: Reporter) -> None:
         self._store, self._settings, self._reporter = store, settings, reporter
         self._call_status = CallStatus("cast_quorum_vote")
-        # A ballot is this node's request for the arbiter's vote. An empty ballot requests nothing,
-        # but shows the other threads that the device exists.
-        store.update_record("quorum_vote", ballot=Ballot())
+        # Corosync might still count a vote of the previous agent process. Until the device is
+        # connected, the reports must therefore not state that this node has stopped voting.
+        ballot = Ballot(is_casting=True, sync_timeout_ms=DEVICE_TIMEOUT_MS)
+        store.update_record("quorum_vote", ballot=ballot, updated_at=store.system.monotonic())
 
     def run(self) -> None:
         """Vote whenever Corosync is running, until the device is removed from corosync.conf."""
-        while read_qdevice_node_count():
+        while corosync.read_qdevice_node_count():
             try:
-                if not is_corosync_stopped():
-                    device, lease = Votequorum(QDEVICE_MODEL), Lease()
-                    # `node_count` becomes 0 when the device is removed from corosync.conf. A node
-                    # that is alone (`needs_vote`) would lose quorum without the device, so the
-                    # device keeps voting until the peer returns.
-                    while (node_count := read_qdevice_node_count()) or lease.ballot.needs_vote:
-                        self._vote(device, lease, node_count or _SUPPORTED_NODE_COUNT)
+                if not corosync.is_corosync_stopped():
+                    device, lease = Votequorum(corosync.QDEVICE_MODEL), Lease()
+                    # `count` becomes 0 when the device is removed from corosync.conf. A node that
+                    # is alone (`needs_vote`) would lose quorum without the device, so the device
+                    # keeps voting until the peer returns.
+                    while (count := corosync.read_qdevice_node_count()) or lease.ballot.needs_vote:
+                        self._vote(device, lease, count or _SUPPORTED_NODE_COUNT)
                         self._call_status.record_success()
                     device.unregister()
+                elif self._store.peek().quorum_vote.ballot != Ballot():
+                    # An empty ballot returns the vote, so that the peer need not wait for it.
+                    self._store.update_record("quorum_vote", ballot=Ballot())
             # Under systemd's MemoryDenyWriteExecute, an old libffi cannot create a callback, and
             # ctypes raises a MemoryError without a message.
             except (OSError, MemoryError) as error:
@@ -115,12 +114,15 @@ class QuorumDevice:
         ring, member_count = device.wait_for_membership(
             _PENDING_POLL_SECONDS if lease.state == VOTE_PENDING else _POLL_SECONDS
         )
+        if ring == _NO_RING:
+            return
         has_majority = 2 * member_count > node_count
         with store.changed:
             snapshot, next_report = store.snapshot(), self._reporter.next_report_number
         # The ballot is this node's request for the arbiter's vote. The arbiter breaks ties only
         # between two nodes, so a minority of a larger cluster requests nothing (`_NO_RING`).
         ballot_ring = ring if has_majority or node_count == _SUPPORTED_NODE_COUNT else _NO_RING
+        lease.sync_timeout_ms = min(corosync.read_sync_timeout_ms(), DEVICE_TIMEOUT_MS)
         cast_vote = lease.update(snapshot, ballot_ring, next_report, has_majority=has_majority)
         if has_majority:
             # A majority has quorum anyway. Here the vote only shows operators, in Corosync's tools,
@@ -165,12 +167,16 @@ class Lease:
         ballot: This node's request for the vote, which is sent in the next report.
         state: The arbiter's response to the ballot, or "" if there is none. While Corosync should
             wait for the arbiter, the value is `VOTE_PENDING` instead.
+        sync_timeout_ms: How long Corosync waits for the device after a membership change.
     """
 
     def __init__(self) -> None:
         self.ballot = Ballot()
         self.state = ""
+        self.sync_timeout_ms = DEVICE_TIMEOUT_MS
         self._ring_changed_at = NEVER
+        self._requested_at = NEVER  # When this node last made a new request for the vote.
+        self._pending_until = NEVER  # Until when Corosync may wait for the arbiter's response.
         self._expires_at = NEVER  # `NEVER` precedes all times, so it means that there is no lease.
         # The next renewal of the lease waits for the acknowledgment of this report. The time is a
         # lower bound for when the report was sent.
@@ -182,9 +188,6 @@ class Lease:
         self._ack_timer_reset_at = NEVER
         # When this node last considered itself disconnected from the arbiter.
         self._disconnected_at = NEVER
-        # The number of the first report that confirms a `KEPT` response. That response allows this
-        # node to keep voting after the lease has expired.
-        self._keep_confirmation_report = _NO_REPORT
 
     def update(
         self, snapshot: NodeState, ring: int, next_report: tuple[int, int], *, has_majority: bool
@@ -197,52 +200,55 @@ class Lease:
             next_report: The number of the next report that this node will send.
             has_majority: Whether the membership includes more than half of the nodes.
         """
-        now, ballot, status = snapshot.now, self.ballot, snapshot.arbiter.status
-        if ring != ballot.ring:
-            # A new membership needs a new ballot and ends the lease. A ballot requests the vote if
-            # its ring differs from `last_full_ring`, the last ring in which this node had a
-            # majority.
-            ballot = Ballot(ring, last_full_ring=ring if has_majority else ballot.last_full_ring)
-            self._ring_changed_at, self._expires_at = now, NEVER
+        now, status = snapshot.now, snapshot.arbiter.status
         # The number of this node's latest report that appears in the arbiter's status.
         acked_report = snapshot.own_node.last_report or _NO_REPORT
         self._track_reports(acked_report, next_report, now)
-        is_connected = self._check_connection(snapshot, has_majority=has_majority)
+        self._track_connection(snapshot, has_majority=has_majority)
+        if ring != self.ballot.ring:
+            self._enter_ring(ring, now, has_majority=has_majority)
 
         vote = status.votes.get(snapshot.instance_id) if status else None
         # The response is empty until the arbiter has answered the current ballot.
-        response = vote.state if vote and vote.is_for_ballot(ballot) else ""
-        # `LENT` grants the vote until the lease expires. `KEPT` grants it beyond that time.
-        is_granted = response in (LENT, KEPT)
+        response = vote.state if vote and vote.is_for_ballot(self.ballot) else ""
         # Renew the lease if the vote is granted, and end it otherwise. A read can return an older
         # status than the previous read, so ignore a status that lacks the report on which the lease
         # is based.
         if response and acked_report >= self._lease_report:
+            is_granted = response in (LENT, RECALLED)
             self._expires_at = self._lease_report_sent_at + LEASE_MS / 1000 if is_granted else NEVER
-        if response == RECALLED:
-            # The arbiter wants the vote back. Incrementing the count confirms its return.
-            ballot = ballot._replace(votes_returned=ballot.votes_returned + 1)
-            self._expires_at = NEVER
-        # This node confirms `KEPT` by setting `keeps_vote` in its ballot. Track the number of the
-        # first report that will contain the confirmation.
-        if not ballot.keeps_vote:
-            self._keep_confirmation_report = next_report
-        keeps_vote = response == KEPT
-        # `reconnected` tells the arbiter that this node recently could not reach it. The cause may
-        # be an AWS outage, which would also explain missing reports from the other node.
-        reconnected = not keeps_vote and now - self._disconnected_at < _RECONNECT_GRACE_SECONDS
-        self.ballot = ballot._replace(keeps_vote=keeps_vote, reconnected=reconnected)
+        # A node that can send but not receive would renew a vote that it cannot use. It therefore
+        # returns the vote, even one that it does not know about, after a lease without a response.
+        unanswered_seconds = now - max(self._lease_report_sent_at, self._requested_at)
+        is_unanswered = not has_majority and unanswered_seconds >= LEASE_MS / 1000
+        if is_unanswered or (response == RECALLED and _has_stopped_services(snapshot)):
+            self.ballot = self.ballot._replace(votes_returned=self.ballot.votes_returned + 1)
+            self._requested_at, self._expires_at = now, NEVER
 
-        # A kept vote outlasts the lease only after the arbiter has received the confirmation.
-        is_keep_confirmed = keeps_vote and acked_report >= self._keep_confirmation_report
-        may_vote = now < self._expires_at or is_keep_confirmed
-        needs_vote = not may_vote and not has_majority
-        # Waiting is useful if the arbiter has not responded yet, or if it has granted the vote and
-        # only the acknowledgment that starts the lease is missing.
-        can_get_vote = is_connected and (is_granted or not response)
-        can_wait = now - self._ring_changed_at < _RESPONSE_TIMEOUT_SECONDS
-        self.state = VOTE_PENDING if needs_vote and can_get_vote and can_wait else response
+        may_vote = now < self._expires_at
+        if may_vote or response == REFUSED:
+            self._pending_until = NEVER
+        self.state = VOTE_PENDING if now < self._pending_until else response
+        self.ballot = self.ballot._replace(
+            is_casting=may_vote,
+            reconnected=now - self._disconnected_at < _RECONNECT_GRACE_SECONDS,
+            sync_timeout_ms=self.sync_timeout_ms,
+            ring_age_ms=int(min(1000 * (now - self._ring_changed_at), DEVICE_TIMEOUT_MS)),
+        )
         return may_vote
+
+    def _enter_ring(self, ring: int, now: float, *, has_majority: bool) -> None:
+        """Update the ballot and the timers after a membership change.
+
+        A node that was already alone keeps its lease and its timers. Repeated membership changes
+        can therefore neither interrupt its quorum nor extend it.
+        """
+        if has_majority:
+            self.ballot = Ballot(last_full_ring=ring)
+            self._expires_at = self._pending_until = NEVER
+        elif not self.ballot.needs_vote:
+            self._requested_at, self._pending_until = now, now + self.sync_timeout_ms / 1000
+        self.ballot, self._ring_changed_at = self.ballot._replace(ring=ring), now
 
     def _track_reports(
         self, acked_report: tuple[int, int], next_report: tuple[int, int], now: float
@@ -265,11 +271,8 @@ class Lease:
         if acked_report > self._highest_acked_report:
             self._highest_acked_report, self._ack_timer_reset_at = acked_report, now
 
-    def _check_connection(self, snapshot: NodeState, *, has_majority: bool) -> bool:
-        """Return True if this node's reports are considered to reach the arbiter.
-
-        If the arbiter's acknowledgment of a report is overdue, record the time and return False.
-        """
+    def _track_connection(self, snapshot: NodeState, *, has_majority: bool) -> None:
+        """Record the time if the arbiter's acknowledgment of a report is overdue."""
         # Suspend the timeout until the first membership is known (`_NO_RING`), and while the
         # cluster is healthy. A healthy node reads the arbiter's status too rarely to see
         # acknowledgments in time.
@@ -280,8 +283,15 @@ class Lease:
         waiting_since = max(self._awaited_sent_at, self._ack_timer_reset_at)
         if snapshot.now - waiting_since > _ACK_TIMEOUT_SECONDS:
             self._disconnected_at = snapshot.now
-            return False
-        return True
+
+
+def _has_stopped_services(snapshot: NodeState) -> bool:
+    """Return True if this node is known to run no services, and cannot start any."""
+    view = snapshot.pacemaker
+    # The node attribute that bans all resources replaces the one that shows the instance ID.
+    is_banned = snapshot.instance_id not in snapshot.membership.instance_ids
+    is_idle = is_view_current(snapshot) and not (view.has_services or view.is_in_transition)
+    return view.state == "offline" or (is_banned and is_idle)
 
 
 class _RingId(ctypes.Structure):

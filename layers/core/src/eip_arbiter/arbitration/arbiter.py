@@ -361,7 +361,7 @@ class Arbiter:
             if message is not None
             else None
         )
-        new_state = replace(state, votes=update.votes)
+        new_state = replace(state, votes=update.votes, votes_known_since_ms=update.known_since_ms)
         outcome = self.store.write(state, new_state, update.read_set, entry)
         if not isinstance(outcome, Committed):
             return state

@@ -266,6 +266,7 @@ _CLUSTER = Codec(
     replaced_pause="pr",
     membership=Key("w", _MEMBERSHIP.decode, _MEMBERSHIP.encode),
     votes=_VOTES,
+    votes_known_since_ms="vs",
 )
 
 

@@ -682,6 +682,8 @@ class ClusterState:
         replaced_pause: A description of the pause that the current pause replaced, or "".
         membership: The instances that are known to belong to the cluster.
         votes: The quorum device's response to each node that requested its vote, by instance ID.
+        votes_known_since_ms: A time at which this state already existed, so that it has recorded
+            every vote since. The value is 0 if the cluster has never used the quorum device.
         has_outage: Whether the alert states include an unresolved outage. No decision reads this
             flag. It lets a report trigger the resolution without a read in the steady state.
     """
@@ -698,6 +700,7 @@ class ClusterState:
     replaced_pause: str = ""
     membership: Membership = field(default_factory=Membership)
     votes: Mapping[str, Vote] = field(default_factory=dict)
+    votes_known_since_ms: int = 0
     has_outage: bool = False
 
     @property

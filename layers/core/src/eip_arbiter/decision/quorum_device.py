@@ -4,15 +4,15 @@ The arbiter acts as a Corosync quorum device, whose vote gives one of the two no
 that is alone in its Corosync membership requests the vote with the *ballot* in its report. A *ring*
 is the sequence number of a Corosync membership.
 
-The *holder*, which is the node that has the floating IPs, has priority. The other node gets the
-vote only if the rules would grant it the IPs. Unlike an IP, a vote cannot be taken away from a
-node, so it stays assigned until that node has certainly stopped casting it.
-
 The *voter* is the node that has the vote and casts it in Corosync. A *requester* is a node that
-is requesting the vote. The *rules* are those in the `rules` module, which assign the IPs.
+is requesting the vote. The *holder* is the node that has the floating IPs.
 
-A vote is LENT (valid while the node's reports reach the arbiter), KEPT (valid even if they do not),
-RECALLED (the node must return it) or REFUSED (another node has it).
+1. The vote is a lease. It ends by the voter's own later report, or `VOTE_EXPIRY_MS` after the
+   voter's last report. Nothing else ends it, because nothing else stops the voter from casting it.
+2. Only confirmed members take part, unless no member can be running.
+3. A free vote goes to the holder. The other node gets it only if the `rules` module would grant
+   that node the IPs.
+4. The arbiter can recall the vote. The voter then stops its services and returns the vote.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from eip_contract.report import ReasonCode
-from eip_contract.vote import DEVICE_TIMEOUT_MS, KEPT, LEASE_MS, LENT, RECALLED, REFUSED, Vote
+from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.vote import DEVICE_TIMEOUT_MS, LEASE_MS, LENT, RECALLED, REFUSED, Vote
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
@@ -36,19 +36,34 @@ from eip_arbiter.decision.models import (
 )
 
 VOTE_EXPIRY_MS = LEASE_MS + DEVICE_TIMEOUT_MS
-"""How long after a node's last report a lent vote has certainly expired. This is the node's lease
-plus the time for which Corosync counts the last vote of an agent that died."""
-TIMEOUT_REDUCTION_MS = 500
-"""How much shorter the holder's time to respond is for the vote than for an IP. Corosync waits only
-3 s for the quorum device."""
+"""How long after a node's last report its vote has certainly expired. This is the node's lease plus
+the time for which Corosync counts the last vote of an agent that died."""
+RESPONSE_MARGIN_MS = 500
+"""The arbiter stops waiting for a silent holder this much earlier than Corosync stops waiting for
+the quorum device, so that the vote reaches the other node before that node loses quorum."""
 RECALL_GRACE_MS = 15_000
-"""How long a node has the vote before it can be recalled. After gaining quorum, Pacemaker waits 5 s
-and may then need some time to start the service."""
+"""How long the first voter in a partition has to start the service before it can be recalled. After
+gaining quorum, Pacemaker waits 5 s. The period doubles with each handover, so that a service that
+is slow to be promoted eventually gets enough time."""
+MAX_RECALL_GRACE_MS = 960_000
+"""The limit of the doubling, so that a repaired node never waits longer than this for the vote."""
+FREEZE_SYNC_TIMEOUT_MS = 3_000
+"""The `sync_timeout` of a cluster with `no-quorum-policy=freeze`. It is longer with `stop`."""
 
+_NO_RING = 0
+"""The ring of a vote that matches no request, so that its node cannot renew the lease."""
+_NODE_FAULT_CODES = (*liveness.STOP_REASONS, ReasonCode.NODE_UNHEALTHY)
+"""The reasons why Pacemaker would not run a service that are specific to one node."""
+_NO_RECALL_CODES = (
+    ReasonCode.STOP_ALL_RESOURCES,
+    ReasonCode.RESOURCE_DISABLED,
+    ReasonCode.RESOURCE_UNMANAGED,
+    ReasonCode.RESOURCE_BLOCKED,
+)
+"""The reasons that rule out a recall: the service is stopped on purpose or cannot be stopped."""
 _VOTE_MESSAGES = {
-    LENT: "has the quorum device's vote only while it reports: the other node is back",
-    KEPT: "keeps the quorum device's vote even if AWS is unreachable: the other node is down",
-    RECALLED: "must return the quorum device's vote: it cannot run the service",
+    LENT: "keeps the quorum device's vote: the recall is canceled",
+    RECALLED: "must stop its services and return the quorum device's vote",
 }
 """The history message for each change of a vote's state. It follows the node's name."""
 
@@ -61,11 +76,13 @@ class VoteDecision:
         votes: The new response to each node's ballot, by instance ID.
         message: The text for the history, or None if the change needs no history entry.
         read_set: The reports that must still be the newest when the change is committed.
+        known_since_ms: The new value of `ClusterState.votes_known_since_ms`.
     """
 
     votes: Mapping[str, Vote]
     message: str | None
     read_set: tuple[ReportVersion, ...]
+    known_since_ms: int
 
 
 @dataclass(frozen=True)
@@ -96,77 +113,108 @@ class _VoteContext(RuleContext):
 def decide_vote(state: ClusterState, policy: Policy, now_ms: int) -> VoteDecision | None:
     """Decide which node gets the vote. Return the change, or None if nothing changes.
 
-    The current voter keeps the vote as long as it is alone in its membership and might still be
-    casting the vote. Otherwise the vote goes to the first requester that qualifies. All other
-    requesters are refused.
+    The voter keeps the vote until its lease ends. The vote then goes to the first requester that
+    qualifies. While any node has the vote, all other requesters are refused.
     """
-    requesters, isolated = _find_requesters(state, now_ms)
-    if not state.addresses or not (requesters or state.votes):
+    has_device = state.votes or any(n.report and n.report.ballot for n in state.nodes.values())
+    if not (has_device and state.addresses):
         return None
-    context = _build_context(state, policy, now_ms)
-    voter, vote = state.nodes.get(state.vote_holder), state.votes.get(state.vote_holder)
-    read_set = get_report_versions(state, {state.vote_holder, context.address.holder or ""})
-    # The stored vote is current if the voter is still alone and the vote is for its latest ballot.
-    is_vote_current = voter in isolated and vote and vote.is_for_ballot(voter.ballot)
-    if voter and vote and is_vote_current and _may_still_cast_vote(context, voter):
-        should_recall = _should_recall_vote(context, voter, vote, requesters)
-        vote_state = RECALLED if should_recall else _choose_vote_state(context, voter)
-        message = f"{voter.name} {_VOTE_MESSAGES[vote_state]}" if vote_state != vote.state else None
-        vote = vote._replace(state=vote_state)
+    # The state has no creation time, but it is at least as old as the last change of each IP.
+    changes_ms = (address.changed_at_ms or now_ms for address in state.addresses.values())
+    known_since_ms = state.votes_known_since_ms or min(now_ms, *changes_ms)
+    context, requesters = _build_context(state, policy, now_ms), _find_requesters(state, now_ms)
+    voter_id, message = state.vote_holder, None
+    if vote := _continue_lease(state, context, requesters):
+        if vote.state != state.votes[voter_id].state:
+            message = f"{context.node_name(voter_id)} {_VOTE_MESSAGES[vote.state]}"
     else:
-        # The vote is free. Try the requesters that have returned it the fewest times first. Among
-        # those, try the node that has the IP first (False sorts before True).
-        active_interface = (
-            context.holder.interface_id if context.holder else context.address.interface_id
-        )
-        requesters.sort(
-            key=lambda node: (node.ballot.votes_returned, node.interface_id != active_interface)
-        )
-        voter = next((node for node in requesters if _reason_to_give_vote(context, node)), None)
-        if voter is None:
-            # No requester qualifies, so clear any stored votes.
-            return VoteDecision({}, None, read_set) if state.votes else None
-        vote_state = _choose_vote_state(context, voter)
-        vote = Vote(vote_state, voter.ballot.ring, voter.ballot.votes_returned, now_ms)
-        reason = _reason_to_give_vote(context, voter)
-        message = f"{voter.name} gets the quorum device's vote: {reason}"
-    votes = {
+        # A lease from a lost table might still be running. Only its node reports that it is voting.
+        is_new_table = now_ms - known_since_ms < VOTE_EXPIRY_MS
+        candidates = [node for node in requesters if node.ballot.is_casting or not is_new_table]
+        voter_id, vote, message = _give_free_vote(state, context, candidates)
+    refusals = {
         requester.instance_id: Vote(REFUSED, requester.ballot.ring, requester.ballot.votes_returned)
         for requester in requesters
     }
-    votes[voter.instance_id] = vote
-    return VoteDecision(votes, message, read_set) if votes != state.votes else None
+    votes = {**refusals, voter_id: vote} if vote else {}
+    if votes == state.votes and state.votes_known_since_ms:
+        return None
+    read_set = get_report_versions(state, {state.vote_holder, context.address.holder or ""})
+    return VoteDecision(votes, message, read_set, known_since_ms)
 
 
-def _find_requesters(state: ClusterState, now_ms: int) -> tuple[list[Node], list[Node]]:
-    """Return the requesters and the isolated nodes, as two lists.
+def _continue_lease(
+    state: ClusterState, context: RuleContext, requesters: list[Node]
+) -> Vote | None:
+    """Return the voter's updated vote, or None if the lease has ended or there is no voter."""
+    vote, voter = state.votes.get(state.vote_holder), state.nodes.get(state.vote_holder)
+    last_report = (voter and voter.report) or state.tombstones.get(state.vote_holder)
+    if not vote or (last_report and context.now_ms - last_report.received_at_ms >= VOTE_EXPIRY_MS):
+        return None
+    # A voter that no longer takes part cannot be trusted to return the vote. The arbiter stops
+    # answering its ballots, and waits until the last lease has expired.
+    if vote.ring == _NO_RING and voter not in requesters:
+        return vote if context.now_ms - vote.at_ms < VOTE_EXPIRY_MS else None
+    if not (voter and voter.report and voter.instance_id in _find_participants(state)):
+        return Vote(RECALLED, _NO_RING, 0, context.now_ms)
+    # A voter that is not voting yet can still read the response to its request. A lower count of
+    # returned votes shows only that the agent has restarted.
+    ballot = voter.ballot
+    is_same_request = ballot.ring == vote.ring and ballot.votes_returned <= vote.votes_returned
+    if not (ballot.is_casting or is_same_request or vote.ring == _NO_RING):
+        return None
+    if voter not in requesters:
+        return vote
+    vote_state = RECALLED if _should_recall_vote(context, voter, vote, requesters) else LENT
+    return vote._replace(state=vote_state, ring=ballot.ring, votes_returned=ballot.votes_returned)
 
-    The requesters are the nodes that are still reporting and that need the vote now.
 
-    The isolated nodes are the requesters plus any node that stopped reporting while it needed the
-    vote. Such a node might still be casting the vote. This list can contain duplicates.
+def _give_free_vote(
+    state: ClusterState, context: RuleContext, candidates: list[Node]
+) -> tuple[str, Vote | None, str | None]:
+    """Return the new voter's ID, its vote and the history message, or ("", None, None)."""
+    previous = state.votes.get(state.vote_holder, Vote(LENT, _NO_RING, 0))
+    active_interface = (context.holder or context.address).interface_id
+
+    def rank(node: Node) -> tuple[bool, bool, bool]:
+        """Prefer a node that is voting, then one that did not return the vote, then the holder."""
+        has_returned = node.instance_id == state.vote_holder and node.ballot.votes_returned > 0
+        return not node.ballot.is_casting, has_returned, node.interface_id != active_interface
+
+    for node in sorted(candidates, key=rank):
+        ballot = node.ballot
+        reason = "it is still voting" if ballot.is_casting else _reason_to_give_vote(context, node)
+        if reason:
+            handovers = previous.handovers + (previous.state == RECALLED)
+            vote = Vote(LENT, ballot.ring, ballot.votes_returned, context.now_ms, handovers)
+            return node.instance_id, vote, f"{node.name} gets the quorum device's vote: {reason}"
+    return "", None, None
+
+
+def _find_participants(state: ClusterState) -> Mapping[str, Node]:
+    """Return the nodes that can get or affect the vote, by instance ID.
+
+    These are the confirmed members. If no member is known or EC2 shows all members as off, no
+    member could confirm a replacement node, so unconfirmed nodes take part too.
     """
-    nodes = state.verified_nodes.values()
-    reporting = [node for node in nodes if liveness.is_fresh(node, now_ms)]
+    members = {id_: node for id_, node in state.nodes.items() if id_ in state.membership.members}
+    ec2_states = set(map(liveness.shutdown_state, members.values()))
+    return state.verified_nodes if ec2_states <= {"stopped", "terminated"} else members
+
+
+def _find_requesters(state: ClusterState, now_ms: int) -> list[Node]:
+    """Return the participants that are still reporting and that need the vote now."""
+    reporting = [n for n in _find_participants(state).values() if liveness.is_fresh(n, now_ms)]
     last_full_ring = max((node.ballot.last_full_ring for node in reporting), default=0)
     # `last_full_ring` is the last ring that included both nodes. A request from an earlier ring is
-    # out of date, because the nodes have been together since.
-    with_current_request = [
-        candidate
-        for candidate in nodes
-        if candidate.ballot.needs_vote and candidate.ballot.ring > last_full_ring
+    # out of date, because the nodes have been together since. However, a node that has never seen
+    # its peer might have a new disk, on which ring numbers start over.
+    return [
+        node
+        for node in reporting
+        if node.ballot.needs_vote
+        and (node.ballot.ring > last_full_ring or not node.ballot.last_full_ring)
     ]
-    # A node that has never seen its peer (its `last_full_ring` is 0) might have a new disk, on
-    # which ring numbers start over. Its ring cannot be compared, so its request always counts.
-    never_saw_peer = [
-        candidate
-        for candidate in nodes
-        if candidate.ballot.needs_vote and not candidate.ballot.last_full_ring
-    ]
-    requesters = [
-        node for node in reporting if node in with_current_request or node in never_saw_peer
-    ]
-    return requesters, requesters + with_current_request
 
 
 def _build_context(state: ClusterState, policy: Policy, now_ms: int) -> RuleContext:
@@ -176,11 +224,13 @@ def _build_context(state: ClusterState, policy: Policy, now_ms: int) -> RuleCont
     holder has not reported that it stopped serving. The second choice is any IP that has a holder.
 
     The rules normally exclude a node while the other node has the vote. Here the rules are used to
-    assign the vote itself, so the context omits the current votes.
+    assign the vote itself, so the context omits the current votes. It also omits the unconfirmed
+    nodes that do not take part.
     """
-    timeout_ms = policy.challenge_timeout_ms - TIMEOUT_REDUCTION_MS
+    timeout_ms = policy.challenge_timeout_ms - RESPONSE_MARGIN_MS
     policy = replace(policy, challenge_timeout_ms=timeout_ms)
-    state = replace(state, votes={})
+    joining = tuple(id_ for id_ in _find_participants(state) if id_ in state.membership.joining)
+    state = replace(state, votes={}, membership=replace(state.membership, joining=joining))
     addresses = (state.addresses[resource] for resource in sorted(state.addresses))
     contexts = (RuleContext(state, address, policy, now_ms) for address in addresses)
     # False sorts before True.
@@ -195,24 +245,32 @@ def _is_down(node: Node) -> bool:
     return is_offline or liveness.shutdown_state(node) is not None
 
 
-def _may_still_cast_vote(context: RuleContext, voter: Node) -> bool:
-    """Return True if the node that has the vote might still be casting it.
+def _is_forced_target(context: RuleContext, node: Node) -> bool:
+    """Return True if a forced failover request for any of the cluster's IPs names the node."""
+    requests = filter(None, (address.request for address in context.state.addresses.values()))
+    return any(request.force and request.target == node.instance_id for request in requests)
 
-    A node that is down casts no vote. Otherwise the vote expires `VOTE_EXPIRY_MS` after the node's
-    last report. The exception is a node whose ballot says that it keeps the vote even without
-    contact with the arbiter. That vote does not expire, unless an operator forces a failover to
-    another node.
+
+def _might_holder_request(context: RuleContext, node: Node) -> bool:
+    """Return True if `node` must wait, because the holder might still request the vote.
+
+    A holder that has a working quorum device keeps its quorum for `sync_timeout` after the
+    membership change, and can use that time to reach the arbiter. That matters even if the holder
+    has stopped serving this IP, because it might run other resources.
     """
-    requests = (address.request for address in context.state.addresses.values())
-    forced_targets = {request.target for request in requests if request and request.force}
-    is_forced = bool(forced_targets - {voter.instance_id})
-    is_kept = voter.ballot.keeps_vote and not is_forced
-    return not _is_down(voter) and (is_kept or _has_reported_recently(context, voter))
-
-
-def _has_reported_recently(context: RuleContext, node: Node) -> bool:
-    """Return True if the node reported so recently that a vote lent to it would still be valid."""
-    return node.report is not None and context.now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS
+    holder = context.holder
+    if not holder or not (holder.ballot.ring or holder.ballot.is_casting):
+        return False
+    if holder in _find_requesters(context.state, context.now_ms):
+        return False
+    # The silence counts from the loss of the link, which is some seconds before the membership
+    # change. A long `sync_timeout` means that the holder stops its services when that time is over,
+    # so the wait follows the holder's timer. With `freeze`, a longer wait would gain nothing.
+    wait_ms = holder.ballot.sync_timeout_ms - RESPONSE_MARGIN_MS
+    waited_ms = context.holder_silence_ms(node)
+    if holder.ballot.sync_timeout_ms > FREEZE_SYNC_TIMEOUT_MS:
+        waited_ms = min(waited_ms, node.ballot.ring_age_ms)
+    return waited_ms < wait_ms or not context.is_holder_silent(node)
 
 
 def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
@@ -227,12 +285,8 @@ def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
         return f"it has {context.address.ip}"
     if holder and _is_down(holder):
         return f"{holder.name} is shut down or has left the cluster"
-    # In two cases, this node has to wait. First, the holder has a working quorum device (its ring
-    # is not 0) and might be about to request the vote. That matters even if the holder has stopped
-    # serving this IP, because it might run other resources. Second, this node has only just
-    # reconnected to the arbiter. An AWS outage might then explain the holder's silence.
-    holder_might_request = holder and holder.ballot.ring and not holder.ballot.needs_vote
-    if node.ballot.reconnected or (holder_might_request and not context.is_holder_silent(node)):
+    # If this node has only just reconnected, an AWS outage might explain the holder's silence.
+    if node.ballot.reconnected or _might_holder_request(context, node):
         return None
     # Give the node the vote if the rules would grant it the IP, supposing that it claimed the IP.
     context_as_claimant = _VoteContext(
@@ -241,53 +295,54 @@ def _reason_to_give_vote(context: RuleContext, node: Node) -> str | None:
     decision = rules.evaluate_rules(rules.AUTOMATIC_RULES, context_as_claimant)
     if isinstance(decision, Grant) and decision.holder == node.instance_id:
         return f"{decision.facts.reason} (rule {decision.rule})"
-    return "an operator requested it" if context.request_for(node) else None
-
-
-def _choose_vote_state(context: RuleContext, voter: Node) -> str:
-    """Return LENT if another node might need the vote, or KEPT if no other node can need it.
-
-    Another node cannot need the vote while it is down or has not reported for `VOTE_EXPIRY_MS`.
-    """
-    nodes = context.state.verified_nodes.values()
-    others = (node for node in nodes if node is not voter and not _is_down(node))
-    return LENT if any(_has_reported_recently(context, node) for node in others) else KEPT
+    is_requested = context.request_for(node) or _is_forced_target(context, node)
+    return "an operator requested it" if is_requested else None
 
 
 def _should_recall_vote(
     context: RuleContext, voter: Node, vote: Vote, requesters: list[Node]
 ) -> bool:
-    """Return True if the voter should return the vote so that another requester can serve.
+    """Return True if the voter should stop its services and return the vote.
 
-    Only the node with the vote has quorum. If that node cannot run the service, no node runs it.
-    The vote is therefore recalled if all of the following are true:
-
-    - The voter is still requesting the vote, but is not starting or running the service.
-    - The voter has had the vote for `RECALL_GRACE_MS`, which is enough time to start the service.
-    - The voter is unable to run the service.
-    - Another requester is able to take over and qualifies for the vote.
-    - That requester has not already returned the vote itself. Otherwise the vote could pass back
-      and forth forever.
+    Only the voter has quorum, so if it cannot run the service, no node runs it. A recall requires
+    that the other node is online and healthy, and that the voter's Pacemaker can stop the service.
+    In addition, a forced request must name the other node, or the voter must be at fault.
     """
-    is_in_grace_period = context.now_ms - vote.at_ms < RECALL_GRACE_MS
-    if voter not in requesters or context.is_claiming(voter) or is_in_grace_period:
+    other = next((node for node in requesters if node is not voter), None)
+    if (
+        not (other and voter.report)
+        or other.ballot.reconnected
+        or context.unavailable_reason(other)
+    ):
         return False
-    resource_state = voter.report.resources.get(context.address.resource) if voter.report else None
-    # `could_run` is False if Pacemaker would not run the resource on the voter, and None if that is
-    # unknown. For the holder, False counts only if the cause is a failure of the resource. Any
-    # other cause might be an operator's deliberate restriction that applies to both nodes, and then
-    # a recall would not help.
-    is_blocked_by_pacemaker = (
-        resource_state is not None
-        and resource_state.could_run is False
-        and (
-            voter is not context.holder or resource_state.reason_code is ReasonCode.RESOURCE_FAILED
-        )
-    )
-    return bool(is_blocked_by_pacemaker or context.cannot_take_over_reason(voter)) and any(
-        node is not voter
-        and not node.ballot.votes_returned
-        and not context.cannot_take_over_reason(node)
-        and _reason_to_give_vote(context, node)
-        for node in requesters
-    )
+    service = voter.report.resources.get(context.address.resource, ResourceState("unknown", 0))
+    can_stop = voter.report.pacemaker_state in ("online", "standby", "offline")
+    if not can_stop or service.reason_code in _NO_RECALL_CODES:
+        return False
+    if _is_forced_target(context, other):
+        return True
+    is_held_by_pause = context.is_paused and other is not context.holder
+    if is_held_by_pause or context.cannot_take_over_reason(other):
+        return False
+    # Stopping the services can hide the fault. For example, the promotion of a stopped replica
+    # cannot be predicted. A recall therefore continues until the voter is known to be repaired.
+    if vote.state == RECALLED and not service.could_run:
+        return True
+    grace_ms = min(RECALL_GRACE_MS * 2**vote.handovers, MAX_RECALL_GRACE_MS)
+    return context.now_ms - vote.at_ms >= grace_ms and _is_at_fault(context, voter, service)
+
+
+def _is_at_fault(context: RuleContext, voter: Node, service: ResourceState) -> bool:
+    """Return True if the voter cannot run the service for a reason of its own."""
+    # The IP can keep running after the service behind it has failed.
+    is_service_down = service.missing_service and service.missing_service.is_fault
+    if context.is_claiming(voter) and not is_service_down:
+        return False
+    if context.unavailable_reason(voter) or service.state == "failed":
+        return True
+    # The holder has the newest data, so it keeps the vote while its promotion is pending. Another
+    # voter also yields for such a reason, and if it cannot get the IP.
+    if voter is context.holder:
+        return service.could_run is False and service.reason_code in _NODE_FAULT_CODES
+    is_barred = context.ineligible_reason(voter) and not _is_forced_target(context, voter)
+    return service.could_run is False or bool(is_barred)

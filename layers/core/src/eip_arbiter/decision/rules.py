@@ -423,8 +423,9 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
 
     With `force`, fewer checks apply, and the target is allowed to be in standby mode. The target
     must still be healthy and reporting, and it must not lack quorum while another node has quorum.
+    The exception is quorum from the quorum device, because a forced request recalls that vote.
     """
-    if context.is_in_minority(target):
+    if context.is_in_minority(target) and not (force and target.ballot.needs_vote):
         for peer in context.state.verified_nodes.values():
             if (
                 peer is not target
