@@ -1,10 +1,11 @@
 """The quorum device's configuration, and fake services that log their starts and stops.
 
 Example:
-    with real_cluster(quorum=QUORUM_DEVICE_CONFIG) as environment:
+    with real_cluster(quorum=build_device_config("freeze")) as environment:
         install(environment)
         set_quorum_policy(environment.cluster, "freeze")
         add_services(environment.cluster)
+        wait_for_new_table(environment.aws)
         ...
         read_service_history(environment.cluster, DB, since).multiple_active_seconds
 """
@@ -17,16 +18,37 @@ from pathlib import Path
 
 from tools.lab.cluster import sandbox
 from tools.lab.cluster.real import RealCluster
+from tools.lab.deployment import get_status
+from tools.lab.emulator.cloud import AwsEmulator
 
 OUTVOTED = "eip-arbiter-outvoted"
-QUORUM_DEVICE_CONFIG = "device {,   model: eip_arbiter,   votes: 1,   sync_timeout: 3000, }"
-"""The value for `real_cluster(quorum=...)`. Each comma becomes a line break in corosync.conf."""
+SYNC_TIMEOUT_MS = {"freeze": 3_000, "stop": 10_000}
+"""The device's `sync_timeout` for each `no-quorum-policy`."""
+VOTE_EXPIRY_SECONDS = 30.0
+"""How long after the voter's last report the vote is free."""
 DB, CLONE, STANDALONE_DB = "db", "web", "standalone-db"
 SERVICE_LOG = sandbox.STATE / "nodes" / "services.log"
 _OUTVOTED_CONSTRAINT = f"""<constraints><rsc_location id="{OUTVOTED}" rsc-pattern=".*">
 <rule id="{OUTVOTED}-rule" score="-INFINITY">
 <expression id="{OUTVOTED}-is" attribute="eip-arbiter-instance" operation="eq" value="outvoted"/>
 </rule></rsc_location></constraints>"""
+
+
+def build_device_config(policy: str) -> str:
+    """Return the value for `real_cluster(quorum=...)`. Each comma becomes a line break."""
+    timeout_ms = SYNC_TIMEOUT_MS[policy]
+    return f"device {{,   model: eip_arbiter,   votes: 1,   sync_timeout: {timeout_ms}, }}"
+
+
+def wait_for_new_table(aws: AwsEmulator) -> None:
+    """Wait until the arbiter can give the vote in a new cluster whose IP resource has started.
+
+    A new table gives no vote until any lease from a lost table has expired. The table is at least
+    as old as the last change of each IP.
+    """
+    now_ms = time.time() * 1000
+    since_ms = min(address.get("since_ms") or now_ms for address in get_status(aws)["addresses"])
+    time.sleep(max(0.0, since_ms / 1000 + VOTE_EXPIRY_SECONDS - time.time()))
 
 
 def set_quorum_policy(cluster: RealCluster, policy: str = "freeze") -> None:

@@ -21,7 +21,12 @@ from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.environment import install, real_cluster
 from tools.lab.faults.base import Lab
-from tools.lab.quorum_device import QUORUM_DEVICE_CONFIG, add_services, set_quorum_policy
+from tools.lab.quorum_device import (
+    add_services,
+    build_device_config,
+    set_quorum_policy,
+    wait_for_new_table,
+)
 from tools.lab.random_faults.execution import execute_plan
 from tools.lab.random_faults.health import UnhealthyClusterError
 from tools.lab.random_faults.outcome import Outcome, evaluate_record
@@ -62,12 +67,13 @@ def start_lab(
         policy: If set, use the quorum device with this `no-quorum-policy`, and add fake services.
     """
     overlays = {"vip": OVERLAY_IP} if overlay else None
-    quorum = QUORUM_DEVICE_CONFIG if policy else ""
+    quorum = build_device_config(policy) if policy else ""
     with real_cluster(size, token_ms=1000, quorum=quorum, layout=layout, overlays=overlays) as env:
         lab = Lab(install(env), env.cluster, env.aws, env.world, policy)
         if policy:
             set_quorum_policy(env.cluster, policy)
             add_services(env.cluster, "service" if len(env.world.resources) > 1 else "eip")
+            wait_for_new_table(env.aws)
         yield lab, Recorder(lab)
 
 

@@ -25,12 +25,13 @@ from tools.lab.environment import Environment, boot_agent, install, real_cluster
 from tools.lab.quorum_device import (
     CLONE,
     DB,
-    QUORUM_DEVICE_CONFIG,
     STANDALONE_DB,
     ServiceHistory,
     add_services,
+    build_device_config,
     read_service_history,
     set_quorum_policy,
+    wait_for_new_table,
 )
 from tools.lab.scenarios.context import RealContext
 from tools.lab.scenarios.results import Result
@@ -373,7 +374,7 @@ def _compare_takeover_times(results: Sequence[Result]) -> None:
 
 @contextlib.contextmanager
 def _start_cluster(policy: str, options: Options) -> Iterator[QuorumContext]:
-    quorum = "" if policy == "two_node" else QUORUM_DEVICE_CONFIG
+    quorum = "" if policy == "two_node" else build_device_config(policy)
     with real_cluster(token_ms=options.token_ms, quorum=quorum) as environment:
         install(environment)
         # These scenarios do not use the web page, so a reboot starts only the agent.
@@ -383,6 +384,8 @@ def _start_cluster(policy: str, options: Options) -> Iterator[QuorumContext]:
         if quorum:
             set_quorum_policy(environment.cluster, policy)
         add_services(environment.cluster, with_standalone_db=True)
+        if quorum:
+            wait_for_new_table(environment.aws)
         yield QuorumContext(environment, policy)
 
 
