@@ -14,7 +14,7 @@ import gc
 import multiprocessing
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from tests.simulation import digests
 from tests.simulation.setups import Setup, make_setup
@@ -38,6 +38,11 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=1, help="first seed (default: %(default)s)")
     parser.add_argument(
         "--jobs", type=int, default=2, help="number of processes (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--quorum-device",
+        choices=("with", "without"),
+        help="run only those seeds of the range that are with, or without, the quorum device",
     )
     parser.add_argument("--json", metavar="FILE", help="write the summary to FILE as JSON")
     parser.add_argument(
@@ -81,23 +86,31 @@ def check_digests(arguments: argparse.Namespace) -> int:
     """Compare or record digests. Recording runs all seeds, so the file describes one version."""
     if arguments.digests == "record":
         return digests.record(list(run_seeds(digests.RECORDED_SEEDS, arguments.jobs)))
+    return digests.compare(list(run_seeds(select_seeds(arguments), arguments.jobs)))
+
+
+def select_seeds(arguments: argparse.Namespace) -> list[int]:
+    """Return the seeds that `--first`, `--seeds` and `--quorum-device` select."""
     seeds = range(arguments.first, arguments.first + arguments.seeds)
-    return digests.compare(list(run_seeds(seeds, arguments.jobs)))
+    if not arguments.quorum_device:
+        return list(seeds)
+    wants_device = arguments.quorum_device == "with"
+    return [seed for seed in seeds if make_setup(seed).has_quorum_device == wants_device]
 
 
 def run_and_summarize(arguments: argparse.Namespace) -> int:
     """Run the seeds, print progress and a summary, and return the exit status."""
     started_at = printed_at = time.monotonic()
-    seeds, first = arguments.seeds, arguments.first
+    seeds = select_seeds(arguments)
     summary = Summary()
-    for result in run_seeds(range(first, first + seeds), arguments.jobs):
+    for result in run_seeds(seeds, arguments.jobs):
         summary.add(result)
         if result.violations:
             print(f"seed {result.setup.seed}: {result.violations[0]}", flush=True)
         if time.monotonic() - printed_at > PROGRESS_SECONDS:
             printed_at = time.monotonic()
             print(
-                f"{summary.runs} of {seeds} runs, {summary.faults} faults, "
+                f"{summary.runs} of {len(seeds)} runs, {summary.faults} faults, "
                 f"{len(summary.failed)} with violations, {printed_at - started_at:.0f} s",
                 flush=True,
             )
@@ -114,7 +127,7 @@ def run_and_summarize(arguments: argparse.Namespace) -> int:
     return 1
 
 
-def run_seeds(seeds: range, jobs: int) -> Iterator[Result]:
+def run_seeds(seeds: Iterable[int], jobs: int) -> Iterator[Result]:
     """Run the seeds in `jobs` processes, and yield each result as soon as it is available."""
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)

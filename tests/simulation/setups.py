@@ -65,6 +65,9 @@ PACEMAKER_CRASH_SHARE = 0.25
 MIXED_VERSION_SHARE = 0.125
 """The share of runs in which the stack or some of the agents have a newer version."""
 
+QUORUM_DEVICE_SHARE = 0.3
+"""Among the runs that have a two-node cluster, the share with the arbiter as its quorum device."""
+
 START_SECONDS = (60.0, 60.0, MIN_START_SECONDS)
 """The resource's start timeout: the documented one, and that of older installations."""
 
@@ -101,6 +104,7 @@ class Setup:
         newer_component: The component that has a newer version, if any.
         unverified: The node names of a separate Corosync cluster whose instances have the first
             cluster's tag.
+        has_quorum_device: True if each two-node cluster uses the arbiter as its quorum device.
     """
 
     seed: int
@@ -127,13 +131,18 @@ class Setup:
     persistent: bool = False
     newer_component: str = ""
     unverified: tuple[str, ...] = ()
+    has_quorum_device: bool = False
 
 
 def make_setup(seed: int) -> Setup:
     """Return the setup for a seed."""
     setup, feature_rng = _make_single_version_setup(seed), random.Random(f"{seed} versions")
     if feature_rng.random() < MIXED_VERSION_SHARE:
-        return replace(setup, newer_component=feature_rng.choice((versions.STACK, versions.AGENTS)))
+        newer_component = feature_rng.choice((versions.STACK, versions.AGENTS))
+        setup = replace(setup, newer_component=newer_component)
+    feature_rng = random.Random(f"{seed} quorum device")
+    if 2 in setup.sizes and feature_rng.random() < QUORUM_DEVICE_SHARE:
+        return replace(setup, has_quorum_device=True)
     return setup
 
 
