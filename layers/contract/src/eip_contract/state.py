@@ -25,7 +25,7 @@ from eip_contract import reply
 from eip_contract.reply import Reply
 from eip_contract.report import ReasonCode
 from eip_contract.validation import MAX_COUNTER
-from eip_contract.vote import Vote
+from eip_contract.vote import VOTE_EXPIRY_MS, Vote
 
 STATE_SORT_KEY = "state"
 """The sort key of the state item."""
@@ -38,7 +38,7 @@ VERSION = "v"
 NODES = "m"
 REPORTS = "r"
 ADDRESSES = "a"
-PAUSED_UNTIL, VOTES = "pu", "vo"
+PAUSED_UNTIL, VOTES, VOTES_KNOWN_SINCE = "pu", "vo", "vs"
 TABLE_ID = "id"
 """A random ID that is generated once for the item. Terms start over in a new table, so two terms
 can be compared only if this ID is the same."""
@@ -61,7 +61,7 @@ INCARNATION = "i"
 SEQ = "s"
 DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
-NODE_NAME, BALLOT = "n", "b"
+NODE_NAME, BALLOT, RECEIVED_AT = "n", "b", "t"
 FOLLOWED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
 _SETUP_CODES = {ReasonCode.RESOURCE_MISSING.value, ReasonCode.MAINTENANCE_MODE.value}
 """The reason codes that a node reports before and during `eip-agent setup`."""
@@ -158,7 +158,8 @@ class NodeStatus(NamedTuple):
             or None if the item has no report from the node. A reader that sees this value advance
             knows that the node is still reporting.
         is_late: That report was delivered too late to prove that the node is alive now.
-        is_voter: The node has reported that it uses the arbiter as its Corosync quorum device.
+        is_voter: The node has reported that it uses the arbiter as its Corosync quorum device,
+            and the table was old enough at that report for the arbiter to give a vote.
         interface_id: The network interface that receives floating IPs.
         private_ips: The private IPs of that interface, primary first; None if the instance is
             not registered.
@@ -340,12 +341,14 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
         instance_id: _read_node(record, used_indexes)
         for instance_id, record in item.get(NODES, {}).items()
     }
+    # The arbiter gives no vote until any lease from a previous table has expired.
+    votes_from_ms = (item.get(VOTES_KNOWN_SINCE) or MAX_COUNTER) + VOTE_EXPIRY_MS
     for instance_id, record in item[REPORTS].items():
         nodes[instance_id] = nodes.get(instance_id, UNKNOWN_NODE)._replace(
             name=_require_str(record[NODE_NAME]),
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
-            is_voter=BALLOT in record and bool(addresses),
+            is_voter=BALLOT in record and bool(addresses) and record[RECEIVED_AT] >= votes_from_ms,
             predates_setup=bool(record.get(FOLLOWED))
             or record.get(PACEMAKER_STATE) == "maintenance"
             or not _SETUP_CODES.isdisjoint(record.get(REASON_CODES, {}).values()),

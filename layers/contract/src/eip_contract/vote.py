@@ -24,9 +24,16 @@ LEASE_MS = 20_000
 """How long a vote stays valid after the node sends a report that reaches the arbiter."""
 
 DEVICE_TIMEOUT_MS = 10_000
-"""How long Corosync keeps counting the vote after the agent dies.
+"""How long Corosync keeps counting the vote after the agent dies."""
 
-The arbiter waits for `LEASE_MS` plus this time before it gives the vote to the other node.
+VOTE_EXPIRY_MS = LEASE_MS + DEVICE_TIMEOUT_MS
+"""How long after a node's last report its vote has certainly expired."""
+
+SYNC_TIMEOUTS_MS = {"freeze": 3_000, "stop": 10_000}
+"""Corosync's `quorum.device.sync_timeout` for each supported `no-quorum-policy`.
+
+After a membership change, a node keeps its quorum for this long while it waits for the arbiter.
+The wait is longer with `stop`, because a node without a response then stops its services.
 """
 
 

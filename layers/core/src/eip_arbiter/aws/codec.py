@@ -181,7 +181,7 @@ _REPORT = Codec(
     incarnation=key.INCARNATION,
     seq=key.SEQ,
     node_name=key.NODE_NAME,
-    received_at_ms="t",
+    received_at_ms=key.RECEIVED_AT,
     delay_ms=key.DELAY,
     next_report_within_ms="w",
     pacemaker_state=key.PACEMAKER_STATE,
@@ -266,7 +266,7 @@ _CLUSTER = Codec(
     replaced_pause="pr",
     membership=Key("w", _MEMBERSHIP.decode, _MEMBERSHIP.encode),
     votes=_VOTES,
-    votes_known_since_ms="vs",
+    votes_known_since_ms=key.VOTES_KNOWN_SINCE,
 )
 
 

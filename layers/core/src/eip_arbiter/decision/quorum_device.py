@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from eip_contract.report import ReasonCode, ResourceState
-from eip_contract.vote import DEVICE_TIMEOUT_MS, LEASE_MS, LENT, RECALLED, REFUSED, Vote
+from eip_contract.vote import LENT, RECALLED, REFUSED, SYNC_TIMEOUTS_MS, VOTE_EXPIRY_MS, Vote
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
@@ -35,9 +35,6 @@ from eip_arbiter.decision.models import (
     get_report_versions,
 )
 
-VOTE_EXPIRY_MS = LEASE_MS + DEVICE_TIMEOUT_MS
-"""How long after a node's last report its vote has certainly expired. This is the node's lease plus
-the time for which Corosync counts the last vote of an agent that died."""
 RESPONSE_MARGIN_MS = 500
 """The arbiter stops waiting for a silent holder this much earlier than Corosync stops waiting for
 the quorum device, so that the vote reaches the other node before that node loses quorum."""
@@ -47,8 +44,6 @@ gaining quorum, Pacemaker waits 5 s. The period doubles with each handover, so t
 is slow to be promoted eventually gets enough time."""
 MAX_RECALL_GRACE_MS = 960_000
 """The limit of the doubling, so that a repaired node never waits longer than this for the vote."""
-FREEZE_SYNC_TIMEOUT_MS = 3_000
-"""The `sync_timeout` of a cluster with `no-quorum-policy=freeze`. It is longer with `stop`."""
 
 _NO_RING = 0
 """The ring of a vote that matches no request, so that its node cannot renew the lease."""
@@ -268,7 +263,7 @@ def _might_holder_request(context: RuleContext, node: Node) -> bool:
     # so the wait follows the holder's timer. With `freeze`, a longer wait would gain nothing.
     wait_ms = holder.ballot.sync_timeout_ms - RESPONSE_MARGIN_MS
     waited_ms = context.holder_silence_ms(node)
-    if holder.ballot.sync_timeout_ms > FREEZE_SYNC_TIMEOUT_MS:
+    if holder.ballot.sync_timeout_ms > SYNC_TIMEOUTS_MS["freeze"]:
         waited_ms = min(waited_ms, node.ballot.ring_age_ms)
     return waited_ms < wait_ms or not context.is_holder_silent(node)
 
