@@ -122,7 +122,14 @@ def compute_votes() -> dict[str, Any]:
 def test_quorum_votes_are_unchanged_by_noise(noise: Noise) -> None:
     baseline = get_baseline(compute_votes)
     recalled = [code for code in CODES if baseline[str(code)][0][N1].state == RECALLED]
-    assert recalled == [ReasonCode.RESOURCE_FAILED]
+    assert set(recalled) == {
+        ReasonCode.NODE_SHUTDOWN,
+        ReasonCode.NODE_UNHEALTHY,
+        ReasonCode.RESOURCE_FAILED,
+        ReasonCode.BANNED_BY_COMMAND,
+        ReasonCode.DEPENDENCY_BANNED_BY_COMMAND,
+        ReasonCode.BANNED_BY_CONSTRAINT,
+    }
     assert_unchanged(compute_votes, noise, "ResourceState", "VoteDecision")
 
 

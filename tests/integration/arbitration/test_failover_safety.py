@@ -217,6 +217,7 @@ def test_vote_of_an_unreachable_node_moves_only_after_30_seconds(
         voters = {instance for instance, vote in votes.items() if vote.state != REFUSED}
         return [node for node in ("n1", "n2") if cluster.instance(node) in voters]
 
+    local.wait(30)  # A new table gives no vote.
     local.deliver(cluster.runs("n1", lost=("n2",), ballot=partitioned, next_report_within_ms=1_000))
     last_report_at_ms = local.now_ms
     for at_ms in (1_000, 29_900):

@@ -75,13 +75,13 @@ def test_state_item_is_read_when_a_newer_version_appended_values_to_its_lists() 
     report, address = next(iter(item["r"].values())), item["a"]["vip"]
     resource = next(iter(report["k"]))
     records: list[tuple[Document, str, list[Any]]] = [
-        (report, keys.BALLOT, [1, 1, 0, False, False]),
+        (report, keys.BALLOT, [1, 1, 0, False, False, 3_000, 0]),
         (report, "o", ["ops-1", "done", ""]),
         (report["k"], resource, ["started", 5]),
         (report.setdefault("c", {}), resource, [True, "n1", "", 3, "group"]),
         (address.setdefault("an", {}), "i-1", ["split", 1, 2, 3]),
         (address.setdefault("tk", {}), "i-1", [1, 2, 0]),
-        (item.setdefault(keys.VOTES, {}), "i-1", ["lent", 1, 0, 5]),
+        (item.setdefault(keys.VOTES, {}), "i-1", ["lent", 1, 0, 5, 0]),
     ]
     for parent, key, values in records:
         parent[key] = [*values, *extra]

@@ -6,10 +6,17 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import ClusterState, FailoverRequest, Grant, Node, ReportVersion
+from eip_arbiter.decision.models import (
+    ClusterState,
+    FailoverRequest,
+    Grant,
+    Membership,
+    Node,
+    ReportVersion,
+)
 from eip_arbiter.decision.quorum_device import decide_vote
-from eip_contract.report import ReasonCode
-from eip_contract.vote import KEPT, LENT, RECALLED, REFUSED, Ballot, Vote
+from eip_contract.report import MissingService, ReasonCode
+from eip_contract.vote import LENT, RECALLED, REFUSED, Ballot, Vote
 
 from tests.support.builders import (
     N1,
@@ -27,7 +34,7 @@ from tests.support.builders import (
 )
 
 CONNECTED, ALONE = Ballot(8, 8), Ballot(12, 8)
-KEEPS_VOTE = ALONE._replace(keeps_vote=True)
+CASTING = ALONE._replace(is_casting=True)
 SERVICE_FAILED: dict[str, Any] = {
     "could_run": False,
     "reason": "db has failed",
@@ -49,6 +56,14 @@ def with_n1_vote(
     """Return the cluster in which the arbiter gave n1 its vote `vote_age_ms` before `NOW`."""
     vote = Vote(vote_state, ring=12, votes_returned=0, at_ms=NOW - vote_age_ms)
     return replace(cluster, votes={N1: vote})
+
+
+def build_node_with_only_the_ip() -> Node:
+    """Return n1, which still runs the IP after its database has failed."""
+    node = holding(**SERVICE_FAILED)
+    assert node.report
+    resource = replace(node.report.resources["eip"], missing_service=MissingService("db", "failed"))
+    return replace(node, report=replace(node.report, resources={"eip": resource}))
 
 
 SILENT_HOLDER = snapshot(silent_node(ballot=CONNECTED), vote_requester())
@@ -94,17 +109,17 @@ CASES = {
     "EC2 reports the holder as stopped": (
         snapshot(with_ec2_state("stopped", holding()), vote_requester()),
         None,
-        KEPT,
+        LENT,
     ),
     "holder has stopped Pacemaker": (
         snapshot(standing_by(1, pacemaker_state="offline"), vote_requester()),
         None,
-        KEPT,
+        LENT,
     ),
     "holder has been silent for 30 s": (
         snapshot(silent_node(silent_ms=30_000), vote_requester()),
         None,
-        KEPT,
+        LENT,
     ),
     "n1's lease is still valid": (
         with_n1_vote(snapshot(silent_node(silent_ms=29_999, ballot=ALONE), vote_requester())),
@@ -114,53 +129,72 @@ CASES = {
     "n1's lease has expired": (
         with_n1_vote(snapshot(silent_node(silent_ms=30_000, ballot=ALONE), vote_requester())),
         None,
-        KEPT,
+        LENT,
     ),
-    "kept vote does not expire": (
-        with_n1_vote(snapshot(silent_node(silent_ms=10**8, ballot=KEEPS_VOTE), vote_requester())),
+    "lease outlasts EC2's report that the voter has stopped": (
+        with_n1_vote(
+            snapshot(with_ec2_state("stopped", silent_node(ballot=CASTING)), vote_requester())
+        ),
         LENT,
         REFUSED,
     ),
-    "kept vote ends when EC2 reports the node as stopped": (
-        with_n1_vote(
-            snapshot(with_ec2_state("stopped", silent_node(ballot=KEEPS_VOTE)), vote_requester())
-        ),
+    "lease outlasts a restart of the voter's agent": (
+        with_n1_vote(snapshot(standing_by(1, ballot=Ballot(is_casting=True)), vote_requester())),
+        LENT,
         REFUSED,
-        KEPT,
     ),
-    "kept vote ends with a forced request": (
+    "lease ends when the voter reports that Corosync has stopped": (
         with_n1_vote(
-            snapshot(
-                silent_node(silent_ms=30_000, ballot=KEEPS_VOTE),
-                vote_requester(),
-                at=WITH_FORCED_REQUEST,
-            )
+            snapshot(standing_by(1, pacemaker_state="offline", ballot=Ballot()), vote_requester())
         ),
         None,
-        KEPT,
+        LENT,
+    ),
+    "instance that only has the tag reports a later ring": (
+        replace(
+            snapshot(holding(ballot=ALONE), standing_by(ballot=Ballot(2**40, 2**40))),
+            membership=Membership((N1,), joining=(N2,)),
+        ),
+        LENT,
+        None,
+    ),
+    "instance that only has the tag claims to be voting": (
+        replace(
+            snapshot(holding(ballot=ALONE), vote_requester(ballot=CASTING)),
+            membership=Membership((N1,), joining=(N2,)),
+        ),
+        LENT,
+        None,
+    ),
+    "link has long been down, but the holder's sync_timeout has not ended": (
+        snapshot(
+            silent_node(silent_ms=20_000, ballot=CONNECTED._replace(sync_timeout_ms=10_000)),
+            vote_requester(challenge_ms=15_000, ballot=ALONE._replace(ring_age_ms=9_499)),
+        ),
+        None,
+        None,
+    ),
+    "service has failed behind the running IP": (
+        with_n1_vote(snapshot(build_node_with_only_the_ip(), vote_requester())),
+        RECALLED,
+        REFUSED,
     ),
     "forced request waits for the lease to expire": (
         with_n1_vote(
-            snapshot(silent_node(ballot=KEEPS_VOTE), vote_requester(), at=WITH_FORCED_REQUEST)
+            snapshot(silent_node(ballot=CASTING), vote_requester(), at=WITH_FORCED_REQUEST)
         ),
+        RECALLED,
+        REFUSED,
+    ),
+    "request without force does not recall the vote": (
+        with_n1_vote(snapshot(holding(ballot=CASTING), vote_requester(), at=WITH_REQUEST)),
         LENT,
         REFUSED,
     ),
-    "kept vote survives a request without force": (
-        with_n1_vote(
-            snapshot(
-                silent_node(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester(), at=WITH_REQUEST
-            )
-        ),
+    "lease outlasts a later ring that only n2 reports": (
+        with_n1_vote(snapshot(silent_node(ballot=CASTING), vote_requester(ballot=Ballot(20, 16)))),
         LENT,
         REFUSED,
-    ),
-    "kept vote ends when only n2 reports that the partition healed": (
-        with_n1_vote(
-            snapshot(silent_node(ballot=KEEPS_VOTE), vote_requester(ballot=Ballot(20, 16)))
-        ),
-        None,
-        LENT,
     ),
     "vote ends when the partition heals": (
         with_n1_vote(snapshot(holding(ballot=Ballot(16, 16)), standing_by(ballot=Ballot(16, 16)))),
@@ -184,11 +218,11 @@ CASES = {
         LENT,
         REFUSED,
     ),
-    "holder's service failed, but n2 has already returned the vote": (
+    "holder's service failed, and n2 has had the vote before": (
         with_n1_vote(
             snapshot(standing_by(1, **SERVICE_FAILED), vote_requester(ballot=Ballot(12, 8, 1)))
         ),
-        LENT,
+        RECALLED,
         REFUSED,
     ),
     "winner in standby mode yields to the holder": (
@@ -213,7 +247,7 @@ CASES = {
             paused_until_ms=NOW + 1,
         ),
         None,
-        KEPT,
+        LENT,
     ),
     "new table knows only the IP's interface": (
         snapshot(
@@ -226,8 +260,8 @@ CASES = {
     ),
     "EC2 is stopping a winner that still requests the vote": (
         with_n1_vote(snapshot(with_ec2_state("stopping", holding(ballot=ALONE)), vote_requester())),
+        LENT,
         REFUSED,
-        KEPT,
     ),
     "service has moved to n2, but the IP has not": (
         snapshot(standing_by(1, ballot=ALONE), claiming(state="started", ballot=ALONE)),
@@ -285,15 +319,13 @@ CASES = {
         LENT,
         REFUSED,
     ),
-    "kept vote ends with a forced request for another IP": (
+    "forced request for another IP recalls the vote": (
         replace(
-            with_n1_vote(
-                snapshot(silent_node(silent_ms=30_000, ballot=KEEPS_VOTE), vote_requester())
-            ),
+            with_n1_vote(snapshot(holding(ballot=CASTING), vote_requester()), vote_age_ms=0),
             addresses={"eip": address(), "other": replace(WITH_FORCED_REQUEST, resource="other")},
         ),
-        None,
-        KEPT,
+        RECALLED,
+        REFUSED,
     ),
     "winner is only restarting the service": (
         with_n1_vote(snapshot(standing_by(1, ballot=ALONE), vote_requester())),
@@ -315,9 +347,8 @@ def test_each_node_gets_the_expected_vote_and_the_decision_is_stable(
     decision = decide_vote(cluster, POLICY, NOW)
     votes = decision.votes if decision else cluster.votes
     assert [votes[i].state if i in votes else None for i in (N1, N2)] == [n1, n2]
-    assert decide_vote(replace(cluster, votes=votes), POLICY, NOW) is None, (
-        "a repeated decision must not write anything"
-    )
+    cluster = replace(cluster, votes=votes, votes_known_since_ms=NOW - 60_000)
+    assert decide_vote(cluster, POLICY, NOW) is None, "a repeated decision must not write anything"
 
 
 def test_vote_message_names_the_rule_that_would_move_the_ip() -> None:
@@ -339,7 +370,7 @@ def test_winner_does_not_depend_on_request_order_when_each_node_holds_an_ip() ->
     only_n2_asks = replace(
         snapshot(holding(ballot=CONNECTED), vote_requester()), addresses=addresses
     )
-    assert decide_vote(only_n2_asks, POLICY, NOW) is None
+    assert decide_vote(replace(only_n2_asks, votes_known_since_ms=1), POLICY, NOW) is None
     decision = decide_vote(
         replace(snapshot(holding(ballot=ALONE), vote_requester()), addresses=addresses), POLICY, NOW
     )
