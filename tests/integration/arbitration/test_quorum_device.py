@@ -42,14 +42,15 @@ def test_node_that_has_the_vote_cannot_be_removed(cluster: Cluster, local: Local
 
 def test_forced_failover_request_recalls_the_vote(cluster: Cluster, local: LocalArbiter) -> None:
     local.settle_on_n1(cluster)
+    local.wait(30)
     local.deliver(cluster.runs("n1", lost=("n2",), ballot=PARTITIONED._replace(is_casting=True)))
     report = cluster.stands_by("n2", lost=("n1",), ballot=PARTITIONED)
-    no_quorum = replace(report.pacemaker, quorate=False, quorum_mode="majority")
+    no_quorum = replace(report.pacemaker, quorate=False, quorum_mode="device")
     local.deliver(replace(report, pacemaker=no_quorum))
     with pytest.raises(RefusedError, match="n2 does not have quorum, but n1 does"):
         local.request_failover(cluster, wait_seconds=0)
     assert local.request_failover(cluster, force=True, wait_seconds=0)["outcome"] == "accepted"
     assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (RECALLED, REFUSED)
-    local.wait(30)
-    local.deliver(cluster.stands_by("n2", lost=("n1",), ballot=PARTITIONED))
-    assert vote_state(cluster, "n2") == LENT
+    returned = PARTITIONED._replace(votes_returned=1)
+    local.deliver(cluster.stands_by("n1", lost=("n2",), ballot=returned))
+    assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (REFUSED, LENT)
