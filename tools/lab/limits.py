@@ -31,7 +31,6 @@ class Suite(Flag):
     SIMULATION = auto()
     FAULTS = auto()
     PREDICTIONS = auto()
-    VOTE_MODEL = auto()
 
 
 _SIM, _LAB, _BOTH = Suite.SIMULATION, Suite.FAULTS, Suite.SIMULATION | Suite.FAULTS
@@ -82,6 +81,8 @@ class Limit(Enum):
     HEALTHY = 300, TIMING, "and within {} s after any sequence of faults"
     PREDICTED_FAILOVER = 45, TIMING, "another node serves within {} s of a failure"
     VOTE_LEASE = 20, TIMING, "valid for {} s"
+    QUORUM_OVERLAP_FREEZE = 3, TIMING, "Both can keep quorum for {} s"
+    QUORUM_OVERLAP_STOP = 10, TIMING, "({} s with `stop`)"
     DUPLICATE_SERVICE = 6, TIMING, "The losing node stops its services within {} s"
 
     # Alerts.
@@ -410,7 +411,7 @@ class Allowance(Enum):
         "by at most {} s if two operators pause",
     )
 
-    # The quorum device: a service runs on both nodes, or both nodes have quorum.
+    # The quorum device: a service runs on both nodes.
     CANNOT_STOP = Terms(
         _LAB, None,
         "a machine is frozen, or its Corosync or Pacemaker was killed",
@@ -430,11 +431,6 @@ class Allowance(Enum):
         _LAB, 6,
         "Pacemaker finds the second instance only after the nodes have rejoined",
         "Pacemaker needs up to {} s to find the second instance",
-    )
-    VOTE_AFTER_STOP_EVENT = Terms(
-        Suite.VOTE_MODEL, 2,
-        "EC2 reported the node with the vote as stopping, and that node has not read it yet",
-        "both nodes can have quorum for up to {} s",
     )
 
     # Predictions.
@@ -465,6 +461,12 @@ class Allowance(Enum):
         _LAB, 5,
         "the run delays events on purpose",
         "{} s more in a run that delays events",
+        LAB_PAGE,
+    )
+    LATE_TIMER = Terms(
+        _LAB, 0.5,
+        "Corosync has no real-time priority in the lab",
+        "Corosync's `sync_timeout` may end {} s late",
         LAB_PAGE,
     )
     LAB_STALL = Terms(

@@ -8,7 +8,12 @@ from tests import ROOT
 from tools.lab.limits import Allowance, Limit, RateLimit
 
 USER_PAGE = "docs/how-it-works.md"
-LAB_TOLERANCES = {Allowance.SLOW_DELIVERY, Allowance.INJECTED_DELAY, Allowance.LAB_STALL}
+LAB_TOLERANCES = {
+    Allowance.SLOW_DELIVERY,
+    Allowance.INJECTED_DELAY,
+    Allowance.LATE_TIMER,
+    Allowance.LAB_STALL,
+}
 
 
 def assert_page_states(page: str, phrase: str, number: float | None) -> None:

@@ -69,12 +69,15 @@ def test_node_is_quorate_alone_only_as_sole_member_of_the_primary_component() ->
     messages = [
         "This node is within the primary component",
         "Members[2]: 1 2",
+        "Sync members[1]: 1",
         "Members[1]: 1",
         "This node is within the non-primary component",
         "Members[1]: 1",
     ]
     log = "\n".join(f"{TIME} notice  [QUORUM] {message}" for message in messages)
     assert [is_alone for _, is_alone in parse_quorate_alone(log)] == [False, True, False]
+    with_wait = parse_quorate_alone(log, include_wait=True)
+    assert [is_alone for _, is_alone in with_wait] == [False, True, True, False]
 
 
 def route(at: float, table: str, target: str, destination: str = "10.99.0.10/32") -> Reroute:

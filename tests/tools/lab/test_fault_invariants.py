@@ -127,7 +127,7 @@ def add_quorum(
     if n2_starts_at is not None:
         database.append(Span("n2", n2_starts_at, inf))
     quorate_alone = tuple(Span(node, quorate_at, 20) for node in quorate)
-    quorum = QuorumRecord(policy, tuple(database), quorate_alone)
+    quorum = QuorumRecord(policy, tuple(database), quorate_alone, quorate_alone)
     return replace(record, final=replace(record.final, recovery_seconds=20.0), quorum=quorum)
 
 
@@ -136,6 +136,13 @@ def build_overlapping_run(
 ) -> RunRecord:
     """Build a failover in which the database runs on both nodes from time 3 to `until`."""
     return add_quorum(fail_over(*faults), until, n2_starts_at=3, policy=policy)
+
+
+def wait_for_vote(seconds: float, policy: str, *other_faults: InjectedFault) -> RunRecord:
+    """Build a partition in which n1 gets the vote, and n2 keeps its previous quorum for a while."""
+    voter, waiting = Span("n1", 2, 20), Span("n2", 2, 2 + seconds)
+    quorum = QuorumRecord(policy, (Span("n1", -60, inf),), (voter,), (voter, waiting))
+    return build_run_without_move(LONG_PARTITION, *other_faults, quorum=quorum)
 
 
 THREE_NODES = ("n1", "n2", "n3")
@@ -189,11 +196,14 @@ CORRECT_RUNS = {
         build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), quorate=[]
     ),
     "policy stops the database without a vote": add_quorum(
-        build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 4, policy="stop", quorate=[]
+        build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 13, policy="stop", quorate=[]
     ),
-    "overlap until n1 has stopped": build_overlapping_run(
-        LONG_PARTITION, N1_LOSES_AWS, until=8, policy="stop"
+    "overlap until n1 has stopped": add_quorum(
+        fail_over(LONG_PARTITION, N1_LOSES_AWS, at=13), 17, n2_starts_at=12, policy="stop"
     ),
+    "n2 waits for the vote with the freeze policy": wait_for_vote(3, "freeze"),
+    "n2 waits for the vote with the stop policy": wait_for_vote(10, "stop"),
+    "n2 freezes while it waits": wait_for_vote(9, "freeze", fault("freeze", "n2", at=3)),
     "overlap until n1 reaches AWS": build_overlapping_run(LONG_PARTITION, N1_LOSES_AWS, until=18),
     "overlap with a frozen agent": build_overlapping_run(
         LONG_PARTITION, fault("freeze_agent", "n1", 14), until=18
@@ -359,13 +369,22 @@ FAULTY_RUNS = {
         "long after a freeze": build_overlapping_run(fault("freeze", "n1", 5), until=18),
     },
     "single_quorate_partition": {
-        "both nodes have quorum": add_quorum(
-            build_run_without_move(LONG_PARTITION), quorate=["n1", "n2"]
-        ),
+        "n2 waits too long with the freeze policy": wait_for_vote(3.6, "freeze"),
+        "n2 waits too long with the stop policy": wait_for_vote(10.6, "stop"),
+        "n2 waits long after a freeze": wait_for_vote(9, "freeze", fault("freeze", "n2", 2, at=3)),
+    },
+    "single_voter": {
+        "both nodes vote": add_quorum(build_run_without_move(LONG_PARTITION), quorate=["n1", "n2"]),
     },
     "database_not_interrupted": {
         "stops without a response": add_quorum(
             build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 4, quorate=[]
+        ),
+        "stops before sync_timeout ends": add_quorum(
+            build_run_without_move(LONG_PARTITION, N1_LOSES_AWS), 6, policy="stop", quorate=[]
+        ),
+        "stops after a short outage": add_quorum(
+            build_run_without_move(LONG_PARTITION, fault("aws_errors", "", 3)), 13, policy="stop"
         ),
         "stops at the rejoin": add_quorum(
             build_run_without_move(LONG_PARTITION), 22, policy="stop", quorate=["n1"]

@@ -252,6 +252,7 @@ INVARIANTS: Mapping[str, Check] = {
         check_agents_keep_running,
         check_history_matches_spec,
         quorum_invariants.check_single_database,
+        quorum_invariants.check_single_voter,
         quorum_invariants.check_single_quorate_partition,
         quorum_invariants.check_database_not_interrupted,
     )

@@ -88,7 +88,8 @@ def _list_quorum_events(record: RunRecord) -> Iterator[_Event]:
         return
     for condition, spans in (
         ("runs the database", record.quorum.database_active),
-        ("has quorum alone", record.quorum.quorate_alone),
+        ("casts the vote", record.quorum.quorate_alone),
+        ("has quorum alone", record.quorum.quorate_or_waiting),
     ):
         for span in spans:
             if span.since > record.started_at:

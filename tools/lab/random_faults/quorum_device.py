@@ -15,7 +15,8 @@ _COROSYNC_LOG = "var/log/corosync/corosync.log"
 # Matches a quorum change, a membership change, and Corosync's startup and shutdown.
 _COROSYNC_EVENT = re.compile(
     TIMESTAMP_PATTERN + r" .*(?:within the (?P<component>\S+) component"
-    r"|\[QUORUM\] Members\[(?P<members>\d)\]|Corosync Cluster Engine|Unloading all Corosync)",
+    r"|\[QUORUM\] (?:Members|(?P<sync>Sync) members)\[(?P<members>\d)\]"
+    r"|Corosync Cluster Engine|Unloading all Corosync)",
     re.MULTILINE,
 )
 
@@ -38,30 +39,41 @@ def read_quorum_record(lab: Lab, since: float, faults: Sequence[InjectedFault]) 
     database = read_service_history(lab.cluster, DB)
     database_active: list[Span] = []
     quorate_alone: list[Span] = []
+    quorate_or_waiting: list[Span] = []
     for name in lab.cluster.nodes:
         node = lab.cluster.node(name)
         power_losses = [(at, False) for at in node.power_off_times]
         starts = [(at, True) for at, host in database.starts if host == name]
         stops = [(at, False) for at, host in database.stops if host == name]
         database_active += _build_spans(name, [*starts, *stops, *power_losses], since)
+        # Corosync can still log an event while the injector is running.
         kills = [
-            (f.started_at, False) for f in faults if f.name == "kill_corosync" and f.affects(name)
+            (f.effective_at, False) for f in faults if f.name == "kill_corosync" and f.affects(name)
         ]
-        logged = parse_quorate_alone((node.disk / _COROSYNC_LOG).read_text(errors="replace"))
-        quorate_alone += _build_spans(name, [*logged, *kills, *power_losses], since)
-    return QuorumRecord(lab.no_quorum_policy, tuple(database_active), tuple(quorate_alone))
+        log = (node.disk / _COROSYNC_LOG).read_text(errors="replace")
+        for spans, include_wait in ((quorate_alone, False), (quorate_or_waiting, True)):
+            logged = parse_quorate_alone(log, include_wait=include_wait)
+            spans.extend(_build_spans(name, [*logged, *kills, *power_losses], since))
+    return QuorumRecord(
+        lab.no_quorum_policy,
+        tuple(database_active),
+        tuple(quorate_alone),
+        tuple(quorate_or_waiting),
+    )
 
 
-def parse_quorate_alone(log: str) -> Iterator[Transition]:
+def parse_quorate_alone(log: str, *, include_wait: bool = False) -> Iterator[Transition]:
     """Yield whether a node had quorum without its peer, after each event in its Corosync log.
 
-    Corosync logs a quorum change before the membership that the change applies to.
+    Corosync logs a quorum change before the membership that the change applies to. It logs each
+    membership both before and after it waits for the device. With `include_wait`, the membership
+    counts from the first of these entries.
     """
     is_quorate = False
     for event in _COROSYNC_EVENT.finditer(log):
         if not event["members"]:
             is_quorate = event["component"] == "primary"
-        if not event["component"]:
+        if not event["component"] and (include_wait or not event["sync"]):
             yield parse_timestamp(event["at"]), is_quorate and event["members"] == "1"
 
 

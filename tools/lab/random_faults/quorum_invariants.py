@@ -43,11 +43,36 @@ def check_single_database(run: RunAnalysis) -> Iterator[str]:
             )
 
 
-def check_single_quorate_partition(run: RunAnalysis) -> Iterator[str]:
-    """Check that the two nodes never both have quorum while they are partitioned."""
+def check_single_voter(run: RunAnalysis) -> Iterator[str]:
+    """Check that the two nodes never both cast the vote while they are partitioned."""
     record, quorum = run.record, run.record.quorum
     for _, start, end in _find_overlaps(record, quorum.quorate_alone if quorum else ()):
         if end - start > ROUNDING_SECONDS:
+            yield f"both nodes voted for {end - start:.1f} s from {record.format_time(start)}"
+
+
+def check_single_quorate_partition(run: RunAnalysis) -> Iterator[str]:
+    """Check that partitioned nodes both have quorum for no longer than `sync_timeout`."""
+    record, quorum = run.record, run.record.quorum
+    if quorum is None:
+        return
+    limit = Limit.QUORUM_OVERLAP_STOP if quorum.policy == "stop" else Limit.QUORUM_OVERLAP_FREEZE
+    limit_seconds = limit.seconds + ROUNDING_SECONDS
+    limit_seconds += run.ledger.extra_seconds(Allowance.LATE_TIMER)
+    # Corosync cannot give up quorum while it is not running.
+    pauses = [(Allowance.LAB_STALL, *stall) for stall in record.stalls]
+    pauses += [
+        (Allowance.CANNOT_STOP, fault.started_at, fault.cleared_at)
+        for fault in record.faults
+        if fault.name == "freeze"
+    ]
+    for _, start, end in _find_overlaps(record, quorum.quorate_or_waiting):
+        paused_seconds = sum(
+            min(end, until) - max(start, since)
+            for allowance, since, until in pauses
+            if run.ledger.allows(allowance, since < end and start < until)
+        )
+        if end - start - paused_seconds > limit_seconds:
             yield f"both nodes had quorum for {end - start:.1f} s from {record.format_time(start)}"
 
 
@@ -55,7 +80,8 @@ def check_database_not_interrupted(run: RunAnalysis) -> Iterator[str]:
     """Check that the database neither stops nor starts unless a fault justifies it.
 
     With `no-quorum-policy=freeze`, a holder that gets no response from the arbiter must keep the
-    database running, unless the other node has received the vote.
+    database running, unless the other node has received the vote. With `stop`, the holder must
+    ride out an outage that is shorter than `sync_timeout`.
     """
     record, quorum = run.record, run.record.quorum
     holder_failed = any(f.kind.ends_service and f.affects(record.holder) for f in record.faults)
@@ -66,7 +92,7 @@ def check_database_not_interrupted(run: RunAnalysis) -> Iterator[str]:
         is_new = span.since > record.started_at
         event, at = ("started", span.since) if is_new else ("stopped", span.until)
         is_outvoted = any(since <= at + ROUNDING_SECONDS for since in outvoted_times)
-        policy_allows = quorum.policy == "stop" or is_outvoted
+        policy_allows = _had_long_outage(run, at) if quorum.policy == "stop" else is_outvoted
         if at != inf and not (policy_allows and run.may_interrupt_service()):
             yield f"the database {event} on {span.node} at {record.format_time(at)}"
 
@@ -94,6 +120,17 @@ def measure_database_overlaps(
             reasons = (text for text, since, until in exemptions if since <= left <= right <= until)
             seconds[next(reasons, _NORMAL_STOP)] += right - left
         yield start, dict(seconds)
+
+
+def _had_long_outage(run: RunAnalysis, at: float) -> bool:
+    """Return True if the holder had missed the `sync_timeout` of the `stop` policy by this time."""
+    # The holder's last report may already be one interval old when the outage begins.
+    min_seconds = Limit.QUORUM_OVERLAP_STOP.seconds - Limit.FAST_REPORT.seconds
+    return any(
+        fault.started_at + min_seconds <= min(at, run.get_reconnect_deadline(fault.cleared_at))
+        for fault in run.record.faults
+        if fault.kind.blocks_reports and fault.affects(run.record.holder)
+    )
 
 
 def _find_overlaps(record: RunRecord, spans: Sequence[Span]) -> Iterator[tuple[str, float, float]]:

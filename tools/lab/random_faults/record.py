@@ -137,12 +137,15 @@ class QuorumRecord:
     Attributes:
         policy: Pacemaker's `no-quorum-policy`.
         database_active: When the fake database ran on each node.
-        quorate_alone: When each node had quorum without its peer.
+        quorate_alone: When each node had quorum without its peer, which requires the vote.
+        quorate_or_waiting: The same periods, extended by the time for which a node that had lost
+            its peer kept its previous quorum while Corosync waited for the device.
     """
 
     policy: str
     database_active: tuple[Span, ...]
     quorate_alone: tuple[Span, ...]
+    quorate_or_waiting: tuple[Span, ...]
 
 
 @dataclass(frozen=True)
