@@ -15,7 +15,7 @@ from tools.lab.cluster.protocol import ClusterError
 from tools.lab.demo import session
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.emulator.server import PortError
-from tools.lab.scenarios import failover, layouts, on_call, outages, peers, quorum
+from tools.lab.scenarios import failover, layouts, on_call, outages, peers, quorum, recall
 from tools.lab.scenarios.results import (
     Result,
     align_columns,
@@ -32,6 +32,7 @@ SUITES: dict[str, Suite[Any]] = {
     "outages": outages.SUITE,
     "layouts": layouts.SUITE,
     "quorum-device": quorum.SUITE,
+    "recall": recall.SUITE,
     "on-call": on_call.SUITE,
 }
 _MAX_PORT = 65535

@@ -8,9 +8,12 @@ log_action() {
     read -r node < /etc/hostname
     echo "$now $node $name $1" >> /run/eip-arbiter-lab/nodes/services.log
 }
+flush() {
+    while sleep 0.5 && [ -e /run/eip-arbiter-lab/nodes/hold-stop ]; do :; done
+}
 case $1 in
 start) [ -e "$running" ] || { log_action start && : > "$running"; } ;;
-stop) [ ! -e "$running" ] || { sleep 0.5 && rm "$running" && log_action stop; } ;; # Simulates a flush.
+stop) [ ! -e "$running" ] || { flush && rm "$running" && log_action stop; } ;;
 monitor) [ -e "$running" ] || exit 7 ;;
 meta-data)
     echo '<?xml version="1.0"?><resource-agent name="service"><version>1.1</version><parameters/>'

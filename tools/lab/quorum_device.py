@@ -28,6 +28,8 @@ VOTE_EXPIRY_SECONDS = 30.0
 """How long after the voter's last report the vote is free."""
 DB, CLONE, STANDALONE_DB = "db", "web", "standalone-db"
 SERVICE_LOG = sandbox.STATE / "nodes" / "services.log"
+HOLD_STOP_FILE = SERVICE_LOG.with_name("hold-stop")
+"""While this file exists, no fake service finishes its stop."""
 _OUTVOTED_CONSTRAINT = f"""<constraints><rsc_location id="{OUTVOTED}" rsc-pattern=".*">
 <rule id="{OUTVOTED}-rule" score="-INFINITY">
 <expression id="{OUTVOTED}-is" attribute="eip-arbiter-instance" operation="eq" value="outvoted"/>
@@ -98,7 +100,8 @@ def add_services(
 def _build_service_xml(name: str, meta_attributes: str = "") -> str:
     return (
         f'<primitive id="{name}" class="ocf" provider="lab" type="service">{meta_attributes}'
-        f'<operations><op id="{name}-monitor" name="monitor" interval="10s"/></operations>'
+        f'<operations><op id="{name}-monitor" name="monitor" interval="10s"/>'
+        f'<op id="{name}-stop" name="stop" interval="0" timeout="120s"/></operations>'
         "</primitive>"
     )
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from tools.lab.quorum_device import CLONE, DB, SERVICE_LOG, set_quorum_policy
+from tools.lab.scenarios import recall
 from tools.lab.scenarios.quorum import SUITE, QuorumContext
 from tools.lab.scenarios.runner import Options
 
@@ -35,7 +36,7 @@ def ctx() -> Iterator[QuorumContext]:
 
 
 def use_policy(ctx: QuorumContext, policy: str) -> None:
-    """Restore the steady state and set `no-quorum-policy`."""
+    """Restore the steady state and set `no-quorum-policy`. The `sync_timeout` stays at 3 s."""
     ctx.prepare()
     if ctx.policy != policy:
         set_quorum_policy(ctx.cluster, policy)
@@ -45,15 +46,22 @@ def use_policy(ctx: QuorumContext, policy: str) -> None:
 @pytest.mark.parametrize(
     ("policy", "scenario"),
     [
-        ("freeze", "partition"),
         ("freeze", "offline-partition"),
         ("freeze", "offline-power-loss"),
-        ("stop", "partition"),
     ],
 )
 def test_scenario_meets_its_expectations(ctx: QuorumContext, policy: str, scenario: str) -> None:
     use_policy(ctx, policy)
     assert SUITE.run_scenario(ctx, scenario).failures == []
+
+
+@pytest.mark.parametrize(("policy", "scenario"), [("freeze", "ban"), ("stop", "force")])
+def test_recall_moves_the_services_without_overlap(
+    ctx: QuorumContext, policy: str, scenario: str
+) -> None:
+    """Each of these scenarios also makes all checks of the `partition` scenario."""
+    use_policy(ctx, policy)
+    assert recall.SUITE.run_scenario(ctx, scenario).failures == []
 
 
 def test_operator_can_start_services_on_a_refused_node_without_aws(ctx: QuorumContext) -> None:

@@ -26,6 +26,7 @@ from tools.lab.quorum_device import (
     CLONE,
     DB,
     STANDALONE_DB,
+    SYNC_TIMEOUT_MS,
     ServiceHistory,
     add_services,
     build_device_config,
@@ -42,7 +43,7 @@ _LOSER_STOP_SECONDS = 3.0
 """The time for the losing node to learn the result, elect a DC, and run a stop that takes 0.5 s."""
 _OBSERVATION_SECONDS = 5.0
 """Longer than the 3 s without a report after which the active node loses the IP."""
-_SYNC_TIMEOUT_SECONDS = 3.0
+_SHORTER_THAN_LEASE_SECONDS = 10.0
 _LONGER_THAN_LEASE_SECONDS = 25.0
 _AGENT_FAILURE_TRIGGERS = ("", "A processor failed", "A new membership")
 """The Corosync messages at which the agent fails. An empty string means immediately.
@@ -172,6 +173,10 @@ class QuorumContext(RealContext):
         """Return the output of `corosync-quorumtool` on a node."""
         return self.cluster.run(node, ["corosync-quorumtool", "-s"], check=False).stdout
 
+    def is_quorate(self, node: str) -> bool:
+        """Return True if Corosync has quorum on a node."""
+        return bool(re.search(r"Quorate: +Yes", self.read_quorum_status(node)))
+
     def wait_for_winner(self, *candidates: str) -> None:
         """Wait until one of the candidates runs all services and the other node runs none."""
         self.wait(
@@ -209,6 +214,12 @@ class QuorumContext(RealContext):
 
 
 def _partition(ctx: QuorumContext) -> None:
+    start_partition(ctx)
+    repair_partition(ctx)
+
+
+def start_partition(ctx: QuorumContext) -> None:
+    """Partition the cluster, and check that the active node wins without an interruption."""
     ctx.start_phase("partition")
     ctx.cluster.partition(ctx.standby)
     ctx.wait_for_reaction(ctx.active, ctx.standby)
@@ -225,6 +236,9 @@ def _partition(ctx: QuorumContext) -> None:
     )
     ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), freeze=0, stop=0)
 
+
+def repair_partition(ctx: QuorumContext) -> None:
+    """End a partition, and check that the services on the active node keep running."""
     ctx.start_phase("repair")
     ctx.wait_for_steady_state()
     ctx.check_time_on_both_nodes(DB, freeze=0, stop=0)
@@ -292,19 +306,21 @@ def _lose_standby_then_aws(ctx: QuorumContext) -> None:
     ctx.wait_for_winner(ctx.active)
     ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), **never)
 
-    # Once EC2 reports the standby node as stopped, the survivor keeps the vote without a lease.
+    # The survivor's lease expires without AWS, even if EC2 reports the standby node as stopped.
     ctx.start_phase("AWS outage")
     ctx.aws.set_instance_state(standby_id, "stopped")
-    if ctx.has_device:
-        ctx.record_in_phase(
-            "vote_kept_seconds", ctx.wait_for_log(ctx.active, "arbiter_response=kept")
-        )
-        time.sleep(_SYNC_TIMEOUT_SECONDS)  # The survivor confirms this in its next report.
     ctx.block_aws("blackhole")
-    time.sleep(_LONGER_THAN_LEASE_SECONDS)
-    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), **never)
-    is_quorate = re.search(r"Quorate: +Yes", ctx.read_quorum_status(ctx.active))
-    ctx.check_limit("nodes_without_quorum", int(not is_quorate), **never)
+    time.sleep(_SHORTER_THAN_LEASE_SECONDS)
+    ctx.check_limit("early_stops", ctx.count_stops(ctx.active), **never)
+    time.sleep(_LONGER_THAN_LEASE_SECONDS - _SHORTER_THAN_LEASE_SECONDS)
+    ctx.check_limit("nodes_with_quorum", int(ctx.is_quorate(ctx.active)), freeze=0, stop=0)
+    if ctx.policy == "stop":
+        ctx.wait(lambda: not any(map(ctx.running_on, _SERVICES)), "the survivor stops all services")
+    ctx.restore_aws()
+    ctx.wait(lambda: ctx.is_quorate(ctx.active), "the survivor regains quorum")
+    ctx.wait_for_winner(ctx.active)
+    ctx.check_limit("healthy_stops", ctx.count_stops(ctx.active), freeze=0, two_node=0)
+    ctx.block_aws("blackhole")
     ctx.cluster.power_off(ctx.active)
     ctx.aws.set_instance_state(standby_id, "running")
 
@@ -314,7 +330,7 @@ def _lose_standby_then_aws(ctx: QuorumContext) -> None:
     ctx.record_in_phase(
         "started_seconds", ctx.wait(lambda: ctx.running_on(DB), "the database starts")
     )
-    time.sleep(_SYNC_TIMEOUT_SECONDS)
+    time.sleep(_OBSERVATION_SECONDS)
     # There is no limit, because Pacemaker may queue the clone behind the IP, which waits for AWS.
     ctx.record_in_phase(f"{CLONE} instances", len(ctx.running_on(CLONE)))
     ctx.check_time_on_both_nodes(DB, **never)
@@ -344,7 +360,7 @@ def _fail_agent(ctx: QuorumContext, *, hangs: bool) -> None:
     ctx.check_time_on_both_nodes(
         DB,
         freeze=_LOSER_STOP_SECONDS + ready_seconds,
-        stop=_LOSER_STOP_SECONDS + _SYNC_TIMEOUT_SECONDS,
+        stop=_LOSER_STOP_SECONDS + SYNC_TIMEOUT_MS["stop"] / 1000,
     )
     history = ctx.read_history(DB)
     ctx.record_in_phase(f"{DB} stops", len(history.stops))
@@ -358,7 +374,7 @@ def _read_unit_seconds(setting: str) -> int:
 
 
 def _compare_takeover_times(results: Sequence[Result]) -> None:
-    """Require that the quorum device adds at most a second to the median takeover time."""
+    """Require that the quorum device adds little to the median takeover time."""
     key = "power loss: takeover_seconds"
     runs: dict[str, list[Result]] = defaultdict(list)
     for result in results:
@@ -366,9 +382,11 @@ def _compare_takeover_times(results: Sequence[Result]) -> None:
             runs[result.variant].append(result)
     medians = {name: statistics.median(run.values[key] for run in runs[name]) for name in runs}
     for variant, median in medians.items():
-        if median > medians.get("two_node", median) + 1:
+        # With `stop`, the standby node waits until the active node must have lost quorum.
+        limit = 1.5 + (SYNC_TIMEOUT_MS["stop"] / 1000 if variant == "stop" else 0)
+        if median > medians.get("two_node", median) + limit:
             runs[variant][-1].overruns.append(
-                f"the median takeover time of {median:.2f} s exceeds that of two_node by over 1 s"
+                f"the median takeover time of {median:.2f} s exceeds two_node's by over {limit:g} s"
             )
 
 

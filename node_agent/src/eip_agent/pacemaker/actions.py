@@ -423,7 +423,10 @@ class FailoverRequests:
         to_move = {status.top_level.get(name, name): name for name in names}
         states = {state, *map(status.roles.get, placement.follows)}
         is_done = states == {"started"} and status.incomplete_groups.isdisjoint(to_move)
-        if snapshot.pacemaker.is_in_transition or state == "starting" or is_done:
+        # Nothing can start here until the peer returns the quorum device's vote, which takes as
+        # long as its services need to stop. Only the request's own timeout limits that wait.
+        is_refused = snapshot.quorum_vote.state == REFUSED
+        if snapshot.pacemaker.is_in_transition or state == "starting" or is_done or is_refused:
             request.last_activity_at = now
         if is_done:
             self._set_progress(request, "done", "the resource is running on the target node")
@@ -454,7 +457,7 @@ class FailoverRequests:
         is_due = now - request.move_requested_at >= _CONSTRAINT_RENEWAL_SECONDS
         # The generator is lazy, so no command runs unless it is due, or after the first error.
         errors = (self._move(snapshot, status, name, request) for name in to_move.values())
-        return next(filter(None, errors), "") if is_due and not blocker else ""
+        return next(filter(None, errors), "") if is_due and not (blocker or is_refused) else ""
 
     def _clear_local_restrictions(
         self, snapshot: NodeState, status: ResourceStatus, top_levels: list[str]

@@ -20,6 +20,7 @@ from functools import cached_property
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.crm_mon import (
+    OUTVOTED_VALUE,
     REMOTE_AGENT,
     find_running_nodes,
     find_unpromoted,
@@ -84,6 +85,10 @@ class Cib:
         """Copy the live CIB. If it is large, omit resources unrelated to `settings.resources`."""
         root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
         _prune_unrelated_resources(root, settings.resources)
+        # Predictions decide who should have the quorum device's vote, so they must ignore the ban
+        # that results from not having it. Otherwise, a recall would be its own justification.
+        for attribute in root.iterfind(f"status//nvpair[@value='{OUTVOTED_VALUE}']"):
+            attribute.set("value", "ignored")
         return cls(settings, folder, "cib", root)
 
     @cached_property

@@ -31,6 +31,7 @@ from typing import Callable
 
 from eip_contract.report import OUTAGE_GRACE_MS, MissingService
 from eip_contract.validation import NAME_PATTERN
+from eip_contract.vote import RECALLED
 
 from eip_agent.config import Settings
 from eip_agent.log import CallStatus
@@ -226,7 +227,8 @@ class ReadinessCheck:
             is_due = missing_seconds >= SERVICE_GRACE_SECONDS and (is_certain or is_overdue)
             if is_due or not part.is_fault:
                 confirmed[name] = part
-        if confirmed != stored:
+        # A recall of the quorum device's vote stops the IP, which hides the fault that caused it.
+        if confirmed != stored and self._store.peek().quorum_vote.state != RECALLED:
             self._store.update_record("readiness", missing_services=confirmed)
 
     def _detect_changes(self, snapshot: NodeState, now: float) -> None:

@@ -330,3 +330,11 @@ def test_missing_service_is_not_reported_unless_online(harness: Harness, state: 
 def test_missing_service_is_reported_if_cluster_is_too_large(harness: Harness) -> None:
     harness.error_type, harness.error_message = ClusterTooLargeError, "too large"
     assert report_service(harness, "stopped", 60) == "stopped"
+
+
+def test_failed_service_stays_reported_while_a_recall_stops_the_ip(harness: Harness) -> None:
+    assert report_service(harness, "failed", 60) == "failed"
+    update_store(harness.store, quorum_vote__state="recalled")
+    assert report_service(harness, "", 60) == "failed"
+    update_store(harness.store, quorum_vote__state="refused")
+    assert report_service(harness, "", 2) == ""

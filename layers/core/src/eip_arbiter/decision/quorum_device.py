@@ -330,10 +330,10 @@ def _should_recall_vote(
 def _is_at_fault(context: RuleContext, voter: Node, service: ResourceState) -> bool:
     """Return True if the voter cannot run the service for a reason of its own."""
     # The IP can keep running after the service behind it has failed.
-    is_service_down = service.missing_service and service.missing_service.is_fault
-    if context.is_claiming(voter) and not is_service_down:
+    missing = service.missing_service
+    if context.is_claiming(voter) and not (missing and missing.is_fault):
         return False
-    if context.unavailable_reason(voter) or service.state == "failed":
+    if context.unavailable_reason(voter) or "failed" in (service.state, missing and missing.state):
         return True
     # The holder has the newest data, so it keeps the vote while its promotion is pending. Another
     # voter also yields for such a reason, and if it cannot get the IP.
