@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from tools.spec.history import HistoryFormatError, parse_history
-from tools.spec.model import LONG_CHECKS, SHORT_CHECKS, ModelCheck
+from tools.spec.model import LONG_CHECKS, SHORT_CHECKS, LeaseCheck, ModelCheck
 from tools.spec.spin import MissingToolError, ModelError, require_tools
 from tools.spec.validation import validate
 
@@ -42,7 +42,7 @@ def main() -> int:
     return int(not result.allowed)
 
 
-def _run_checks(checks: tuple[ModelCheck, ...]) -> int:
+def _run_checks(checks: tuple[ModelCheck | LeaseCheck, ...]) -> int:
     exit_code = 0
     for check in checks:
         result = check.run()

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 MODEL = Path(__file__).with_name("protocol.pml")
+LEASE_MODEL = MODEL.with_name("lease.pml")
 TOOLS = ("spin", "gcc")
 _TIMEOUT_SECONDS = 120.0
 _COMPILER_FLAGS = ("-w", "-DVECTORSZ=4096", "-DNOBOUNDCHECK")
