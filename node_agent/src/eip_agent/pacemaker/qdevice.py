@@ -223,7 +223,11 @@ class Lease:
         is_unanswered = not has_majority and unanswered_seconds >= LEASE_MS / 1000
         if is_unanswered or (response == RECALLED and _has_stopped_services(snapshot)):
             self.ballot = self.ballot._replace(votes_returned=self.ballot.votes_returned + 1)
-            self._requested_at, self._expires_at = now, NEVER
+            self._requested_at = self._awaited_sent_at = now
+            # Stop waiting, so that Corosync also drops the vote of a previous agent process.
+            self._expires_at = self._pending_until = NEVER
+            # That process might have used the same count, so only a later status is a response.
+            self._lease_report = self._awaited_report = next_report
 
         may_vote = now < self._expires_at
         if may_vote or response == REFUSED:

@@ -153,9 +153,11 @@ def _continue_lease(
     if not (voter and voter.report and voter.instance_id in _find_participants(state)):
         return Vote(RECALLED, _NO_RING, 0, context.now_ms)
     # A voter that is not voting yet can still read the response to its request. A lower count of
-    # returned votes shows only that the agent has restarted.
+    # returned votes shows only that the agent has restarted. A new ring ends the lease only if the
+    # voter has seen its peer, because Corosync might still count the vote of a previous agent.
     ballot = voter.ballot
-    is_same_request = ballot.ring == vote.ring and ballot.votes_returned <= vote.votes_returned
+    is_same_partition = ballot.last_full_ring < vote.ring <= ballot.ring
+    is_same_request = is_same_partition and ballot.votes_returned <= vote.votes_returned
     if not (ballot.is_casting or is_same_request or vote.ring == _NO_RING):
         return None
     if voter not in requesters:
