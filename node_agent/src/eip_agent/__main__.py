@@ -171,8 +171,7 @@ def _add_setup_modes(parser: argparse.ArgumentParser) -> None:
         "The value sets Pacemaker's no-quorum-policy, which applies when a node can reach neither "
         "its peer nor the arbiter: 'freeze' (the default) keeps running resources but starts no "
         "others, and 'stop' stops all resources. 'off' removes the quorum device. "
-        "WARNING: Both partitions can have quorum indefinitely, so do not rely on this quorum "
-        "device to protect data. Read eip-agent(8) first.",
+        "WARNING: The quorum device does not replace fencing. Read eip-agent(8) first.",
     )
 
 

@@ -108,6 +108,15 @@ def test_doctor_reports_a_missing_qdevice_unit(migration: QuorumMigration) -> No
     assert "\nfailure" not in migration.run_setup("n1", "--quorum-device", "--yes")
 
 
+def test_policy_change_updates_sync_timeout_on_each_node(migration: QuorumMigration) -> None:
+    migration.run_setup("n1", "--quorum-device", "stop", "--yes")
+    assert "requires `sync_timeout: 10000`" in migration.run_command("n2", "eip-agent", "doctor")[1]
+    assert "\nfailure" not in migration.run_setup("n2", "--quorum-device", "stop", "--yes")
+    for node in migration.cluster.nodes:
+        assert "sync_timeout (u32) = 10000" in migration.run_command(node, "corosync-cmapctl")[1]
+    migration.assert_undisturbed()
+
+
 def test_leave_is_refused_while_the_device_is_enabled(migration: QuorumMigration) -> None:
     output = migration.run_setup("n1", "--leave", "nothing", "--yes", status=1)
     assert output.endswith("Run: eip-agent setup --quorum-device off\n")

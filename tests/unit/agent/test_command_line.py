@@ -53,7 +53,7 @@ def test_quorum_device_help_states_the_change_and_the_risk(
     text = " ".join(read_help("setup", capsys).split())
     assert "experimental" in text
     assert "rewrites corosync.conf" in text
-    assert "Both partitions can have quorum indefinitely" in text
+    assert "does not replace fencing" in text
 
 
 @pytest.mark.parametrize("command", COMMANDS)

@@ -606,6 +606,7 @@ class ServiceGraph:
     Attributes:
         _together: Pairs (a, b) in which b belongs on the node that runs a.
         _needs: Pairs (a, b) in which Pacemaker does not run a without b.
+        _restarts: Pairs (a, b) in which Pacemaker restarts a whenever it starts b.
         _follows: Pairs (a, b) in which b must move for a to move.
     """
 
@@ -617,11 +618,13 @@ class ServiceGraph:
             members = self.expand(group.get("id", ""))
             self._needs += zip(members[1:], members)
             self._together += (*zip(members[1:], members), *zip(members, members[1:]))
+        self._restarts = list(self._needs)
         for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
             is_mandatory = rule.get("kind", "Mandatory") == "Mandatory" and rule.get("score") != "0"
             if is_mandatory and rule.get("first-action") not in ("stop", "demote"):
-                pairs = self._list_pairs(rule, "then", "first")
-                self._needs += ((then, first) for (then, _), (first, _), _ in pairs)
+                pairs = [(a, b) for (a, _), (b, _), _ in self._list_pairs(rule, "then", "first")]
+                self._needs += pairs
+                self._restarts += [] if rule.get("symmetrical") in ("false", "0") else pairs
         self._follows = list(self._together)
         self._add_colocations()
 
@@ -632,6 +635,10 @@ class ServiceGraph:
     def find_prerequisites(self, name: str) -> list[str]:
         """Return a resource and everything without which Pacemaker does not run it."""
         return _find_reachable(self.expand(name), self._needs)
+
+    def find_restart_causes(self, name: str) -> list[str]:
+        """Return a resource and everything whose start makes Pacemaker restart it."""
+        return _find_reachable(self.expand(name), self._restarts)
 
     def find_disabled(self, name: str) -> str | None:
         """Return the resource, or a prerequisite of it, that an operator has stopped or demoted."""

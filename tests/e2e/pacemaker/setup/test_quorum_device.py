@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import stat
 from argparse import Namespace
 from pathlib import Path
@@ -35,7 +36,7 @@ REPORTING_NODES = {"n1": "eip-arbiter-instance=i-1", "n2": "eip-arbiter-instance
 VOTING = "A,V,NMW"
 NOT_VOTING = "A,NV,NMW"
 FAKE_COMMANDS = {
-    "corosync": "test ! -e invalid",
+    "corosync": 'if [ "$1" = -v ]; then cat version; else test ! -e invalid; fi',
     "corosync-cfgtool": "cp corosync.conf loaded",
     "corosync-cmapctl": "cat loaded",
     "corosync-quorumtool": "cat quorum",
@@ -54,6 +55,7 @@ class FakeNode:
         self.directory, self.conf, self._capsys = directory, directory / "corosync.conf", capsys
         self.conf.write_text(CONF)
         self.write_cib()
+        self.set_version("3.1.7")
         self.set_members(VOTING, VOTING)
 
     def write_cib(self, options: str = "", attributes: dict[str, str] = REPORTING_NODES) -> None:
@@ -63,15 +65,29 @@ class FakeNode:
         )
         (self.directory / "cib.xml").write_text(text)
 
+    def set_version(self, version: str) -> None:
+        """Set Corosync's version. Only Corosync 3 can validate a draft of corosync.conf."""
+        (self.directory / "version").write_text(f"Corosync Cluster Engine, version '{version}'")
+        if not version.startswith("3."):
+            (self.directory / "invalid").touch()
+
+    def assert_refused(self, message: str) -> None:
+        """Assert that both a preview and a real run fail with the message, and change no file."""
+        before = {path: path.read_text() for path in self.directory.glob("*.*")}
+        for dry_run in (True, False):
+            status, output = self.run_setup(dry_run=dry_run)
+            assert (status, message in output) == (1, True), output
+        assert {path: path.read_text() for path in self.directory.glob("*.*")} == before
+
     def set_members(self, *devices: str, flags: str = "Quorate") -> None:
         """Set the output of `corosync-quorumtool`, given the Qdevice column of each member."""
         rows = (f"{n:10} {1:10} {device:>10} n{n}\n" for n, device in enumerate(devices, 1))
         (self.directory / "quorum").write_text(f"Flags: {flags}\n{''.join(rows)}")
 
-    def run_setup(self, policy: str = "freeze") -> tuple[int, str]:
+    def run_setup(self, policy: str = "freeze", *, dry_run: bool = False) -> tuple[int, str]:
         """Run `setup --quorum-device POLICY --yes`, and return its exit code and output."""
         arguments = Namespace(shell="pcs", leave=None, yes=True, quorum_device=policy)  # noqa: S604
-        arguments.dry_run = False
+        arguments.dry_run = dry_run
         status = main.run_setup(Settings(), arguments)
         return status, "".join(self._capsys.readouterr())
 
@@ -152,9 +168,45 @@ def test_enabling_fails_with_tie_breaker_missing_member_or_missing_agent(node: F
     assert node.conf.read_text() == CONF
 
 
-def test_corosync_conf_is_unchanged_when_validation_fails(node: FakeNode) -> None:
+def test_nothing_changes_when_validation_fails(node: FakeNode) -> None:
     (node.directory / "invalid").touch()
-    assert (node.run_setup()[0], node.conf.read_text()) == (1, CONF)
+    node.assert_refused("corosync")
+
+
+@pytest.mark.parametrize("version", ["2.4.6", ""])
+def test_old_or_unknown_corosync_is_refused_before_any_change(node: FakeNode, version: str) -> None:
+    node.set_version(version)
+    node.assert_refused("requires Corosync 3")
+
+
+def test_existing_unit_is_not_overwritten(node: FakeNode) -> None:
+    (node.directory / "qdevice.service").write_text("# A unit that setup did not install")
+    node.assert_refused("would overwrite")
+
+
+def test_old_cib_schema_is_refused_before_any_change(node: FakeNode) -> None:
+    path = node.directory / "cib.xml"
+    path.write_text(re.sub(r"pacemaker-\d\.\d+", "pacemaker-1.2", path.read_text()))
+    node.assert_refused("schema")
+
+
+def test_disabling_cleans_up_on_corosync_2(node: FakeNode) -> None:
+    assert node.run_setup()[0] == 0
+    node.set_version("2.4.6")
+    (node.directory / "corosync.conf.new").touch()
+    assert (node.run_setup("off")[0], node.conf.read_text()) == (0, CONF)
+    assert not {"corosync.conf.new", "qdevice.service"} & {p.name for p in node.directory.iterdir()}
+
+
+def test_policy_change_loads_its_sync_timeout_even_after_an_interruption(node: FakeNode) -> None:
+    loaded = node.directory / "loaded"
+    node.run_setup()
+    with_freeze = loaded.read_text()
+    assert "sync_timeout: 3000\n" in with_freeze
+    for _ in range(2):
+        assert "Run this command on the other node" in node.run_setup("stop")[1]
+        assert loaded.read_text() == with_freeze.replace("3000", "10000")
+        loaded.write_text(with_freeze)  # As if setup had ended before the reload.
 
 
 def test_corosync_is_not_reloaded_until_both_nodes_vote(node: FakeNode) -> None:

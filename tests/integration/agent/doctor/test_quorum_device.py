@@ -16,6 +16,7 @@ from tests.support.agent.doctor_samples import (
 
 DEVICE = "quorum.device.model (str) = eip_arbiter\nquorum.device.sync_timeout (u32) = 3000"
 CMAP_WITH_DEVICE = replace_once(CMAP, "\nquorum.two_node (u8) = 1\n", f"\n{DEVICE}\n")
+CMAP_FOR_STOP = replace_once(CMAP_WITH_DEVICE, "timeout (u32) = 3000", "timeout (u32) = 10000")
 
 
 def build_quorum_output(first: str = "A,V,NMW", second: str = "A,V,NMW") -> str:
@@ -31,8 +32,10 @@ Flags:            Quorate
 """
 
 
-def test_check_passes_when_the_device_votes_on_both_nodes() -> None:
-    *_, finding = check_corosync(CMAP_WITH_DEVICE, build_quorum_output(), "freeze")
+@pytest.mark.parametrize("policy", ["freeze", "stop", "demote", ""])
+def test_check_passes_when_the_device_votes_on_both_nodes(policy: str) -> None:
+    cmap = CMAP_WITH_DEVICE if policy == "freeze" else CMAP_FOR_STOP
+    *_, finding = check_corosync(cmap, build_quorum_output(), policy)
     assert (finding.level, finding.check) == ("ok", "Quorum device")
 
 
@@ -64,13 +67,16 @@ def test_check_names_nodes_without_a_vote_and_does_not_suggest_two_node(
 @pytest.mark.parametrize(
     ("cmap", "policy", "has_constraint", "command"),
     [
-        (CMAP_WITH_DEVICE, "ignore", True, "--quorum-device"),
-        (CMAP_WITH_DEVICE, "freeze", False, "--quorum-device"),
+        (CMAP_WITH_DEVICE, "ignore", True, "--quorum-device freeze"),
+        (CMAP_WITH_DEVICE, "freeze", False, "--quorum-device freeze"),
+        (CMAP_FOR_STOP, "stop", False, "--quorum-device stop"),
+        (CMAP_FOR_STOP, "freeze", True, "--quorum-device freeze"),
+        (CMAP_WITH_DEVICE, "stop", True, "--quorum-device stop"),
         (
             replace_once(CMAP_WITH_DEVICE, "timeout (u32) = 3000", "timeout (u32) = 30000"),
             "stop",
             True,
-            "-device",
+            "--quorum-device stop",
         ),
         (
             f"{CMAP_WITH_DEVICE}\nnodelist.node.2.nodeid (u32) = 3\n",
@@ -79,7 +85,7 @@ def test_check_names_nodes_without_a_vote_and_does_not_suggest_two_node(
             "--quorum-device off",
         ),
     ],
-    ids=["ignore", "no constraint", "sync_timeout", "three nodes"],
+    ids=["ignore", "no constraint", "keeps stop", "long", "short", "default", "three nodes"],
 )
 def test_check_fails_when_the_setup_is_incorrect(
     cmap: str, policy: str, has_constraint: bool, command: str

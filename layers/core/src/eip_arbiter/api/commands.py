@@ -207,7 +207,7 @@ def remove_node(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     searched = state if state.find_nodes(name) else replace(state, membership=Membership())
     node = find_node(searched, name)
     if state.vote_holder == node.instance_id:
-        raise RefusedError(f"{node.name} has the quorum device's vote: stop its instance first")
+        raise RefusedError(f"{node.name} has the quorum device's vote: retry after it expires")
     for address in state.addresses.values():
         label = history.describe_address(address)
         if address.holder == node.instance_id:

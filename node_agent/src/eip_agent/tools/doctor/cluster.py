@@ -13,6 +13,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from eip_contract.vote import SYNC_TIMEOUTS_MS
+
 from eip_agent.pacemaker.actions import HEALTH_ATTRIBUTE
 from eip_agent.pacemaker.cib import (
     Cib,
@@ -45,8 +47,6 @@ from eip_agent.tools.doctor.resources import (
 )
 
 TWO_NODES = 2
-QDEVICE_SYNC_TIMEOUT_MS = "3000"
-"""The `quorum.device.sync_timeout` that `eip-agent setup --quorum-device` configures."""
 QDEVICE_UNIT_PATH = "/etc/systemd/system/corosync-qdevice.service"
 """The unit that `eip-agent setup --quorum-device` installs, because pcs expects it to exist."""
 
@@ -103,12 +103,9 @@ def check_corosync(
     node_count = sum(1 for key in cmap if re.fullmatch(r"nodelist\.node\.\d+\.nodeid", key))
     is_arbiter_quorum_device = cmap.get("quorum.device.model") == QDEVICE_MODEL
     if is_arbiter_quorum_device:
-        is_setup_complete = (
-            has_unit_and_constraint
-            and cmap.get("quorum.device.sync_timeout") == QDEVICE_SYNC_TIMEOUT_MS
-            and no_quorum_policy != "ignore"
+        yield from _check_quorum_device(
+            node_count, quorum_output, cmap, no_quorum_policy, has_unit_and_constraint
         )
-        yield from _check_quorum_device(node_count, quorum_output, is_setup_complete)
     # `_check_quorum_device` does not check whether this node has quorum. A cluster with that device
     # therefore needs the general check only to report a loss of quorum.
     if not is_arbiter_quorum_device or not _is_quorate(quorum_output):
@@ -136,36 +133,39 @@ def _check_token(token_ms: int, consensus_ms: int) -> Finding:
 
 
 def _check_quorum_device(
-    node_count: int, quorum_output: str, is_setup_complete: bool
+    node_count: int, quorum_output: str, cmap: Mapping[str, str], policy: str, is_installed: bool
 ) -> Iterator[Finding]:
     """Check a cluster that uses the arbiter as its quorum device.
 
-    `quorum_output` is the output of `corosync-quorumtool -s`. `is_setup_complete` is True if the
-    configuration that `eip-agent setup --quorum-device` creates is in place.
+    `quorum_output` is the output of `corosync-quorumtool -s`. `cmap` has Corosync's running
+    configuration. `policy` is the `no-quorum-policy`, or "" if it is unknown. `is_installed` is
+    True if the device's systemd unit and location constraint exist.
     """
     check = "Quorum device"
     setup_command = "eip-agent setup --quorum-device"
-    nodes_without_vote = " and ".join(find_nodes_without_device_vote(quorum_output))
-    if nodes_without_vote:
-        message = (
-            f"the quorum device is unavailable on {nodes_without_vote}. Do not stop either node."
-        )
+    # The other policies, such as `demote`, interrupt a service as `stop` does.
+    mode = "freeze" if policy in ("freeze", "ignore", "") else "stop"
+    unavailable = " and ".join(find_nodes_without_device_vote(quorum_output))
+    if unavailable:
+        message = f"the quorum device is unavailable on {unavailable}. Do not stop either node."
         remediation = (
-            "Check that eip-agent is running there and can reach an up-to-date arbiter. See QUORUM"
-            " DEVICE in man eip-agent."
+            "Check that eip-agent is running there and can reach an up-to-date arbiter. A new"
+            " cluster or table needs up to a minute. See QUORUM DEVICE in man eip-agent."
         )
         yield failure(check, message, remediation)
     if node_count != TWO_NODES:
         message = f"the quorum device requires two nodes, but the cluster has {node_count}"
         yield failure(check, message, f"Run: {setup_command} off")
-    elif not is_setup_complete:
+    elif not is_installed or policy == "ignore":
         message = (
             "the setup is incomplete: the quorum device requires its location constraint,"
-            f" {QDEVICE_UNIT_PATH}, `sync_timeout: {QDEVICE_SYNC_TIMEOUT_MS}`, and a"
-            " no-quorum-policy other than ignore"
+            f" {QDEVICE_UNIT_PATH}, and a no-quorum-policy other than ignore"
         )
-        yield failure(check, message, f"Run: {setup_command}")
-    elif parse_member_ids(quorum_output) and not nodes_without_vote:
+        yield failure(check, message, f"Run: {setup_command} {mode}")
+    elif policy and cmap.get("quorum.device.sync_timeout") != str(SYNC_TIMEOUTS_MS[mode]):
+        message = f"no-quorum-policy={policy} requires `sync_timeout: {SYNC_TIMEOUTS_MS[mode]}`"
+        yield failure(check, message, f"Run: {setup_command} {mode}")
+    elif parse_member_ids(quorum_output) and not unavailable:
         # The check passes only if the output lists members, because empty output proves nothing.
         yield ok(check, "the quorum device votes on every running node")
 

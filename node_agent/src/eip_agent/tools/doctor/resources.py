@@ -19,7 +19,7 @@ from collections.abc import Collection, Iterator, Mapping
 from eip_contract.report import ReasonCode
 
 from eip_agent.config import Settings
-from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
 from eip_agent.pacemaker.crm_mon import (
     OUTVOTED_CONSTRAINT,
     find_assigned_nodes,
@@ -29,8 +29,9 @@ from eip_agent.pacemaker.crm_mon import (
     find_running_nodes,
     find_top_level,
     get_base_name,
+    get_cluster_options,
 )
-from eip_agent.pacemaker.scheduler import build_unknown_placements, predict_placements
+from eip_agent.pacemaker.scheduler import ServiceGraph, build_unknown_placements, predict_placements
 from eip_agent.pacemaker.takeover import EventKind, Takeovers
 from eip_agent.state import Placement
 from eip_agent.system import CommandError
@@ -193,6 +194,7 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
     for member in sorted(ip_resources):
         yield from _check_ip_resource(cib, check, member)
         yield from _check_installed(cib, check, member)
+        yield from _check_start_order(cib, check, member)
     for member in members:
         # Check the services that run with the IP, unless they are in a clone or a bundle.
         if member not in ip_resources and top_level.tag in ("resource", "group"):
@@ -401,6 +403,25 @@ def _check_installed(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
             message = f"{node} cannot take over: Pacemaker has recorded {resource} as not installed"
             command = f"crm_resource --refresh --resource {resource} --node {node}"
             yield failure(check, message, f"Start the agent there. If this remains, run: {command}")
+
+
+def _check_start_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
+    """Warn if the IP must start after a service, in a cluster with the quorum device.
+
+    Without fencing, a service keeps running on a node whose Corosync crashed. When that node
+    rejoins, Pacemaker restarts everything that is ordered after the service, even with
+    `stop_unexpected`. The stopped IP has no stickiness, so both can move back to that node.
+    """
+    has_fencing = get_cluster_options(cib.status).get(get_fencing_option_name(cib.status)) == "true"
+    if has_fencing or cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is None:
+        return
+    # A clone is expected on both nodes, and setup itself can order IPaddr2 before the IP.
+    paths = ("clone//primitive", "master//primitive", "bundle", "*[@type='IPaddr2']")
+    exempt = {element.get("id") for path in paths for element in cib.root.iterfind(f".//{path}")}
+    causes = set(ServiceGraph(cib).find_restart_causes(ip))
+    for name in sorted(causes.difference(exempt, cib.settings.resources, [ip])):
+        message = f"{ip} must start after {name}, so a Corosync crash can move {ip} twice"
+        yield warning(check, message, f"Use kind=Optional, or put {ip} first in its group.")
 
 
 def _check_ip_resource(cib: Cib, check: str, resource: str) -> Iterator[Finding]:

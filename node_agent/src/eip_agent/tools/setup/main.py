@@ -31,6 +31,7 @@ from pathlib import Path
 from typing import Any, Callable, TypeVar
 
 from eip_contract.validation import NAME_PATTERN
+from eip_contract.vote import SYNC_TIMEOUTS_MS
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name, parse_xml
@@ -53,11 +54,11 @@ from eip_agent.pacemaker.takeover import Verdict, compare_takeovers
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
 from eip_agent.tools.break_glass import ALLOCATION_ID_REGEX, IP_OR_PREFIX_LIST_REGEX
 from eip_agent.tools.doctor.cluster import (
-    QDEVICE_SYNC_TIMEOUT_MS,
     QDEVICE_UNIT_PATH,
     TWO_NODES,
     find_nodes_without_device_vote,
 )
+from eip_agent.tools.doctor.node import get_output
 from eip_agent.tools.setup.plan import (
     MAINTENANCE_MODE_XPATH,
     Command,
@@ -402,13 +403,7 @@ _SET_NO_QUORUM_POLICY = ["crm_attribute", "--name", "no-quorum-policy", "--updat
 _EDIT_CONSTRAINTS = ["cibadmin", "--scope", "constraints"]
 _OUTVOTED_RULE_XPATH = f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']/rule"
 
-_DEVICE_SECTION = [
-    "device {",
-    f"  model: {QDEVICE_MODEL}",
-    "  votes: 1",
-    f"  sync_timeout: {QDEVICE_SYNC_TIMEOUT_MS}",
-    "}",
-]
+_DEVICE_SECTION = "device {{\n  model: {model}\n  votes: 1\n  sync_timeout: {sync_timeout}\n}}"
 _REPLACED_QUORUM_OPTIONS = re.compile(
     r"^[ \t]*(device\s*\{[^}]*\}|two_node:|expected_votes:|auto_tie_breaker|last_man_).*\n",
     re.MULTILINE,
@@ -442,10 +437,8 @@ device's vote can fence, so you can remove pcmk_delay_base, pcmk_delay_max and
 priority-fencing-delay.
 """
 _EXPERIMENTAL_WARNING = """
-WARNING: The quorum device is experimental. Both partitions can have quorum indefinitely,
-for example after a forced failover away from a node that is unreachable but still running.
-Do not run `eip-arbiter failover --force` until EC2 shows that instance as stopped, and do not
-rely on this quorum device to protect data. For other causes, see QUORUM DEVICE in: man eip-agent
+WARNING: The quorum device is experimental and does not replace fencing. With freeze, a service
+can run on both nodes while one node is isolated. See QUORUM DEVICE in: man eip-agent
 """
 
 
@@ -481,7 +474,14 @@ class QuorumDeviceSetup(Setup):
             old_conf: The current text of corosync.conf.
             quorum_status: The output of `corosync-quorumtool -s`.
         """
-        new_conf = _replace_quorum_options(old_conf, _DEVICE_SECTION)
+        if not _is_corosync_supported():
+            raise SetupError("The quorum device requires Corosync 3 or later.\nRun: corosync -v")
+        if os.path.lexists(QDEVICE_UNIT_PATH) and not _has_placeholder_unit():
+            raise SetupError(f"Setup would overwrite {QDEVICE_UNIT_PATH}.\nMove that file first.")
+        # The value of `--quorum-device` is the requested no-quorum-policy.
+        sync_timeout = str(SYNC_TIMEOUTS_MS[self._arguments.quorum_device])
+        section = _DEVICE_SECTION.format(model=QDEVICE_MODEL, sync_timeout=sync_timeout)
+        new_conf = _replace_quorum_options(old_conf, section.splitlines())
         node_count = count_qdevice_nodes(new_conf)
         if node_count != TWO_NODES:
             raise SetupError(
@@ -498,11 +498,13 @@ class QuorumDeviceSetup(Setup):
         if cib.root.find(_OUTVOTED_RULE_XPATH) is None:
             constraint = _build_outvoted_constraint(options["no-quorum-policy"])
             cib_commands.append([*_EDIT_CONSTRAINTS, "--create", "-X", constraint])
-        # The value of `--quorum-device` is the requested no-quorum-policy.
+            # Try the command on the copy, because an old CIB schema has no `rsc-pattern`.
+            if cib.run(*cib_commands[0], success_statuses=(0, os.EX_CONFIG)).status:
+                raise SetupError("The CIB's schema is too old.\nRun: cibadmin --upgrade --force")
         if options["no-quorum-policy"] != self._arguments.quorum_device:
             cib_commands.append([*_SET_NO_QUORUM_POLICY, self._arguments.quorum_device])
-        is_configured = new_conf == old_conf and not cib_commands
-        if is_configured and _is_qdevice_loaded() and _has_placeholder_unit():
+        is_configured = new_conf == old_conf and not cib_commands and _has_placeholder_unit()
+        if is_configured and _is_qdevice_loaded("sync_timeout", sync_timeout):
             return Plan()
 
         unit_draft = Path(self._temp_dir, "unit")
@@ -543,20 +545,22 @@ class QuorumDeviceSetup(Setup):
 
         commands.append(build_shell_command(self._shell, "sync_corosync_conf"))
         if _has_placeholder_unit():
-            commands.append(["rm", QDEVICE_UNIT_PATH])
+            commands.append(["rm", "-f", QDEVICE_UNIT_PATH, f"{COROSYNC_CONF}.new"])
         commands += _RELOAD_COMMANDS
         return Plan(final_commands=commands, preamble=_format_diff(old_conf, new_conf))
 
     def _plan_conf_update(self, old_conf: str, new_conf: str) -> list[Command]:
-        """Write a draft of corosync.conf, and return commands that validate and install it."""
+        """Write and validate a draft of corosync.conf, and return the commands that install it."""
         if new_conf == old_conf:
             return []
         draft = Path(self._temp_dir, "corosync.conf")
         draft.write_text(new_conf, "latin-1")
+        if _is_corosync_supported():  # Corosync 2 has no `-c`, but disabling must work there.
+            validate = ["corosync", "-t", "-c", str(draft)]
+            self._handle_result(validate, run_command(validate, _CHECK_TIMEOUT_SECONDS))
         staged_path = f"{COROSYNC_CONF}.new"
         return [
             ["install", "-m", "644", str(draft), staged_path],
-            ["corosync", "-t", "-c", staged_path],
             ["sync", staged_path],
             ["cp", "-p", COROSYNC_CONF, f"{COROSYNC_CONF}.old"],
             ["mv", staged_path, COROSYNC_CONF],
@@ -572,7 +576,6 @@ class QuorumDeviceSetup(Setup):
         if command == build_shell_command(self._shell, "sync_corosync_conf"):
             if result.status != 0:
                 _print(f"Could not copy corosync.conf to the other node: {result.describe_error()}")
-            _print("Run this command on the other node now, unless you have already done so.")
         elif command == _DAEMON_RELOAD:
             # The next command reloads Corosync, which applies the new corosync.conf. If that
             # enables the device, first wait until both agents cast the device's vote.
@@ -580,6 +583,10 @@ class QuorumDeviceSetup(Setup):
                 _retry(_check_both_nodes_vote)
         else:
             super()._handle_result(command, result)
+
+    def _print_next_steps(self, _plan: Plan) -> None:
+        """Remind the operator of the other node, whose corosync.conf also depends on the policy."""
+        _print("Run this command on the other node now, unless you have already done so.")
 
 
 # Helpers for the quorum device
@@ -657,10 +664,15 @@ def _read_quorum_status() -> str:
     return output
 
 
-def _is_qdevice_loaded() -> bool:
-    """Return True if the running Corosync uses the quorum device, regardless of corosync.conf."""
-    result = run_command(["corosync-cmapctl", "-g", "quorum.device.model"], _CHECK_TIMEOUT_SECONDS)
-    return QDEVICE_MODEL in result.output
+def _is_corosync_supported() -> bool:
+    """Return True if Corosync's version is known to be 3 or later."""
+    return bool(re.search(r"version '([3-9]|[1-9][0-9])\.", get_output("corosync", "-v")))
+
+
+def _is_qdevice_loaded(option: str = "model", value: str = QDEVICE_MODEL) -> bool:
+    """Return True if the running Corosync has this device option, regardless of corosync.conf."""
+    command = ["corosync-cmapctl", "-g", f"quorum.device.{option}"]
+    return value in run_command(command, _CHECK_TIMEOUT_SECONDS).output.split()
 
 
 def _has_placeholder_unit() -> bool:
