@@ -464,6 +464,10 @@ class QuorumDeviceSetup(Setup):
         old_conf = Path(COROSYNC_CONF).read_text("latin-1")  # Latin-1 can decode any byte.
         if self._arguments.quorum_device == "off":
             return self._plan_disable(cib, old_conf)
+        if not _is_corosync_supported():
+            raise SetupError("The quorum device requires Corosync 3 or later.\nRun: corosync -v")
+        if os.path.lexists(QDEVICE_UNIT_PATH) and not _has_placeholder_unit():
+            raise SetupError(f"Setup would overwrite {QDEVICE_UNIT_PATH}.\nMove that file first.")
         return self._plan_enable(cib, old_conf, quorum_status)
 
     def _plan_enable(self, cib: Cib, old_conf: str, quorum_status: str) -> Plan:
@@ -474,10 +478,6 @@ class QuorumDeviceSetup(Setup):
             old_conf: The current text of corosync.conf.
             quorum_status: The output of `corosync-quorumtool -s`.
         """
-        if not _is_corosync_supported():
-            raise SetupError("The quorum device requires Corosync 3 or later.\nRun: corosync -v")
-        if os.path.lexists(QDEVICE_UNIT_PATH) and not _has_placeholder_unit():
-            raise SetupError(f"Setup would overwrite {QDEVICE_UNIT_PATH}.\nMove that file first.")
         # The value of `--quorum-device` is the requested no-quorum-policy.
         sync_timeout = str(SYNC_TIMEOUTS_MS[self._arguments.quorum_device])
         section = _DEVICE_SECTION.format(model=QDEVICE_MODEL, sync_timeout=sync_timeout)
