@@ -411,6 +411,17 @@ def test_standby_node_gets_the_vote_when_the_isolated_node_stops_waiting(sync_se
     assert (active.lease.state, world.quorate) == ("", [2])
 
 
+def test_repeated_membership_changes_do_not_keep_the_vote_from_the_standby_node() -> None:
+    world = make_healthy_world()
+    active, standby = world.machines
+    active.can_send = active.can_receive = False
+    world.form_ring(sees_peer=False)
+    for _ in range(3):
+        standby.ring = next(world.rings)
+        world.run(4)
+    assert world.quorate == [2]
+
+
 def test_unconfirmed_replacement_gets_the_vote_if_the_only_member_is_stopped() -> None:
     world = make_healthy_world()
     membership = Membership((instance_id(1),), (instance_id(2),))
@@ -434,7 +445,7 @@ def test_holder_keeps_the_vote_if_it_reconnects_last_after_an_aws_outage() -> No
     world = make_partitioned_world()
     holder, standby = world.machines
     holder.can_send = standby.can_send = False
-    world.run(60)
+    world.run(70)  # The standby node's last request is then older than `sync_timeout`.
     standby.can_send = True
     world.run(8)
     holder.can_send = True

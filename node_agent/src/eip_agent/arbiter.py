@@ -414,12 +414,11 @@ class StatusPoller:
         if is_any_resource_starting(snapshot) or snapshot.quorum_vote.state == VOTE_PENDING:
             return _URGENT_POLL_SECONDS
         # Poll faster during an operator's failover request, so that its Pacemaker constraint is
-        # removed soon after the request ends. `peek()` returns the latest state without locking.
-        requests = self._store.peek().failover_requests
+        # removed soon after the request ends. The lease of a quorum vote depends on polls too.
+        if snapshot.failover_requests or snapshot.quorum_vote.state:
+            return self._settings.fast_report_seconds
         # Also poll faster whenever this node is sending reports faster than normal.
-        is_steady = (
-            not requests and self._store.report_interval_seconds >= self._settings.report_seconds
-        )
+        is_steady = self._store.report_interval_seconds >= self._settings.report_seconds
         return self._settings.status_seconds if is_steady else self._settings.fast_report_seconds
 
 

@@ -385,3 +385,43 @@ def test_reassigning_an_expired_vote_is_conditional_on_its_nodes_last_report() -
     decision = decide_vote(with_n1_vote(expired), POLICY, NOW)
     assert decision is not None
     assert ReportVersion(N1, 1, 101) in decision.read_set
+
+
+def get_vote_states(cluster: ClusterState) -> dict[str, str]:
+    """Return the state of each node's vote after a decision."""
+    votes = (decide_vote(cluster, POLICY, NOW) or cluster).votes
+    return {instance_id: vote.state for instance_id, vote in votes.items()}
+
+
+def test_lease_expires_even_if_the_last_report_announced_a_long_interval() -> None:
+    voter = silent_node(silent_ms=30_000, ballot=CASTING)
+    assert voter.report
+    voter = replace(voter, report=replace(voter.report, next_report_within_ms=60_000))
+    assert N1 not in get_vote_states(with_n1_vote(snapshot(voter, vote_requester())))
+
+
+@pytest.mark.parametrize("is_reported", [True, False], ids=["disabled", "not in Pacemaker"])
+def test_unused_ip_does_not_prevent_a_recall_for_another_ip(is_reported: bool) -> None:
+    voter = standing_by(1, **SERVICE_FAILED)
+    assert voter.report
+    resources = dict(voter.report.resources)
+    if is_reported:
+        resources["admin"] = replace(resources["eip"], reason_code=ReasonCode.RESOURCE_DISABLED)
+    voter = replace(voter, report=replace(voter.report, resources=resources))
+    cluster = snapshot(voter, vote_requester()).with_addresses(address(resource="admin"))
+    assert get_vote_states(with_n1_vote(cluster))[N1] == RECALLED
+
+
+def test_vote_stays_if_forced_requests_for_two_ips_name_both_nodes() -> None:
+    request = FailoverRequest("o-2", N1, True, NOW - 1_000, NOW + 60_000)
+    cluster = snapshot(holding(ballot=CASTING), vote_requester(), at=WITH_FORCED_REQUEST)
+    cluster = cluster.with_addresses(address(resource="other", request=request))
+    assert get_vote_states(with_n1_vote(cluster))[N1] == LENT
+
+
+def test_serving_voter_is_not_recalled_after_it_is_registered_again() -> None:
+    cluster = with_n1_vote(snapshot(holding(ballot=CASTING, could_run=None), vote_requester()))
+    decision = decide_vote(cluster.without_nodes([N1]), POLICY, NOW)
+    assert decision is not None
+    assert not decision.votes[N1].is_for_ballot(CASTING)
+    assert get_vote_states(replace(cluster, votes=decision.votes))[N1] == LENT

@@ -45,15 +45,17 @@ class Ballot(NamedTuple):
 
     Attributes:
         ring: The sequence number of Corosync's current membership.
-        last_full_ring: The sequence number of the last membership that included both nodes.
+        last_full_ring: The sequence number of the last membership that included both nodes, or 0
+            if there was none since the agent connected to Corosync.
         votes_returned: How many times the node has returned the vote or withdrawn its request
             since it last saw its peer.
         is_casting: The node is voting under a lease.
-        reconnected: The node's reports did not reach the arbiter until a moment ago. The cause
-            might be an AWS outage, which would also explain why other nodes are not reporting.
+        reconnected: The node's reports did not reach the arbiter until a moment ago, or the node
+            has just started alone. The same cause might explain why its peer is not reporting.
         sync_timeout_ms: How long the node keeps quorum after a membership change while it waits
             for the arbiter's response.
-        ring_age_ms: The time since the last membership change, up to `DEVICE_TIMEOUT_MS`.
+        ring_age_ms: The time since the node lost its peer or last returned the vote, up to
+            `DEVICE_TIMEOUT_MS`. Further membership changes of a lone node do not reset it.
     """
 
     ring: int = 0
@@ -78,8 +80,9 @@ class Vote(NamedTuple):
 
     Attributes:
         state: `LENT`, `RECALLED` or `REFUSED`.
-        ring: The `ring` of the ballot that this reply is for.
-        votes_returned: How many times the node had given the vote back when it sent that ballot.
+        ring: The `ring` of the ballot that this reply is for, or 0 if the arbiter no longer renews
+            the lease because the node is not a member. `at_ms` is then when the renewals ended.
+        votes_returned: How many times the node had returned the vote when it sent that ballot.
             Together with `ring`, this count identifies the ballot.
         at_ms: When the arbiter gave the vote, in milliseconds since the epoch; 0 if it refused.
         handovers: How many recalls preceded this vote in the current partition.
@@ -91,10 +94,6 @@ class Vote(NamedTuple):
     at_ms: int = 0
     handovers: int = 0
 
-    def is_for_ballot(self, ballot: Ballot | None) -> bool:
-        """Return True if this is the reply to the given ballot and not to an earlier request.
-
-        `ring` and `votes_returned` identify a request. Return False if `ballot` is None.
-        """
-        requested = (ballot.ring, ballot.votes_returned) if ballot else None
-        return requested == (self.ring, self.votes_returned)
+    def is_for_ballot(self, ballot: Ballot) -> bool:
+        """Return True if this is the reply to the given ballot and not to an earlier request."""
+        return (ballot.ring, ballot.votes_returned) == (self.ring, self.votes_returned)

@@ -127,8 +127,8 @@ class QuorumDevice:
         if has_majority:
             # A majority has quorum anyway. Here the vote only shows operators, in Corosync's tools,
             # that the arbiter is available. The device votes if the arbiter receives this node's
-            # reports and knows that the node uses the device (`is_voter`). In a one-node cluster,
-            # the device always votes.
+            # reports and is ready to give it the vote (`is_voter`). In a one-node cluster, the
+            # device always votes.
             cast_vote = node_count < _SUPPORTED_NODE_COUNT or (
                 snapshot.own_node.is_voter
                 and not snapshot.errors.publish
@@ -174,7 +174,6 @@ class Lease:
         self.ballot = Ballot()
         self.state = ""
         self.sync_timeout_ms = DEVICE_TIMEOUT_MS
-        self._ring_changed_at = NEVER
         self._requested_at = NEVER  # When this node last made a new request for the vote.
         self._pending_until = NEVER  # Until when Corosync may wait for the arbiter's response.
         self._expires_at = NEVER  # `NEVER` precedes all times, so it means that there is no lease.
@@ -237,7 +236,7 @@ class Lease:
             is_casting=may_vote,
             reconnected=now - self._disconnected_at < _RECONNECT_GRACE_SECONDS,
             sync_timeout_ms=self.sync_timeout_ms,
-            ring_age_ms=int(min(1000 * (now - self._ring_changed_at), DEVICE_TIMEOUT_MS)),
+            ring_age_ms=int(min(1000 * (now - self._requested_at), DEVICE_TIMEOUT_MS)),
         )
         return may_vote
 
@@ -252,7 +251,7 @@ class Lease:
             self._expires_at = self._pending_until = NEVER
         elif not self.ballot.needs_vote:
             self._requested_at, self._pending_until = now, now + self.sync_timeout_ms / 1000
-        self.ballot, self._ring_changed_at = self.ballot._replace(ring=ring), now
+        self.ballot = self.ballot._replace(ring=ring)
 
     def _track_reports(
         self, acked_report: tuple[int, int], next_report: tuple[int, int], now: float
@@ -292,10 +291,10 @@ class Lease:
 def _has_stopped_services(snapshot: NodeState) -> bool:
     """Return True if this node is known to run no services, and cannot start any."""
     view = snapshot.pacemaker
-    # The node attribute that bans all resources replaces the one that shows the instance ID.
+    # One node attribute holds either the instance ID or the value that bans all resources.
     is_banned = snapshot.instance_id not in snapshot.membership.instance_ids
     is_idle = is_view_current(snapshot) and not (view.has_services or view.is_in_transition)
-    return view.state == "offline" or (is_banned and is_idle)
+    return is_banned and is_idle
 
 
 class _RingId(ctypes.Structure):

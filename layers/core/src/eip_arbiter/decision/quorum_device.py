@@ -10,8 +10,8 @@ is requesting the vote. The *holder* is the node that has the floating IPs.
 1. The vote is a lease. It ends by the voter's own later report, or `VOTE_EXPIRY_MS` after the
    voter's last report. Nothing else ends it, because nothing else stops the voter from casting it.
 2. Only confirmed members take part, unless no member can be running.
-3. A free vote goes to the holder. The other node gets it only if the `rules` module would grant
-   that node the IPs.
+3. A free vote goes to the holder. The other node gets it if the holder is shut down, if an operator
+   requests that, or if the `rules` module would grant that node the IPs.
 4. The arbiter can recall the vote. The voter then stops its services and returns the vote.
 """
 
@@ -95,14 +95,9 @@ class _VoteContext(RuleContext):
     @cached_property
     def best_claimant(self) -> Node | None:
         """Return the requester, or None if an automatic failover to it is not allowed."""
-        is_in_standby_mode = (
-            self.requester.report and self.requester.report.pacemaker_state == "standby"
-        )
-        return (
-            None
-            if is_in_standby_mode or self.is_paused or self.ineligible_reason(self.requester)
-            else self.requester
-        )
+        if self.requester.report and self.requester.report.pacemaker_state == "standby":
+            return None
+        return None if self.is_paused or self.ineligible_reason(self.requester) else self.requester
 
 
 def decide_vote(state: ClusterState, policy: Policy, now_ms: int) -> VoteDecision | None:
@@ -151,7 +146,7 @@ def _continue_lease(
     if vote.ring == _NO_RING and voter not in requesters:
         return vote if context.now_ms - vote.at_ms < VOTE_EXPIRY_MS else None
     if not (voter and voter.report and voter.instance_id in _find_participants(state)):
-        return Vote(RECALLED, _NO_RING, 0, context.now_ms)
+        return vote._replace(ring=_NO_RING, at_ms=context.now_ms)
     # A voter that is not voting yet can still read the response to its request. A lower count of
     # returned votes shows only that the agent has restarted. A new ring ends the lease only if the
     # voter has seen its peer, because Corosync might still count the vote of a previous agent.
@@ -206,9 +201,11 @@ def _find_requesters(state: ClusterState, now_ms: int) -> list[Node]:
     # `last_full_ring` is the last ring that included both nodes. A request from an earlier ring is
     # out of date, because the nodes have been together since. However, a node that has never seen
     # its peer might have a new disk, on which ring numbers start over.
+    # A report that announces a long interval stays fresh for longer than it can support a lease.
     return [
         node
         for node in reporting
+        if node.report and now_ms - node.report.received_at_ms < VOTE_EXPIRY_MS
         if node.ballot.needs_vote
         and (node.ballot.ring > last_full_ring or not node.ballot.last_full_ring)
     ]
@@ -217,8 +214,7 @@ def _find_requesters(state: ClusterState, now_ms: int) -> list[Node]:
 def _build_context(state: ClusterState, policy: Policy, now_ms: int) -> RuleContext:
     """Return the rule context of the floating IP that decides the vote for the whole cluster.
 
-    There is only one vote, so one IP has to stand for all of them. The first choice is an IP whose
-    holder has not reported that it stopped serving. The second choice is any IP that has a holder.
+    There is only one vote, so one IP has to stand for all of them.
 
     The rules normally exclude a node while the other node has the vote. Here the rules are used to
     assign the vote itself, so the context omits the current votes. It also omits the unconfirmed
@@ -230,10 +226,15 @@ def _build_context(state: ClusterState, policy: Policy, now_ms: int) -> RuleCont
     state = replace(state, votes={}, membership=replace(state.membership, joining=joining))
     addresses = (state.addresses[resource] for resource in sorted(state.addresses))
     contexts = (RuleContext(state, address, policy, now_ms) for address in addresses)
-    # False sorts before True.
-    return min(
-        contexts, key=lambda context: (not context.holder, bool(context.holder_release_reason))
-    )
+    return max(contexts, key=_rank_address)
+
+
+def _rank_address(context: RuleContext) -> tuple[bool, bool, bool]:
+    """Prefer an IP that has a holder, then one that is meant to run, then one that is served."""
+    report = context.holder.report if context.holder else None
+    service = report.resources.get(context.address.resource) if report else None
+    is_enabled = service is not None and service.reason_code != ReasonCode.RESOURCE_DISABLED
+    return context.holder is not None, is_enabled, not context.holder_release_reason
 
 
 def _is_down(node: Node) -> bool:
@@ -306,14 +307,13 @@ def _should_recall_vote(
     In addition, a forced request must name the other node, or the voter must be at fault.
     """
     other = next((node for node in requesters if node is not voter), None)
-    if (
-        not (other and voter.report)
-        or other.ballot.reconnected
-        or context.unavailable_reason(other)
-    ):
+    if not other or other.ballot.reconnected or context.unavailable_reason(other):
+        return False
+    # A forced request that names the voter would bring the vote back immediately.
+    if not voter.report or _is_forced_target(context, voter):
         return False
     service = voter.report.resources.get(context.address.resource, ResourceState("unknown", 0))
-    can_stop = voter.report.pacemaker_state in ("online", "standby", "offline")
+    can_stop = voter.report.pacemaker_state in ("online", "standby")
     if not can_stop or service.reason_code in _NO_RECALL_CODES:
         return False
     if _is_forced_target(context, other):
@@ -323,10 +323,10 @@ def _should_recall_vote(
         return False
     # Stopping the services can hide the fault. For example, the promotion of a stopped replica
     # cannot be predicted. A recall therefore continues until the voter is known to be repaired.
-    if vote.state == RECALLED and not service.could_run:
-        return True
+    is_unrepaired = vote.state == RECALLED and not service.could_run
     grace_ms = min(RECALL_GRACE_MS * 2**vote.handovers, MAX_RECALL_GRACE_MS)
-    return context.now_ms - vote.at_ms >= grace_ms and _is_at_fault(context, voter, service)
+    is_grace_over = context.now_ms - vote.at_ms >= grace_ms
+    return is_unrepaired or (is_grace_over and _is_at_fault(context, voter, service))
 
 
 def _is_at_fault(context: RuleContext, voter: Node, service: ResourceState) -> bool:
@@ -337,9 +337,8 @@ def _is_at_fault(context: RuleContext, voter: Node, service: ResourceState) -> b
         return False
     if context.unavailable_reason(voter) or "failed" in (service.state, missing and missing.state):
         return True
-    # The holder has the newest data, so it keeps the vote while its promotion is pending. Another
-    # voter also yields for such a reason, and if it cannot get the IP.
+    # The holder has the newest data, so it keeps the vote while its promotion is pending. Any other
+    # voter is at fault whenever it cannot run the service or cannot get the IP.
     if voter is context.holder:
         return service.could_run is False and service.reason_code in _NODE_FAULT_CODES
-    is_barred = context.ineligible_reason(voter) and not _is_forced_target(context, voter)
-    return service.could_run is False or bool(is_barred)
+    return service.could_run is False or bool(context.ineligible_reason(voter))
