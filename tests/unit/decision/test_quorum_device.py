@@ -58,9 +58,9 @@ def with_n1_vote(
     return replace(cluster, votes={N1: vote})
 
 
-def build_node_with_only_the_ip() -> Node:
+def build_node_with_only_the_ip(**fields: Any) -> Node:
     """Return n1, which still runs the IP after its database has failed."""
-    node = holding(**SERVICE_FAILED)
+    node = holding(**fields)
     assert node.report
     resource = replace(node.report.resources["eip"], missing_service=MissingService("db", "failed"))
     return replace(node, report=replace(node.report, resources={"eip": resource}))
@@ -174,8 +174,15 @@ CASES = {
         None,
         None,
     ),
+    "colocated service has failed, and the IP could run without it": (
+        with_n1_vote(
+            snapshot(build_node_with_only_the_ip(ballot=ALONE, could_run=True), vote_requester())
+        ),
+        RECALLED,
+        REFUSED,
+    ),
     "service has failed behind the running IP": (
-        with_n1_vote(snapshot(build_node_with_only_the_ip(), vote_requester())),
+        with_n1_vote(snapshot(build_node_with_only_the_ip(**SERVICE_FAILED), vote_requester())),
         RECALLED,
         REFUSED,
     ),
