@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from eip_arbiter.aws.codec import encode_state_response
 from eip_contract.state import read_status
 from eip_contract.vote import Ballot
 
@@ -17,6 +18,8 @@ def test_node_is_a_voter_only_when_the_table_is_old_enough_to_give_a_vote(
     local.settle_on_n1(cluster)
     local.wait(age_seconds)
     local.deliver(cluster.runs("n1", ballot=Ballot(8, 8)))
-    assert read_status(cluster.item()).node(cluster.instance("n1")).is_voter is is_ready
+    # A node reads the status both from the table and from the response to an urgent report.
+    for item in (cluster.item(), encode_state_response(cluster.snapshot)["Item"]):
+        assert read_status(item).node(cluster.instance("n1")).is_voter is is_ready
     local.deliver(cluster.runs("n1", lost=("n2",), ballot=Ballot(12, 8)))
     assert bool(read_status(cluster.item()).votes) is is_ready

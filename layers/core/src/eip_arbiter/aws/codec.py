@@ -423,6 +423,8 @@ def encode_state_for_nodes(state: ClusterState) -> dict[str, Any]:
         key.ADDRESSES: {name: _ADDRESS.encode(ip) for name, ip in state.addresses.items()},
         key.TOMBSTONES: _encode_tombstones(state.tombstones),
     }
+    if state.votes_known_since_ms:
+        item[key.VOTES_KNOWN_SINCE] = state.votes_known_since_ms
     return (item | {key.VOTES: _VOTES.encode(state.votes)}) if state.votes else item
 
 
