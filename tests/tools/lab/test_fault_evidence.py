@@ -80,6 +80,12 @@ def test_node_is_quorate_alone_only_as_sole_member_of_the_primary_component() ->
     assert [is_alone for _, is_alone in with_wait] == [False, True, True, False]
 
 
+def test_quorum_events_with_the_same_timestamp_keep_their_order() -> None:
+    times = [at for at, _ in parse_quorate_alone(f"{TIME} notice  [QUORUM] Members[1]: 1\n" * 50)]
+    assert len(times) == 50
+    assert times == sorted(times)
+
+
 def route(at: float, table: str, target: str, destination: str = "10.99.0.10/32") -> Reroute:
     return Reroute(at, at, "Arbitration", "ReplaceRoute", table, destination, "", target)
 

@@ -63,11 +63,11 @@ def parse_timestamp(text: str) -> float:
 
     The log uses local time without a year. Use this year or last year, whichever is closer to now.
     """
-    now = time.time()
+    now, monotonic_now = time.time(), time.monotonic()
     this_year = time.localtime(now).tm_year
     candidates = [
         datetime.strptime(f"{year} {text}", "%Y %b %d %H:%M:%S.%f").astimezone().timestamp()
         for year in (this_year - 1, this_year)
     ]
     logged_at = min(candidates, key=lambda candidate: abs(candidate - now))
-    return time.monotonic() - (now - logged_at)
+    return monotonic_now - (now - logged_at)

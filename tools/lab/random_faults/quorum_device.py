@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from math import inf
 
 from tools.lab.faults.base import Lab
 from tools.lab.quorum_device import CLONE, DB, read_service_history
@@ -69,12 +70,14 @@ def parse_quorate_alone(log: str, *, include_wait: bool = False) -> Iterator[Tra
     membership both before and after it waits for the device. With `include_wait`, the membership
     counts from the first of these entries.
     """
-    is_quorate = False
+    is_quorate, at = False, -inf
     for event in _COROSYNC_EVENT.finditer(log):
         if not event["members"]:
             is_quorate = event["component"] == "primary"
         if not event["component"] and (include_wait or not event["sync"]):
-            yield parse_timestamp(event["at"]), is_quorate and event["members"] == "1"
+            # The conversion is not exact, and must not reorder the events of one millisecond.
+            at = max(at, parse_timestamp(event["at"]))
+            yield at, is_quorate and event["members"] == "1"
 
 
 def _build_spans(node: str, transitions: Iterable[Transition], since: float) -> list[Span]:
