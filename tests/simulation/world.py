@@ -11,6 +11,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -510,4 +511,6 @@ class World:
 
 def run(setup: Setup, *, keep_timeline: bool = False) -> Result:
     """Run a setup once. The same setup always produces the same result."""
-    return World(setup, keep_timeline=keep_timeline).run()
+    world = World(setup, keep_timeline=keep_timeline)
+    with closing(world.loop):
+        return world.run()

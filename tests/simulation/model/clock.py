@@ -78,6 +78,7 @@ class Loop:
         self._queue: list[tuple[float, int, Timer]] = []
         self._count = 0
         self._hub = getcurrent()
+        self._tasks: list[Task] = []
 
     def at(self, delay: float, callback: Callback, process: Process | None = None) -> Timer:
         """Schedule a callback to run after `delay` seconds, as a part of the given process."""
@@ -121,6 +122,7 @@ class Loop:
         """Create a task that starts after the callbacks that are already due."""
         task = Task(function, self._hub)
         task.process = process
+        self._tasks.append(task)
         if process is not None:
             process.tasks.append(task)
         self.at(0.0, task.switch, process)
@@ -135,6 +137,13 @@ class Loop:
     def pause(self) -> Any:
         """Suspend the calling task until a callback switches to it."""
         return self._hub.switch()
+
+    def close(self) -> None:
+        """End all tasks, because the garbage collector cannot free a suspended greenlet."""
+        for task in self._tasks:
+            while not task.dead:  # A `finally` block can suspend the task again.
+                task.throw()
+        self._tasks.clear()
 
 
 class _CurrentLoop:
