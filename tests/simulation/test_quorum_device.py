@@ -30,6 +30,7 @@ from tests.simulation.product import (
     ClusterView,
     Committed,
     FailoverRequest,
+    LastAction,
     Lease,
     Membership,
     NodeMembership,
@@ -73,6 +74,7 @@ class Machine:
     can_send: bool = True
     can_receive: bool = True
     failed: bool = False
+    pacemaker_state: str = "online"
     is_serving: bool = False
     start_seconds: float = 0.0
     stop_seconds: float = 0.0
@@ -210,13 +212,16 @@ class World:
         lost = () if machine.sees_peer else (f"n{3 - machine.number}",)
         shown_ids = () if self.update_service(machine) else (instance_id(machine.number),)
         membership = NodeMembership(lost=frozenset(lost), instance_ids=frozenset(shown_ids))
-        view = ClusterView("online", has_services=machine.is_serving, membership=membership)
+        view = ClusterView(
+            machine.pacemaker_state, has_services=machine.is_serving, membership=membership
+        )
         state = NodeState(
             f"n{machine.number}",
             instance_id(machine.number),
             self.now,
             view,
             arbiter=ArbiterView(status=machine.status),
+            last_actions={"eip": LastAction("started" if machine.is_serving else "stopped", 0.0)},
         )
         casts_vote = machine.lease.update(
             state, machine.ring, machine.report_id, has_majority=machine.sees_peer
@@ -242,6 +247,7 @@ class World:
             next_report_within_ms=1000,
             ballot=machine.lease.ballot,
         )
+        report = replace(report, pacemaker=replace(report.pacemaker, state=machine.pacemaker_state))
         machine.report_id = (machine.report_id[0], machine.report_id[1] + 1)
         machine.last_sent = (ballot, self.now)
         if machine.can_send:
@@ -485,6 +491,16 @@ def test_failed_voter_that_receives_no_responses_returns_the_vote() -> None:
     world.machines[0].can_receive, world.machines[0].failed = False, True
     assert world.measure_no_quorum_seconds(60) < 3
     assert world.voters == [1, 2]
+
+
+@pytest.mark.parametrize(("has_stopped", "voters"), [(True, [1, 2]), (False, [1])])
+def test_voter_without_pacemaker_returns_the_vote_unless_it_still_serves(
+    has_stopped: bool, voters: list[int]
+) -> None:
+    world = make_partitioned_world()
+    world.machines[0].pacemaker_state, world.machines[0].failed = "unknown", has_stopped
+    world.run(60)
+    assert world.voters == voters
 
 
 def test_recalled_node_keeps_the_vote_until_its_service_has_stopped() -> None:

@@ -220,7 +220,12 @@ class Lease:
         # returns the vote, even one that it does not know about, after a lease without a response.
         unanswered_seconds = now - max(self._lease_report_sent_at, self._requested_at)
         is_unanswered = not has_majority and unanswered_seconds >= LEASE_MS / 1000
-        if is_unanswered or (response == RECALLED and _has_stopped_services(snapshot)):
+        is_unusable = now - self._requested_at >= LEASE_MS / 1000 and _is_blocking_peer(snapshot)
+        if (
+            is_unanswered
+            or is_unusable
+            or (response == RECALLED and _has_stopped_services(snapshot))
+        ):
             self.ballot = self.ballot._replace(votes_returned=self.ballot.votes_returned + 1)
             self._requested_at = self._awaited_sent_at = now
             # Stop waiting, so that Corosync also drops the vote of a previous agent process.
@@ -286,6 +291,20 @@ class Lease:
         waiting_since = max(self._awaited_sent_at, self._ack_timer_reset_at)
         if snapshot.now - waiting_since > _ACK_TIMEOUT_SECONDS:
             self._disconnected_at = snapshot.now
+
+
+def _is_blocking_peer(snapshot: NodeState) -> bool:
+    """Return True if the peer is refused the vote, while this node neither serves nor can start to.
+
+    A recall needs Pacemaker, so the arbiter does not recall a node whose Pacemaker has been stopped
+    or unreadable beyond the grace period. The resource agent's last actions show whether it serves.
+    """
+    votes = snapshot.arbiter.status.votes if snapshot.arbiter.status else {}
+    is_peer_refused = any(
+        votes[id_].state == REFUSED for id_ in votes.keys() - {snapshot.instance_id}
+    )
+    is_serving = any(action.state == "started" for action in snapshot.last_actions.values())
+    return is_peer_refused and snapshot.pacemaker.state == "unknown" and not is_serving
 
 
 def _has_stopped_services(snapshot: NodeState) -> bool:
