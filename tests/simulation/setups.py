@@ -26,6 +26,7 @@ from tests.simulation.faults.schedules import (
     Fault,
     Kinds,
     add_faults,
+    schedule_lease_faults,
     schedule_outage,
     schedule_overlapping,
     schedule_serial,
@@ -37,6 +38,7 @@ from tests.simulation.product import ROUTE_KIND, Address, RouteSet
 from tools.lab.limits import Limit
 
 FIRST_FAULT_SECONDS = 30.0
+MIN_OVERLAPPING_FAULTS = 10
 OUTAGE_SHARE, OUTAGE_SECONDS = 0.03, (120.0, 1_800.0)
 """The share of runs that consist of one long outage, and the range of its duration."""
 
@@ -67,6 +69,9 @@ MIXED_VERSION_SHARE = 0.125
 
 QUORUM_DEVICE_SHARE = 0.3
 """Among the runs that have a two-node cluster, the share with the arbiter as its quorum device."""
+
+LEASE_SHARE, LEASE_SECONDS = 0.4, 80.0
+"""The share of those runs with persistent faults that target the vote, and how long they last."""
 
 START_SECONDS = (60.0, 60.0, MIN_START_SECONDS)
 """The resource's start timeout: the documented one, and that of older installations."""
@@ -142,8 +147,28 @@ def make_setup(seed: int) -> Setup:
         setup = replace(setup, newer_component=newer_component)
     feature_rng = random.Random(f"{seed} quorum device")
     if 2 in setup.sizes and feature_rng.random() < QUORUM_DEVICE_SHARE:
-        return replace(setup, has_quorum_device=True)
+        return replace(_with_lease_faults(setup, feature_rng), has_quorum_device=True)
     return setup
+
+
+def _with_lease_faults(setup: Setup, rng: random.Random) -> Setup:
+    """Return a setup in which the vote matters more, because most partitions are too short."""
+    if rng.random() < LEASE_SHARE and not setup.unverified:
+        faults = schedule_lease_faults(rng, begin=45.0, seconds=LEASE_SECONDS)
+        return replace(
+            make_persistent_setup(setup.seed),
+            sizes=(2,),
+            faults=tuple(faults),
+            faults_end_at=faults[-1].at + LEASE_SECONDS + 1.0,
+            clock_skews=setup.clock_skews,
+            newer_component=setup.newer_component,
+        )
+    if len(setup.faults) < MIN_OVERLAPPING_FAULTS:
+        return setup
+    end = setup.faults_end_at - 1.0
+    at = rng.uniform(FIRST_FAULT_SECONDS, (FIRST_FAULT_SECONDS + end) / 2)
+    partition = Fault("partition", at, min(LEASE_SECONDS, end - at), setup.sizes.index(2), 0, 0.0)
+    return replace(setup, faults=(*setup.faults, partition))
 
 
 def _make_single_version_setup(seed: int) -> Setup:
@@ -206,7 +231,7 @@ def _make_elastic_ip_setup(seed: int) -> Setup:
         faults_end_at = faults[-1].at + faults[-1].seconds + 30.0
     else:
         length = rng.uniform(60.0, 200.0)
-        count = rng.randint(10, 40) * clusters
+        count = rng.randint(MIN_OVERLAPPING_FAULTS, 40) * clusters
         faults = schedule_overlapping(
             rng,
             clusters,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.simulation.invariants import liveness, queries
+from tests.simulation.invariants import liveness, queries, quorum
 from tools.lab.limits import Allowance, Limit
 
 if TYPE_CHECKING:
@@ -44,7 +44,12 @@ def is_eligible(observer: Observer, node: Node, resource: str) -> bool:
         and not any(node.tool_failures.values())
         and configuration.manages(resource)
         and not configuration.forbids(resource, node.name)
-        and (not configuration.requires_quorum or pacemaker.quorate(partition))
+        # If the arbiter is the quorum device, a lack of quorum is no excuse.
+        and (
+            configuration.arbiter_votes
+            or not configuration.requires_quorum
+            or pacemaker.quorate(partition)
+        )
         and not ec2.refused[node.interface_id]
         and not ec2.instances[node.instance_id].node.nofailover
         and not observer.is_paused(observer.get_cluster(node))
@@ -65,10 +70,7 @@ class DowntimeChecker:
             observer.world.result.applied.add(SERVES_DURING_FAULTS)
         if not eligible or not observer.faults or any(is_serving(observer, node) for node in nodes):
             self._since = observer.now
-        elif (
-            observer.now - max(self._since, observer.faults[-1].at)
-            > Limit.SERVICE_DURING_FAULTS.seconds
-        ):
+        elif observer.allowances.evaluate(self._check_downtime):
             self._since = float("inf")
             details = "; ".join(
                 liveness.explain_outage(observer, self._cluster, nodes[0].resources[-1])
@@ -76,6 +78,15 @@ class DowntimeChecker:
             observer.record_violation(
                 f"service_during_faults: no node is serving, although {eligible} could: {details}"
             )
+
+    def _check_downtime(self) -> list[str]:
+        observer, limit = self._observer, Limit.SERVICE_DURING_FAULTS.seconds
+        since = max(self._since, observer.faults[-1].at)
+        delays = quorum.list_vote_delays(observer, self._cluster, since)
+        limit += observer.allowances.extra_seconds(
+            Allowance.VOTE_HANDOVER, Allowance.VOTE_HANDOVER in delays
+        )
+        return ["missed"] if observer.now - since > limit else []
 
 
 def check_paused_start_fails_fast(observer: Observer, node: Node, resource: str) -> str | None:

@@ -26,7 +26,16 @@ Callback = Callable[[], Any]
 class Process:
     """A group of tasks that are frozen or killed together. Timers are deferred while frozen."""
 
-    __slots__ = ("alive", "backlog", "clock_offset", "frozen", "log", "name", "tasks")
+    __slots__ = (
+        "alive",
+        "backlog",
+        "clock_offset",
+        "frozen",
+        "libvotequorum",
+        "log",
+        "name",
+        "tasks",
+    )
 
     def __init__(self, name: str, clock_offset: float = 0.0) -> None:
         self.name = name
@@ -35,6 +44,7 @@ class Process:
         self.clock_offset = clock_offset
         self.tasks: list[Task] = []
         self.log: Callable[[str], None] | None = None
+        self.libvotequorum: Any = None
 
     def kill(self) -> None:
         """End the process immediately."""

@@ -24,6 +24,8 @@ class Configuration:
         third_party: Resources that use a resource agent other than `eip`.
         group: Empty, or two resources. The second starts after the first, on the same node.
         device: True if the cluster has a quorum device.
+        arbiter_votes: True if that device is the arbiter. Otherwise, it is an ideal `qnetd`. With
+            the arbiter, `no-quorum-policy` is `freeze` unless `stops_without_quorum` is set.
         runs_on_unhealthy_nodes: True if the resources have `allow-unhealthy-nodes`.
         absent: Resources that are not configured yet.
         unhealthy: Nodes that fail a health check, with `node-health-strategy=migrate-on-red`.
@@ -38,6 +40,7 @@ class Configuration:
     group: tuple[str, ...] = ()
 
     device: bool = False
+    arbiter_votes: bool = False
     runs_on_unhealthy_nodes: bool = False
     disabled: set[str] = field(default_factory=set)
     absent: set[str] = field(default_factory=set)

@@ -104,7 +104,7 @@ class Corosync:
         """Reevaluate all links after a change to a node or to the link faults."""
         for pair in self.pairs.values():
             a, b = pair.ends
-            works = _is_running(a) and _is_running(b) and pair.fault_count <= 0
+            works = is_running(a) and is_running(b) and pair.fault_count <= 0
             if works != pair.works:
                 self._on_link_changed(pair, works=works)
 
@@ -152,11 +152,11 @@ class Corosync:
             if self._is_excluded(clique, formed) and self._is_unaware(members, unaware_until):
                 continue
             formed += clique
-            changed = [n for n in clique if _is_running(n) and n.view != members]
+            changed = [n for n in clique if is_running(n) and n.view != members]
             if changed:
                 for node in changed:
                     node.view = members
-                self._on_membership(members, [n for n in clique if _is_running(n)])
+                self._on_membership(members, [n for n in clique if is_running(n)])
 
     def _is_excluded(self, clique: list[Member], formed: list[Member]) -> bool:
         """Return True if these nodes were dropped by nodes that some of them can still reach."""
@@ -186,6 +186,6 @@ class Corosync:
         return were_members and not pair.clean and age < self._loss_seconds - 0.01
 
 
-def _is_running(node: Member) -> bool:
+def is_running(node: Member) -> bool:
     """Return True if Corosync is running on the node and is not frozen."""
     return node.stack in ("up", "crashed") and node.process.alive and not node.process.frozen

@@ -48,6 +48,7 @@ class Node:
         self.key = f"{cluster_id}/{peer.name}"
         self.zone = f"zone-{'abc'[peer.number % 3]}"
         self.resources = tuple(peer.resources)
+        self.votequorum = cluster.votequorum.get(peer.name)
         self._log = log
         self.incarnation = 0
         self.clock_offset = 0.0
@@ -243,7 +244,8 @@ class Node:
                 ReasonCode.RESOURCE_DISABLED: each in configuration.disabled,
                 ReasonCode.RESOURCE_UNMANAGED: not (configuration.manages(each) or is_started),
                 ReasonCode.RESOURCE_FAILED: (each, self.name) in self.peer.partition.cib.failures,
-                ReasonCode.BANNED_BY_CONSTRAINT: configuration.forbids(each, self.name),
+                ReasonCode.BANNED_BY_CONSTRAINT: configuration.forbids(each, self.name)
+                or self.peer.is_outvoted,
             }
             if code := next((code for code, applies in obstacles.items() if applies), None):
                 return code
