@@ -210,8 +210,18 @@ class Allowance(Enum):
         "Pacemaker starts the IPs of a group in sequence; granted for each earlier IP",
         "Each further IP in a Pacemaker group follows within {} s",
     )
+    VOTE_WAIT = Terms(
+        _SIM, 10,
+        "the active node might still request the quorum device's vote",
+        "A standby node waits up to {} s for the vote",
+    )
+    VOTE_HANDOVER = Terms(
+        _SIM, 30,
+        "the other node's lease must end first, and a new table cannot know of that lease",
+        "{} s more if its peer had it or the table is new",
+    )
     LATE_QUORUM = Terms(
-        _LAB, 8,
+        _BOTH, 8,
         "Pacemaker waits 5 s after it gains quorum",
         "A node that gets the vote late needs {} s more to take over",
     )
