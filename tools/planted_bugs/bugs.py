@@ -2,7 +2,7 @@
 
 If you move or rewrite one of these expressions, update its entry so that it describes the same
 fault in the new code. The letter of an ID names the layer: D for the decision, A for arbitration,
-S for the state store and the other AWS adapters, N for the node.
+S for the state store and the other AWS adapters, N for the node, V for the quorum device's vote.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ _ARBITER = "layers/core/src/eip_arbiter"
 _AGENT = "node_agent/src/eip_agent"
 _RULE_EXAMPLE = "tests/unit/rules/test_scenarios.py::test_rules_make_the_expected_decision"
 _SAFETY = "tests/integration/arbitration/test_failover_safety.py"
+_LEASE = "tests/simulation/test_lease.py"
 _LOST_ADDRESS = "tests/integration/agent/test_lost_address.py"
 
 BUGS = (
@@ -213,5 +214,29 @@ BUGS = (
         original="self._status_cache.load()",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_restarted_agent_accepts_a_manual_move_while_aws_is_unreachable",
+    ),
+    Bug(
+        id="V1",
+        name="The arbiter reassigns the vote before its lease has expired",
+        file=f"{_ARBITER}/decision/quorum_device.py",
+        original="last_report.received_at_ms >= VOTE_EXPIRY_MS",
+        faulty="last_report.received_at_ms >= VOTE_EXPIRY_MS / 3",
+        test=f"{_LEASE}::test_vote_moves_only_after_the_lease_of_an_isolated_voter_has_expired[freeze]",
+    ),
+    Bug(
+        id="V2",
+        name="A new table ignores the lease of the lost table",
+        file=f"{_ARBITER}/decision/quorum_device.py",
+        original="node.ballot.is_casting or not is_new_table",
+        faulty="True",
+        test=f"{_LEASE}::test_new_table_waits_for_the_lease_of_an_isolated_voter",
+    ),
+    Bug(
+        id="V3",
+        name="A recalled node returns the vote while its services are running",
+        file=f"{_AGENT}/pacemaker/qdevice.py",
+        original="and _has_stopped_services(snapshot)",
+        faulty="and True",
+        test=f"{_LEASE}::test_forced_request_moves_the_vote_after_the_voter_has_stopped_its_services",
     ),
 )

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from tests.simulation.model.node import Node
     from tests.simulation.world import SimulatedCluster
 
+STEP_SECONDS = 0.5
 COUNT_PREFIX = "quorum device: "
 """Marks the entries of `Result.counts` that show how much a run exercised the lease."""
 RENEWAL_SECONDS = 0.4 * Limit.VOTE_LEASE.seconds
@@ -24,7 +25,7 @@ class QuorumChecker:
     """Checks the votes and the quorum of one cluster that has the quorum device."""
 
     def __init__(self, observer: Observer, cluster: SimulatedCluster) -> None:
-        self._observer = observer
+        self._observer, self._cluster_id = observer, cluster.cluster_id
         self._services = {node: node.votequorum for node in cluster.nodes if node.votequorum}
         stops = cluster.pacemaker.configuration.stops_without_quorum
         self._overlap_limit = Limit.QUORUM_OVERLAP_STOP if stops else Limit.QUORUM_OVERLAP_FREEZE
@@ -41,7 +42,9 @@ class QuorumChecker:
     def sample(self) -> None:
         """Check how long both partitions have had quorum, and schedule the next sample."""
         observer, services = self._observer, self._services
-        observer.world.loop.at(0.5, self.sample)
+        observer.world.loop.at(STEP_SECONDS, self.sample)
+        if state := observer.world.region.store.read(self._cluster_id):
+            observer.vote_lent_at[state.vote_holder] = observer.now
         for node, service in services.items():
             if service.is_alone and not self._is_answered(node):
                 self._unanswered_at[node] = observer.now
@@ -112,15 +115,15 @@ def list_vote_delays(
     observer: Observer, cluster: SimulatedCluster, since: float
 ) -> list[Allowance]:
     """Return the allowances for an outage that began at `since`, if a node had to get the vote."""
-    services = list(cluster.pacemaker.votequorum.values())
     delays: list[Allowance] = []
-    for service, other in zip(services, reversed(services), strict=True):
-        had_vote = (
-            service.has_vote and service.late_quorum_at < since - Allowance.LATE_QUORUM.seconds
-        )
-        if service.is_alone and not had_vote:
-            delays += [Allowance.VOTE_WAIT, Allowance.LATE_QUORUM]
-            taken_at = max(other.tie_break_until, observer.replaced_at, 0.0)
-            if since - taken_at < Allowance.VOTE_HANDOVER.seconds:
-                delays.append(Allowance.VOTE_HANDOVER)
+    for node, other in zip(cluster.nodes, reversed(cluster.nodes), strict=True):
+        service = node.votequorum
+        if not (service and service.is_alone):
+            continue
+        if service.has_vote and since - service.late_quorum_at > Allowance.LATE_QUORUM.seconds:
+            continue
+        delays += [Allowance.VOTE_WAIT, Allowance.LATE_QUORUM]
+        was_lent = observer.vote_lent_at.get(other.instance_id, -math.inf) >= since - STEP_SECONDS
+        if was_lent or since - max(observer.replaced_at, 0.0) < Allowance.VOTE_HANDOVER.seconds:
+            delays.append(Allowance.VOTE_HANDOVER)
     return list(dict.fromkeys(delays))
