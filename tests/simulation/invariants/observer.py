@@ -111,6 +111,9 @@ class Observer:
     vote_lent_at: dict[str, float] = field(default_factory=dict)
     """When each instance last had the quorum device's vote, even if it died before casting it."""
 
+    unregistered_at: dict[str, float] = field(default_factory=dict)
+    """When the table last had no floating IP of each cluster that uses the quorum device."""
+
     planned_stops: dict[tuple[str, str], float] = field(default_factory=dict)
     """When Pacemaker last stopped a healthy resource, by instance ID and resource."""
 

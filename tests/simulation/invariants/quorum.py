@@ -43,8 +43,11 @@ class QuorumChecker:
         """Check how long both partitions have had quorum, and schedule the next sample."""
         observer, services = self._observer, self._services
         observer.world.loop.at(STEP_SECONDS, self.sample)
-        if state := observer.world.region.store.read(self._cluster_id):
+        state = observer.world.region.store.read(self._cluster_id)
+        if state and state.addresses:
             observer.vote_lent_at[state.vote_holder] = observer.now
+        else:
+            observer.unregistered_at[self._cluster_id] = observer.now
         for node, service in services.items():
             if service.is_alone and not self._is_answered(node):
                 self._unanswered_at[node] = observer.now
@@ -116,6 +119,8 @@ def list_vote_delays(
 ) -> list[Allowance]:
     """Return the allowances for an outage that began at `since`, if a node had to get the vote."""
     delays: list[Allowance] = []
+    # A table's age counts from the cluster's registration, which an outage can delay.
+    registered_at = max(observer.replaced_at, observer.unregistered_at.get(cluster.cluster_id, 0.0))
     for node, other in zip(cluster.nodes, reversed(cluster.nodes), strict=True):
         service = node.votequorum
         if not (service and service.is_alone):
@@ -124,6 +129,6 @@ def list_vote_delays(
             continue
         delays += [Allowance.VOTE_WAIT, Allowance.LATE_QUORUM]
         was_lent = observer.vote_lent_at.get(other.instance_id, -math.inf) >= since - STEP_SECONDS
-        if was_lent or since - max(observer.replaced_at, 0.0) < Allowance.VOTE_HANDOVER.seconds:
+        if was_lent or since - registered_at < Allowance.VOTE_HANDOVER.seconds:
             delays.append(Allowance.VOTE_HANDOVER)
     return list(dict.fromkeys(delays))
