@@ -60,16 +60,21 @@ def set_quorum_policy(cluster: RealCluster, policy: str = "freeze") -> None:
 
 
 def add_services(
-    cluster: RealCluster, address: str = "eip", *, with_standalone_db: bool = False
+    cluster: RealCluster,
+    address: str = "eip",
+    *,
+    with_standalone_db: bool = False,
+    order_kind: str = "Mandatory",
 ) -> None:
     """Add `DB`, which starts before the IP on the same node, and `CLONE`, which runs on all nodes.
 
-    The new ordering constraint restarts the IP resource. This function waits for that restart.
+    A mandatory ordering constraint restarts the IP resource. This function waits for that restart.
 
     Args:
         cluster: A cluster that already has the IP resource.
         address: The name of the IP resource or of its group.
         with_standalone_db: Also add `STANDALONE_DB`, which prefers the node without the IP.
+        order_kind: The `kind` of the ordering constraint.
     """
     agent = Path(__file__).with_name("fake_service.sh")
     cluster.install("/usr/lib/ocf/resource.d/lab/service", agent, 0o755)
@@ -81,7 +86,7 @@ def add_services(
     resources += f'<clone id="{CLONE}-clone">{_build_service_xml(CLONE)}</clone>'
     constraints = (
         f'<rsc_colocation id="db-with" rsc="{DB}" with-rsc="{address}" score="INFINITY"/>'
-        f'<rsc_order id="db-first" first="{DB}" then="{address}"/>'
+        f'<rsc_order id="db-first" first="{DB}" then="{address}" kind="{order_kind}"/>'
     )
     if with_standalone_db:
         stickiness = '<nvpair id="standalone-stickiness" name="resource-stickiness" value="0"/>'

@@ -72,7 +72,9 @@ def start_lab(
         lab = Lab(install(env), env.cluster, env.aws, env.world, policy)
         if policy:
             set_quorum_policy(env.cluster, policy)
-            add_services(env.cluster, "service" if len(env.world.resources) > 1 else "eip")
+            # docs/quorum-device.md requires this kind. A mandatory order can cause a second move.
+            address = "service" if len(env.world.resources) > 1 else "eip"
+            add_services(env.cluster, address, order_kind="Optional")
             wait_for_new_table(env.aws)
         yield lab, Recorder(lab)
 
