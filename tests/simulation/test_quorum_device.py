@@ -122,7 +122,9 @@ class World:
 
     def force_failover(self, target: Machine | None) -> None:
         """Store a forced failover request, or cancel the request if `target` is None."""
-        request = target and FailoverRequest("r", instance_id(target.number), True, NOW, 2 * NOW)
+        request = None
+        if target:
+            request = FailoverRequest("r", instance_id(target.number), True, NOW, 2 * NOW)
         self.edit_state(lambda s: s.with_addresses(replace(s.addresses["eip"], request=request)))
 
     @property
@@ -211,7 +213,7 @@ class World:
     def step(self, machine: Machine) -> None:
         lost = () if machine.sees_peer else (f"n{3 - machine.number}",)
         shown_ids = () if self.update_service(machine) else (instance_id(machine.number),)
-        membership = NodeMembership(lost=frozenset(lost), instance_ids=frozenset(shown_ids))
+        membership = NodeMembership(lost=frozenset(lost), instance_ids=shown_ids)
         view = ClusterView(
             machine.pacemaker_state, has_services=machine.is_serving, membership=membership
         )

@@ -124,15 +124,17 @@ class QuorumDevice:
         ballot_ring = ring if has_majority or node_count == _SUPPORTED_NODE_COUNT else _NO_RING
         lease.sync_timeout_ms = min(corosync.read_sync_timeout_ms(), DEVICE_TIMEOUT_MS)
         cast_vote = lease.update(snapshot, ballot_ring, next_report, has_majority=has_majority)
-        if has_majority:
+        if has_majority and find_lost_peers(snapshot):
+            # A membership change is probably imminent. Corosync 3.1.7 would queue a changed vote
+            # and apply it in the new membership, which would interrupt the winner's quorum.
+            cast_vote = snapshot.quorum_vote.is_cast
+        elif has_majority:
             # A majority has quorum anyway. Here the vote only shows operators, in Corosync's tools,
             # that the arbiter is available. The device votes if the arbiter receives this node's
             # reports and is ready to give it the vote (`is_voter`). In a one-node cluster, the
             # device always votes.
             cast_vote = node_count < _SUPPORTED_NODE_COUNT or (
-                snapshot.own_node.is_voter
-                and not snapshot.errors.publish
-                and is_arbiter_receiving(snapshot, self._settings)
+                snapshot.own_node.is_voter and is_arbiter_receiving(snapshot, self._settings)
             )
         # `poll` sends the vote to Corosync. Skip it while waiting for the arbiter's response,
         # because Corosync treats a "no" as final.
