@@ -42,6 +42,9 @@ _RECONNECT_GRACE_SECONDS = 10.0
 # The interval between votes, and the shorter interval while the arbiter's response is pending.
 _POLL_SECONDS = 0.25
 _PENDING_POLL_SECONDS = 0.02
+# Both nodes of a partition get their responses at about the same time. The winner keeps Corosync
+# waiting for this part of `sync_timeout`, so that the loser normally gives up its quorum first.
+_WINNER_WAIT_FRACTION = 0.1
 # An unchanged vote is stored again at this interval, to show that the device's thread is alive.
 _LIVENESS_SECONDS = 3.0
 # How long the membership must be stable before the device registers. Registering while two nodes
@@ -236,7 +239,8 @@ class Lease:
             self._lease_report = self._awaited_report = next_report
 
         may_vote = now < self._expires_at
-        if may_vote or response == REFUSED:
+        cast_at = self._requested_at + _WINNER_WAIT_FRACTION * self.sync_timeout_ms / 1000
+        if (may_vote and now >= cast_at) or response == REFUSED:
             self._pending_until = NEVER
         self.state = VOTE_PENDING if now < self._pending_until else response
         self.ballot = self.ballot._replace(
