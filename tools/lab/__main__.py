@@ -15,7 +15,16 @@ from tools.lab.cluster.protocol import ClusterError
 from tools.lab.demo import session
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.emulator.server import PortError
-from tools.lab.scenarios import failover, layouts, on_call, outages, peers, quorum, recall
+from tools.lab.scenarios import (
+    failover,
+    layouts,
+    on_call,
+    outages,
+    peers,
+    quorum,
+    quorum_comparison,
+    recall,
+)
 from tools.lab.scenarios.results import (
     Result,
     align_columns,
@@ -33,6 +42,7 @@ SUITES: dict[str, Suite[Any]] = {
     "layouts": layouts.SUITE,
     "quorum-device": quorum.SUITE,
     "recall": recall.SUITE,
+    "quorum-comparison": quorum_comparison.SUITE,
     "on-call": on_call.SUITE,
 }
 _MAX_PORT = 65535

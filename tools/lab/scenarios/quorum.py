@@ -390,18 +390,23 @@ def _compare_takeover_times(results: Sequence[Result]) -> None:
             )
 
 
+def set_up_cluster(environment: Environment, policy: str) -> None:
+    """Install the agents and the services that `QuorumContext` expects."""
+    install(environment)
+    # These scenarios do not use the web page, so a reboot starts only the agent.
+    environment.at_boot[environment.at_boot.index(boot_agent)] = start_agent
+    # Otherwise, load from other clusters on this machine makes Pacemaker serialize its actions.
+    environment.cluster.run("n1", ["crm_attribute", "-n", "load-threshold", "-v", "100000%"])
+    if policy != "two_node":
+        set_quorum_policy(environment.cluster, policy)
+    add_services(environment.cluster, with_standalone_db=True)
+
+
 @contextlib.contextmanager
 def _start_cluster(policy: str, options: Options) -> Iterator[QuorumContext]:
     quorum = "" if policy == "two_node" else build_device_config(policy)
     with real_cluster(token_ms=options.token_ms, quorum=quorum) as environment:
-        install(environment)
-        # These scenarios do not use the web page, so a reboot starts only the agent.
-        environment.at_boot[environment.at_boot.index(boot_agent)] = start_agent
-        # Otherwise, load from other clusters on this machine makes Pacemaker serialize its actions.
-        environment.cluster.run("n1", ["crm_attribute", "-n", "load-threshold", "-v", "100000%"])
-        if quorum:
-            set_quorum_policy(environment.cluster, policy)
-        add_services(environment.cluster, with_standalone_db=True)
+        set_up_cluster(environment, policy)
         if quorum:
             wait_for_new_table(environment.aws)
         yield QuorumContext(environment, policy)
