@@ -37,6 +37,7 @@ NAVIGATION = {
         "docs/internals/aws-assumptions",
         "docs/internals/testing",
         "docs/internals/benchmarks",
+        "docs/internals/quorum-device-comparison",
         "node_agent/README",
         "tools/README",
         "tools/spec/README",
