@@ -82,18 +82,25 @@ def test_output_shows_measurements_and_failures(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("suite", "variant", "baseline", "measurement"),
+    ("suite", "variant", "baseline", "measurement", "limit"),
     [
-        ("outages", "eip-arbiter", "awseip", "stopped_seconds"),
-        ("outages", "eip-arbiter-overlay", "aws-vpc-move-ip", "stopped_seconds"),
-        ("quorum-device", "freeze", "two_node", "power loss: takeover_seconds"),
+        ("outages", "eip-arbiter", "awseip", "stopped_seconds", 1.0),
+        ("outages", "eip-arbiter-overlay", "aws-vpc-move-ip", "stopped_seconds", 1.0),
+        ("quorum-device", "freeze", "two_node", "power loss: takeover_seconds", 1.5),
     ],
 )
-@pytest.mark.parametrize(("seconds", "is_ok"), [(6.0, True), (6.1, False)])
-def test_variant_fails_if_over_a_second_slower_than_its_baseline(
-    suite: str, variant: str, baseline: str, measurement: str, seconds: float, *, is_ok: bool
+@pytest.mark.parametrize(("excess", "is_ok"), [(0.0, True), (0.1, False)])
+def test_variant_fails_if_too_much_slower_than_its_baseline(
+    *,
+    suite: str,
+    variant: str,
+    baseline: str,
+    measurement: str,
+    limit: float,
+    excess: float,
+    is_ok: bool,
 ) -> None:
-    result = Result("scenario", variant, values={measurement: seconds})
+    result = Result("scenario", variant, values={measurement: 5.0 + limit + excess})
     SUITES[suite].compare([result, Result("scenario", baseline, values={measurement: 5.0})])
     assert result.ok is is_ok
 
