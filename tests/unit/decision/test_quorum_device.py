@@ -432,3 +432,25 @@ def test_serving_voter_is_not_recalled_after_it_is_registered_again() -> None:
     assert decision is not None
     assert not decision.votes[N1].is_for_ballot(CASTING)
     assert get_vote_states(replace(cluster, votes=decision.votes))[N1] == LENT
+
+
+@pytest.mark.parametrize(
+    ("group", "code", "expected"),
+    [
+        ("web", ReasonCode.BANNED_BY_COMMAND, RECALLED),
+        ("web", ReasonCode.RESOURCE_DISABLED, LENT),
+        ("", ReasonCode.BANNED_BY_COMMAND, LENT),
+    ],
+)
+def test_fault_of_a_second_ip_recalls_the_vote_only_if_it_is_part_of_the_running_service(
+    group: str, code: ReasonCode, expected: str
+) -> None:
+    voter = holding(ballot=CASTING)
+    assert voter.report
+    running = replace(voter.report.resources["eip"], group=group)
+    stopped = replace(running, state="stopped", could_run=False, reason_code=code)
+    voter = replace(voter, report=replace(voter.report, resources={"eip": running, "vip": stopped}))
+    cluster = snapshot(voter, vote_requester()).with_addresses(address(resource="vip"))
+    decision = decide_vote(with_n1_vote(cluster), POLICY, NOW)
+    assert decision is not None
+    assert decision.votes[N1].state == expected

@@ -237,6 +237,12 @@ def _rank_address(context: RuleContext) -> tuple[bool, bool, bool]:
     return context.holder is not None, is_enabled, not context.holder_release_reason
 
 
+def _get_service(context: RuleContext, node: Node) -> ResourceState:
+    """Return the state of the IP's resource in the node's last report."""
+    resources = node.report.resources if node.report else {}
+    return resources.get(context.address.resource, ResourceState("unknown", 0))
+
+
 def _is_down(node: Node) -> bool:
     """Return True if the node's Pacemaker is offline or its instance is shutting down or off."""
     is_offline = node.report is not None and node.report.pacemaker_state == "offline"
@@ -312,7 +318,7 @@ def _should_recall_vote(
     # A forced request that names the voter would bring the vote back immediately.
     if not voter.report or _is_forced_target(context, voter):
         return False
-    service = voter.report.resources.get(context.address.resource, ResourceState("unknown", 0))
+    service = _get_service(context, voter)
     can_stop = voter.report.pacemaker_state in ("online", "standby")
     if not can_stop or service.reason_code in _NO_RECALL_CODES:
         return False
@@ -326,11 +332,15 @@ def _should_recall_vote(
     is_unrepaired = vote.state == RECALLED and not service.could_run
     grace_ms = min(RECALL_GRACE_MS * 2**vote.handovers, MAX_RECALL_GRACE_MS)
     is_grace_over = context.now_ms - vote.at_ms >= grace_ms
-    return is_unrepaired or (is_grace_over and _is_at_fault(context, voter, service))
+    faults = (_is_at_fault(context.for_address(address), voter) for address in context.group)
+    return is_unrepaired or (is_grace_over and any(faults))
 
 
-def _is_at_fault(context: RuleContext, voter: Node, service: ResourceState) -> bool:
-    """Return True if the voter cannot run the service for a reason of its own."""
+def _is_at_fault(context: RuleContext, voter: Node) -> bool:
+    """Return True if the voter cannot run the service of this IP for a reason of its own."""
+    service = _get_service(context, voter)
+    if service.reason_code in _NO_RECALL_CODES:
+        return False
     # The IP can keep running after the service behind it has failed.
     missing = service.missing_service
     if context.is_claiming(voter) and not (missing and missing.is_fault):
