@@ -102,12 +102,15 @@ def check_request_completes_in_time(
     faults = [fault for fault in observer.faults if fault.at + fault.seconds > since]
     # The request itself is one of the faults.
     has_other_fault = len(faults) > 1 or observer.world.error_rates.last_error_at >= since
+    # The fault `duplicate_name` counts as two: it makes the request, and it misconfigures an agent.
+    target = observer.node(request.target)
+    has_other_fault |= target.reported_name != target.name
     allows = observer.allowances.allows
     if allows(Allowance.REQUEST_DURING_FAULTS, has_other_fault):
         return None
     if allows(Allowance.REQUEST_AFTER_MOVE, has_ip):
         return None
-    return f"{request.id} to {observer.node(request.target).key} did not complete in time"
+    return f"{request.id} to {target.key} did not complete in time"
 
 
 def check_request_outcome_is_recorded(observer: Observer) -> str | None:
