@@ -141,7 +141,7 @@ def inject_freeze_agent(context: FaultContext) -> Undo | None:
 def inject_restart_agent(context: FaultContext) -> Undo | None:
     """Restart the agent, either cleanly or as systemd does after a crash."""
     node = context.node
-    if node.powered:
+    if node.powered and not node.peer.process.frozen:  # A frozen machine starts no process.
         node.restart_agent(cleanly=context.fault.amount < 0.5)
     return None
 
