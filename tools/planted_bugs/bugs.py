@@ -99,7 +99,7 @@ BUGS = (
         name="The quorum device's vote moves while Corosync may still count it",
         file=f"{_ARBITER}/decision/quorum_device.py",
         original="context.now_ms - last_report.received_at_ms >= VOTE_EXPIRY_MS",
-        faulty="context.now_ms - last_report.received_at_ms >= LEASE_MS",
+        faulty="context.now_ms - last_report.received_at_ms >= 20_000",
         test=f"{_SAFETY}::test_vote_of_an_unreachable_node_moves_only_after_30_seconds",
     ),
     Bug(
