@@ -12,6 +12,7 @@ from eip_arbiter.decision.models import (
     Grant,
     Membership,
     Node,
+    Phase,
     ReportVersion,
 )
 from eip_arbiter.decision.quorum_device import decide_vote
@@ -177,6 +178,17 @@ CASES = {
     "colocated service has failed, and the IP could run without it": (
         with_n1_vote(
             snapshot(build_node_with_only_the_ip(ballot=ALONE, could_run=True), vote_requester())
+        ),
+        RECALLED,
+        REFUSED,
+    ),
+    "EC2 refuses to move the IP to the voter": (
+        with_n1_vote(
+            snapshot(
+                holding(ballot=CASTING),
+                vote_requester(),
+                at=address(phase=Phase.MOVING, denied_term=7, interface_id="eni-00000000000000002"),
+            )
         ),
         RECALLED,
         REFUSED,

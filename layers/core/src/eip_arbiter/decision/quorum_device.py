@@ -341,6 +341,10 @@ def _is_at_fault(context: RuleContext, voter: Node) -> bool:
     service = _get_service(context, voter)
     if service.reason_code in _NO_RECALL_CODES:
         return False
+    # EC2 refuses to move the IP here. If the IP is here already, a recall would not help.
+    address = context.address
+    if voter is context.holder and address.is_denied and address.interface_id != voter.interface_id:
+        return True
     # The IP can keep running after the service behind it has failed.
     missing = service.missing_service
     if context.is_claiming(voter) and not (missing and missing.is_fault):
