@@ -224,6 +224,7 @@ class RegionObserver(Observer):
             self.last_reports,
             self.newest_report_ids,
             self.last_granted,
+            self._completed_overlay_grants,
         ):
             records.clear()
         self.paused_from.clear()

@@ -150,7 +150,9 @@ class RouteClient(SimulatedClient):
             seconds = region.limit_to_fault_phase(region.rng.uniform(*LATE_SECONDS))
         if seconds > self._timeout_seconds:
             if is_write:
-                self._loop.at(seconds, lambda: _execute_late(execute))
+                # A write that EC2 applies after the client's timeout is a fault, whatever delayed
+                # it. Like every fault, it must end before the recovery phase starts.
+                self._loop.at(region.limit_to_fault_phase(seconds), lambda: _execute_late(execute))
             self.wait(invocation, self._timeout_seconds)
             raise ReadTimeoutError(endpoint_url="ec2.example")
         self.wait(invocation, seconds)
