@@ -110,7 +110,7 @@ def _colocate_ip_with_clone(editor: ClusterEditor) -> None:
     editor.colocate(editor.service, "cache-clone", "INFINITY")
 
 
-def _fail_start(editor: ClusterEditor, resource: str, count: str = _PACEMAKER_INFINITY) -> None:
+def _fail_start(editor: ClusterEditor, resource: str) -> None:
     """Write the status that a failed start on a standby node, and the stop after it, leave."""
     node = editor.pick_standby()
     node_id = editor.cluster.node(node).number
@@ -123,14 +123,20 @@ def _fail_start(editor: ClusterEditor, resource: str, count: str = _PACEMAKER_IN
         "</lrm_resources></lrm></node_state>"
     )
     editor.run("cibadmin", "--modify", "--allow-create", "-o", "status", "--xml-text", xml)
-    editor.set_transient(node, f"fail-count-{resource}#start_0", count)
+    editor.set_transient(node, f"fail-count-{resource}#start_0", _PACEMAKER_INFINITY)
     editor.set_transient(node, f"last-failure-{resource}#start_0", str(int(time.time())))
 
 
 def _fail_near_threshold(editor: ClusterEditor) -> None:
-    """Record a fail count that may be below, at or above the migration threshold."""
+    """Record a fail count that may be below, at or above the migration threshold.
+
+    The failures are those of the monitor. After a failed start, the agent cannot know whether the
+    next start will succeed, so it makes no prediction that a run could check.
+    """
     editor.set_meta("migration-threshold", editor.pick("1", "2", "3"))
-    _fail_start(editor, editor.ip, count=editor.pick("1", "2"))
+    count, node = editor.pick("1", "2"), editor.pick_standby()
+    editor.set_transient(node, f"fail-count-{editor.ip}#monitor_10000", count)
+    editor.set_transient(node, f"last-failure-{editor.ip}#monitor_10000", str(int(time.time())))
 
 
 def _fail_similar_resource(editor: ClusterEditor) -> None:
