@@ -1,8 +1,9 @@
-"""A new node can take over even if its only peer was terminated just before the node reported."""
+"""A terminated member still counts as a peer in the update that removes it from the membership."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from eip_arbiter.decision.membership import update_membership
 from eip_arbiter.decision.models import ClusterState, Grant, Membership
@@ -21,12 +22,13 @@ from tests.support.builders import (
 )
 
 
-def apply_report_from_n3(terminated_peer: int, removed: tuple[str, ...] = ()) -> ClusterState:
-    """Return the state after n3 names its peer. The members are n1 and n2, and n4 is a clone."""
+def apply_report_from_n3(terminated_peer: int, **lists: Any) -> ClusterState:
+    """Return the state after n3 names its peer. The members are n1 and n2.
+
+    Both n1 and n4 are terminated. `lists` sets further fields of the stored membership.
+    """
     terminated = [with_ec2_state("terminated", silent_node(number)) for number in (1, 4)]
-    state = replace(
-        snapshot(*terminated, claiming(3)), membership=Membership((N1, N2), removed=removed)
-    )
+    state = replace(snapshot(*terminated, claiming(3)), membership=Membership((N1, N2), **lists))
     report = node_report(3, peers=(instance_id(terminated_peer),))
     return replace(state, membership=update_membership(state, report))
 
@@ -43,3 +45,8 @@ def test_peer_of_a_terminated_clone_stays_unverified() -> None:
 
 def test_removed_instance_stays_unverified_if_it_names_a_terminated_member() -> None:
     assert N3 not in apply_report_from_n3(terminated_peer=1, removed=(N3,)).verified_nodes
+
+
+def test_peer_of_a_terminated_instance_that_was_only_joining_stays_unverified() -> None:
+    state = apply_report_from_n3(terminated_peer=4, joining=(instance_id(4),))
+    assert N3 not in state.verified_nodes

@@ -130,8 +130,8 @@ def _fail_start(editor: ClusterEditor, resource: str) -> None:
 def _fail_near_threshold(editor: ClusterEditor) -> None:
     """Record a fail count that may be below, at or above the migration threshold.
 
-    The failures are those of the monitor. After a failed start, the agent cannot know whether the
-    next start will succeed, so it makes no prediction that a run could check.
+    This uses monitor failures, because the agent makes no prediction while Pacemaker would retry a
+    failed start. `test_failing_starts.py` covers that case.
     """
     editor.set_meta("migration-threshold", editor.pick("1", "2", "3"))
     count, node = editor.pick("1", "2"), editor.pick_standby()

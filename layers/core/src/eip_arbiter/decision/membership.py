@@ -43,9 +43,9 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
         return _build_first_membership(state, report)
     peer_ids = living_ids & _find_admissible_peers(state, report)
     holder_ids = living_ids.intersection(address.holder for address in state.addresses.values())
-    # Use the stored membership, which still lists the instances that were just terminated. Such an
-    # instance can be the only peer that a new node has seen, and the new node must now take over.
-    known_ids = {*state.membership.members, *state.membership.joining}
+    # A terminated member still counts in the update that removes it, because it can be the only
+    # peer that a new node has seen. After that update, another member must confirm the new node.
+    known_ids = {*state.membership.members, *membership.joining}
     # The sender is connected if it or one of its peers is already a member or joining.
     is_connected = not known_ids.isdisjoint({sender_id, *report.peers})
     if sender_id in membership.members or (sender_id in holder_ids and is_connected):
