@@ -151,8 +151,12 @@ class RecoveryChecker:
             n.interface_id for n in cluster.nodes if n.instance_id in region.ec2.untagged
         }
         is_refused = any(reply.reason == IN_USE_ELSEWHERE for reply in address.replies.values())
-        # The arbiter does not reply to claims for third-party resources.
-        is_refused |= address.is_foreign and cluster.nodes[0].is_third_party(resource)
+        # The arbiter sends no refusal for a third-party resource, or for a resource that is already
+        # running. In those cases, the operator learns of the problem from an alert.
+        is_refused |= address.is_foreign and any(
+            node.is_third_party(resource) or queries.is_running(node, resource)
+            for node in cluster.nodes
+        )
         allocation_id = address.allocation_id
         if (
             is_refused
