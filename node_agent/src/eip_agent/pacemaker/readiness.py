@@ -225,6 +225,9 @@ class ReadinessCheck:
         self._missing_since = {name: self._missing_since.get(name, now) for name in faults}
         stored = self._store.peek().readiness.missing_services
         is_idle = now - self._in_transition_at >= SERVICE_GRACE_SECONDS
+        # On a busy node, a forecast and its cooldown can outlast the grace period. If the cluster
+        # has changed since the CIB was copied, the service might be running by now.
+        is_current = self._forecast_at >= self._changed_at
         confirmed = {}
         for name, part in self._missing.items():
             is_certain = is_idle or name in stored or part.state == "failed"
@@ -233,7 +236,7 @@ class ReadinessCheck:
             # grace period counts from Pacemaker's first action.
             is_overdue = max(missing_seconds, now - self._busy_since) >= _MAX_TRANSITION_SECONDS
             is_due = missing_seconds >= SERVICE_GRACE_SECONDS and (is_certain or is_overdue)
-            if is_due or not part.is_fault:
+            if (is_due and (is_current or name in stored)) or not part.is_fault:
                 confirmed[name] = part
         # A recall of the quorum device's vote stops the IP, which hides the fault that caused it.
         if confirmed != stored and self._store.peek().quorum_vote.state != RECALLED:

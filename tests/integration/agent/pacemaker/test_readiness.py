@@ -311,6 +311,24 @@ def test_missing_service_is_reported_from_grace_period_until_it_runs(harness: Ha
     assert report_service(harness, "stopped", 14) == ""
 
 
+def test_service_that_starts_during_a_slow_forecast_is_never_reported(harness: Harness) -> None:
+    harness.duration_seconds = 8  # The forecast and its cooldown outlast the grace period.
+    assert report_service(harness, "stopped", 1) == ""
+    assert {report_service(harness, "", 1) for _ in range(20)} == {""}
+
+
+def test_missing_service_is_reported_despite_slow_forecasts_and_constant_changes(
+    harness: Harness,
+) -> None:
+    harness.duration_seconds, harness.missing = 8, {"eip": MissingService("db", "stopped")}
+    second_forecast_ends_at = harness.now + 8 + 10 + 8
+    for change in range(30):
+        harness.set_crm_mon(f"change {change}")
+        harness.run_for(1)
+        if harness.now >= second_forecast_ends_at:
+            assert harness.store.peek().readiness.missing_services == harness.missing
+
+
 def test_slow_start_is_reported_after_a_longer_grace_period(harness: Harness) -> None:
     assert report_service(harness, "disabled", 60) == "disabled"
     assert report_service(harness, "stopped", 50, is_in_transition=True) == ""
