@@ -221,13 +221,10 @@ class ReadinessCheck:
         service. That extends the grace period, unless the service has already failed to start. A
         stored fault remains until the service runs, so that a retry does not resolve its alert.
         """
-        faults = (name for name, part in self._missing.items() if part.is_fault)
+        faults = [name for name, part in self._missing.items() if part.is_fault]
         self._missing_since = {name: self._missing_since.get(name, now) for name in faults}
         stored = self._store.peek().readiness.missing_services
         is_idle = now - self._in_transition_at >= SERVICE_GRACE_SECONDS
-        # On a busy node, a forecast and its cooldown can outlast the grace period. If the cluster
-        # has changed since the CIB was copied, the service might be running by now.
-        is_current = self._forecast_at >= self._changed_at
         confirmed = {}
         for name, part in self._missing.items():
             is_certain = is_idle or name in stored or part.state == "failed"
@@ -236,11 +233,31 @@ class ReadinessCheck:
             # grace period counts from Pacemaker's first action.
             is_overdue = max(missing_seconds, now - self._busy_since) >= _MAX_TRANSITION_SECONDS
             is_due = missing_seconds >= SERVICE_GRACE_SECONDS and (is_certain or is_overdue)
-            if (is_due and (is_current or name in stored)) or not part.is_fault:
+            if is_due or not part.is_fault:
                 confirmed[name] = part
         # A recall of the quorum device's vote stops the IP, which hides the fault that caused it.
-        if confirmed != stored and self._store.peek().quorum_vote.state != RECALLED:
-            self._store.update_record("readiness", missing_services=confirmed)
+        if confirmed == stored or self._store.peek().quorum_vote.state == RECALLED:
+            return
+        # On a busy node, a forecast and its cooldown can outlast the grace period, so the service
+        # might be running by now. A new fault therefore needs a CIB copy from this step.
+        has_new_fault = any(confirmed.get(name) not in (None, stored.get(name)) for name in faults)
+        if has_new_fault and self._forecast_at < now:
+            self._refresh_missing_services()
+            confirmed = {name: self._missing[name] for name in confirmed if name in self._missing}
+        self._store.update_record("readiness", missing_services=confirmed)
+
+    def _refresh_missing_services(self) -> None:
+        """Update `_missing` from the live CIB, which is much faster than a whole forecast."""
+        try:
+            self._missing = self._copy_live_cib().find_missing_services()
+        except (CommandError, OSError) as error:
+            self._call_status.record_failure("command_failed", str(error))
+            self._missing, self._should_retry = {}, True
+
+    def _copy_live_cib(self) -> CibCopy:
+        # Use Pacemaker's name for this node, which can differ from the host name.
+        node_name = self._store.peek().node_name
+        return self._copy_cib(dataclasses.replace(self._settings, node_name=node_name))
 
     def _detect_changes(self, snapshot: NodeState, now: float) -> None:
         """Set `_changed_at` if the output of `crm_mon` has changed or a floating IP has moved."""
@@ -279,6 +296,9 @@ class ReadinessCheck:
         # nothing. Replace that forecast even during a transition: a start on another node may be
         # waiting for the arbiter to receive the new forecast.
         if self._forecast_node_state == "standby" and view.state == "online":
+            return False
+        # Endless changes, as in a restart loop, must not hide a missing service.
+        if now - self._busy_since >= _MAX_TRANSITION_SECONDS - SERVICE_GRACE_SECONDS:
             return False
         return view.is_in_transition and self._has_recent_change(now)
 
@@ -368,9 +388,7 @@ class ReadinessCheck:
         self._forecast_node_state = self._store.peek().pacemaker.state
         cib_xml, self._missing = "", {}
         try:
-            # Use Pacemaker's name for this node, which can differ from the host name.
-            settings = dataclasses.replace(self._settings, node_name=self._store.peek().node_name)
-            cib = self._copy_cib(settings)
+            cib = self._copy_live_cib()
             self._store.update_record("readiness", cluster_name=_get_cluster_name(cib.root))
             cib_xml = ET.tostring(cib.root, "unicode")
             # These come first, because they also work if the cluster is too large to simulate.

@@ -317,16 +317,36 @@ def test_service_that_starts_during_a_slow_forecast_is_never_reported(harness: H
     assert {report_service(harness, "", 1) for _ in range(20)} == {""}
 
 
-def test_missing_service_is_reported_despite_slow_forecasts_and_constant_changes(
-    harness: Harness,
+def test_service_that_started_before_a_late_poll_is_not_reported(harness: Harness) -> None:
+    harness.duration_seconds = 8
+    assert report_service(harness, "stopped", 1) == ""
+    harness.missing = {}
+    harness.run_for(7)
+    assert not harness.store.peek().readiness.missing_services
+
+
+def test_missing_service_is_checked_again_if_its_confirmation_fails(harness: Harness) -> None:
+    assert report_service(harness, "stopped", 14) == ""
+    harness.cib = "<truncated"
+    assert report_service(harness, "stopped", 2) == ""
+    harness.cib = "<cib/>"
+    assert report_service(harness, "stopped", 20) == "stopped"
+
+
+@pytest.mark.parametrize(
+    ("forecast_seconds", "is_in_transition", "limit_seconds"),
+    [(2, False, 20), (4, False, 20), (12, False, 20), (0.1, True, 95), (8, True, 95)],
+)
+def test_constant_changes_do_not_delay_the_report_of_a_missing_service(
+    harness: Harness, *, forecast_seconds: float, is_in_transition: bool, limit_seconds: int
 ) -> None:
-    harness.duration_seconds, harness.missing = 8, {"eip": MissingService("db", "stopped")}
-    second_forecast_ends_at = harness.now + 8 + 10 + 8
-    for change in range(30):
-        harness.set_crm_mon(f"change {change}")
+    harness.duration_seconds = forecast_seconds
+    harness.missing = {"eip": MissingService("db", "stopped")}
+    deadline = harness.now + limit_seconds
+    while not harness.store.peek().readiness.missing_services:
+        harness.set_crm_mon(f"changed at {harness.now}", is_in_transition=is_in_transition)
         harness.run_for(1)
-        if harness.now >= second_forecast_ends_at:
-            assert harness.store.peek().readiness.missing_services == harness.missing
+        assert harness.now <= deadline
 
 
 def test_slow_start_is_reported_after_a_longer_grace_period(harness: Harness) -> None:
