@@ -16,6 +16,7 @@ from tools.lab.deployment import (
     get_status,
 )
 from tools.lab.environment import real_deployment
+from tools.lab.mailbox import Mailbox
 from tools.lab.scenarios.context import Context
 from tools.lab.scenarios.runner import Options, Scenario, Suite
 
@@ -181,6 +182,7 @@ def _wait_for_gap_in_reports(ctx: FailoverContext) -> int:
 
 
 def _count_heartbeat_calls(ctx: FailoverContext) -> None:
+    mailbox = Mailbox(ctx.aws)
     # Start and end between reports, so that a report and its AWS calls are counted together.
     reports_before = _wait_for_gap_in_reports(ctx)
     ctx.started_at = time.monotonic()
@@ -190,6 +192,8 @@ def _count_heartbeat_calls(ctx: FailoverContext) -> None:
     ctx.measure()
     ctx.log(f"The arbiter made {calls.total()} AWS calls for {reports} heartbeats")
     ctx.expect(reports >= len(ctx.cluster.nodes), "every node sends a heartbeat")
+    outages = [email.text for email in mailbox.receive() if "DOWN" in email.subject]
+    ctx.expect(not outages, f"no outage alert, not {outages}")
     # test_cost.py checks for exactly one write per heartbeat. On a busy machine, an agent resends
     # a slow report via the other transport, and a new Lambda environment reads the state first.
     ctx.expect(
