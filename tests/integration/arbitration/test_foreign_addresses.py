@@ -112,6 +112,16 @@ class TestAttackerWithTagPermissions:
         assert blocked_cluster.world.holder() == "n1"
         assert "outside this cluster" in local.query("doctor", blocked_cluster)["message"]
 
+    def test_alert_is_sent_if_the_resource_runs_without_its_address(
+        self, blocked_cluster: Cluster, local: LocalArbiter
+    ) -> None:
+        reconciler = LocalReconciler(local, blocked_cluster)
+        for _ in range(3):
+            local.deliver(blocked_cluster.runs("n2"), after_seconds=60)
+            reconciler.run_once(after_seconds=0)
+        assert blocked_cluster.world.holder() == "n1"
+        assert any("outside this cluster" in str(alert) for alert in reconciler.notifier.records)
+
     @pytest.mark.usefixtures("_own_profiles")
     def test_claim_is_refused_even_if_the_server_is_tagged_too(self, cluster: Cluster) -> None:
         cluster.world.associate("n1")
