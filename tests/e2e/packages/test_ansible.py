@@ -92,6 +92,11 @@ def machine(
     require("systemd", available=SYSTEMD.exists())
     folder = tmp_path_factory.mktemp("systemd")
     with SystemdContainer(folder / "container", [packages.deb], PREPARE) as container:
+        # The container cannot see a Python that is installed in /tmp or on another file system.
+        python = ansible.resolve()
+        if not container.path(str(python)).exists():
+            prefix = python.parents[1]
+            shutil.copytree(prefix, container.path(str(prefix)), symlinks=True, dirs_exist_ok=True)
         (site_packages,) = ansible.parents[1].glob("lib/python*/site-packages")
         ignored = shutil.ignore_patterns(*UNNEEDED_PACKAGES)
         shutil.copytree(site_packages, container.path("/srv/ansible"), ignore=ignored)
