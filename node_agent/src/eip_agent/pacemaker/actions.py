@@ -595,6 +595,10 @@ class NodeAttribute:
         # The phase at the last successful write: "outvoted", "rejoining" or "normal".
         self._written_phase = "normal"
 
+    def record_poll_error(self) -> None:
+        """Remember a failed Pacemaker poll, because the error can end before the next `step`."""
+        self._had_poll_error = True
+
     def step(self, snapshot: NodeState) -> None:
         """Write the attribute if Pacemaker does not show the correct value."""
         is_reporting = is_arbiter_receiving(snapshot, self._settings)

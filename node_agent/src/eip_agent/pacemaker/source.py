@@ -224,6 +224,8 @@ class PacemakerSource:
         """Poll Pacemaker, and return the seconds until the next poll."""
         was_idle = self._is_idle()
         delay_seconds = self._monitor.poll_pacemaker()
+        if self._store.cluster_polls.error:
+            self._node_attribute.record_poll_error()
         if was_idle:
             self._store.action_wake.set()
         return delay_seconds

@@ -49,3 +49,20 @@ def test_first_event_in_an_idle_cluster_wakes_the_actions(tmp_path: Path) -> Non
     source, store = build_source(tmp_path, message_count=7)
     source.list_poll_tasks()[0].step()
     assert store.action_wake.is_set()
+
+
+def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    try_command = Mock(return_value="")
+    monkeypatch.setattr(StoppedClock, "try_command", try_command)
+    source, store = build_source(tmp_path, message_count=None)
+    source.list_poll_tasks()[0].step()
+    assert store.cluster_polls.error
+
+    # The next poll succeeds, but it does not show this node's attribute.
+    store.cluster_polls.record_success()
+    store.update(pacemaker=ClusterView("online"))
+    source.list_action_tasks()[0].step()
+
+    assert [call.args[0] for call in try_command.call_args_list].count(["cibadmin"]) == 1
