@@ -36,7 +36,8 @@ def test_slow_ec2_causes_no_extra_move_and_no_early_url_timeout(
         results = run_scenarios(deployment, SCENARIOS)
         logs = "".join(deployment.agent_log(node).read_text() for node in deployment.cluster.nodes)
         function_timeout = deployment.aws.functions.get("Arbitration").spec.timeout_seconds
-    assert [result.values["moves"] for result in results] == [1] * len(SCENARIOS)
+    failures = "\n".join(failure for result in results for failure in result.failures)
+    assert [result.values["moves"] for result in results] == [1] * len(SCENARIOS), failures
     assert all(result.values["started_seconds"] for result in results)
     # On a busy machine, an emulated cold start can add many seconds to a call. The only acceptable
     # failure is therefore a timeout after the agent has waited longer than the function may run.

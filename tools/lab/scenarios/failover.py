@@ -54,8 +54,15 @@ class FailoverContext(Context):
             and self._has_grant_for_each_move(0.0)
             # The AWS calls of a slow node registration must not count toward the next scenario.
             and not any(self.aws.functions.get(name).is_busy for name in ARBITRATION_FUNCTIONS)
+            and self._has_current_reports()
             and self._is_status_healthy()
         )
+
+    def _has_current_reports(self) -> bool:
+        """Return False while the arbiter still has a node's report from before its power loss."""
+        nodes = get_status(self.aws)["nodes"]
+        started_on = [n["node"] for n in nodes if "started" in n.get("resources", {}).values()]
+        return started_on == [self.world.holder()]
 
     def _has_grant_for_each_move(self, since: float) -> bool:
         """Return True once the timeline has the grants, whose logs can arrive after the moves."""
