@@ -62,6 +62,23 @@ def test_failback_request_during_a_slow_ec2_call_violates_no_invariant(seed: int
     sim.advance(10)
 
 
+def test_request_that_races_with_a_refused_start_moves_the_ip_once(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The target's start has just failed, but its last claims are still in transit."""
+    sim = ScriptedRun(seed, has_function_url=False)
+    (target,), region, term = sim.others, sim.world.region, sim.term
+    publish, loop = region.publish, sim.world.loop
+    monkeypatch.setattr(region, "publish", lambda handle: loop.at(0.7, lambda: publish(handle)))
+    sim.partition_active()
+    sim.advance_until(lambda: target.peer.resources["eip"].busy)
+    sim.advance_until(lambda: not target.peer.resources["eip"].busy)
+    sim.world.operator_failover(sim.cluster, target, force=True)
+    sim.advance(30)
+    assert sim.is_serving(target)
+    assert sim.term == term + 1
+
+
 def _move_and_move_back(sim: ScriptedRun, *, throttled_calls: int) -> None:
     (other,) = sim.others
     sim.set_standby_mode()

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_arbiter.decision.models import ClusterState, Keep, Node, Phase, Update
+from eip_arbiter.decision.models import ClusterState, FailoverRequest, Keep, Node, Phase, Update
 from eip_contract.reply import Reply
 
 from tests.support.builders import (
@@ -23,6 +23,7 @@ from tests.support.builders import (
 )
 
 MOVING: dict[str, Any] = {"holder": N2, "phase": Phase.MOVING, "deadline_ms": NOW + 1_000}
+REQUEST_FOR_N2 = FailoverRequest("ops-1", N2, True, NOW - 1_000, NOW + 60_000)
 
 
 def get_reply_reason(cluster: ClusterState) -> str | None:
@@ -94,6 +95,25 @@ def test_refusal_ends_when_partition_heals_or_only_the_refused_node_has_quorum()
         )
         == "free"
     )
+
+
+@pytest.mark.parametrize("reason", ["split", "paused", "tag"])
+def test_failover_request_does_not_withdraw_the_refusal_of_a_pending_start(reason: str) -> None:
+    """The node might have read the refusal. It would then get the IP and release it immediately."""
+    at = address(replies=previous_reply(reason), request=REQUEST_FOR_N2)
+    assert get_reply_reason(snapshot(holding(), claiming(claim=90), at=at)) == reason
+
+
+@pytest.mark.parametrize(
+    ("target", "reason"),
+    [(banned_claimant(), "free"), (claiming(claim=91), None), (claiming(state="started"), None)],
+    ids=["start has failed", "next start", "no start is pending"],
+)
+def test_failover_request_ends_a_refusal_once_the_refused_start_is_over(
+    target: Node, reason: str | None
+) -> None:
+    at = address(replies=previous_reply("split"), request=REQUEST_FOR_N2)
+    assert get_reply_reason(snapshot(holding(), target, at=at)) == reason
 
 
 def test_banned_node_in_a_partition_gets_partition_reply_instead_of_split_brain() -> None:

@@ -138,6 +138,11 @@ class _ReplyBuilder:
             self.resource.claim is not None and self.resource.state not in liveness.CLAIMING_STATES
         )
 
+    @property
+    def _is_waiting(self) -> bool:
+        """Return True if the node has a start that waits for a reply."""
+        return self.resource.claim is not None and not self._is_banned
+
     def choose_reason(self, *, is_split_brain: bool) -> str | None:
         """Return the reason for the node's reply, or None if the node needs no reply.
 
@@ -150,8 +155,7 @@ class _ReplyBuilder:
         if self.node is self.context.holder:
             reason = self._reason_for_holder()
         elif self.context.request_for(self.node):
-            # Only an unusable interface blocks the target of an operator's failover request.
-            reason = self._interface_reason()
+            reason = self._reason_for_request_target()
         elif self.node.instance_id not in self.context.state.verified_nodes:
             has_waited = (
                 self.resource.claim is not None and self.resource.for_ms >= PEER_DISCOVERY_MS
@@ -187,10 +191,22 @@ class _ReplyBuilder:
         if is_denied and wants_ip and _has_usable_standby(context):
             return reasons.EC2_DENIED
         is_slow = address.throttled or context.now_ms - address.changed_at_ms >= SLOW_MOVE_MS
-        is_waiting = self.resource.claim is not None and not self._is_banned
         has_ip = is_in_metadata and address.interface_id == self.node.interface_id
         is_start_allowed = not address.require_address or has_ip
-        return reasons.START_EARLY if is_waiting and is_slow and is_start_allowed else None
+        return reasons.START_EARLY if self._is_waiting and is_slow and is_start_allowed else None
+
+    def _reason_for_request_target(self) -> str | None:
+        """Return a reason to refuse the target of an operator's failover request, or None.
+
+        Only an unusable interface blocks the target. However, a start that was refused before the
+        request stays refused, because the node might already have read the refusal and failed the
+        start. Granting the IP to that start would move the IP to the target, back to the old
+        holder, and to the target again. The target's next start gets the IP instead.
+        """
+        is_refused = self.previous_reply.verdict == reasons.REFUSE
+        if is_refused and self._is_waiting and self._is_same_claim:
+            return self.previous_reply.reason
+        return self._interface_reason()
 
     def _blocking_reason(self) -> str | None:
         """Return a reason to refuse the node regardless of what the holder reports.
@@ -226,10 +242,9 @@ class _ReplyBuilder:
         is refused only after it has waited long enough for a refresh of that data. Return None
         until then, and if the interface is usable.
         """
-        is_waiting = self.resource.claim is not None and not self._is_banned
         problem = self.node.interface_problem(self.context.address.private_ip_index)
         has_waited = self.resource.for_ms >= EC2_REFRESH_WAIT_MS
-        return reasons.UNUSABLE_INTERFACE if problem and is_waiting and has_waited else None
+        return reasons.UNUSABLE_INTERFACE if problem and self._is_waiting and has_waited else None
 
     def _is_retry_due(self) -> bool:
         """Return True if a node that could not get the IP from EC2 is due for another start."""
