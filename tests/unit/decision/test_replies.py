@@ -106,8 +106,12 @@ def test_failover_request_does_not_withdraw_the_refusal_of_a_pending_start(reaso
 
 @pytest.mark.parametrize(
     ("target", "reason"),
-    [(banned_claimant(), "free"), (claiming(claim=91), None), (claiming(state="started"), None)],
-    ids=["start has failed", "next start", "no start is pending"],
+    [
+        pytest.param(banned_claimant(), "free", id="start has failed"),
+        pytest.param(claiming(claim=91), None, id="next start"),
+        pytest.param(claiming(), None, id="start by another resource agent"),
+        pytest.param(claiming(state="started", claim=90), None, id="resource is running"),
+    ],
 )
 def test_failover_request_ends_a_refusal_once_the_refused_start_is_over(
     target: Node, reason: str | None

@@ -204,7 +204,8 @@ class _ReplyBuilder:
         holder, and to the target again. The target's next start gets the IP instead.
         """
         is_refused = self.previous_reply.verdict == reasons.REFUSE
-        if is_refused and self._is_waiting and self._is_same_claim:
+        is_starting = self._is_waiting and self.resource.state == "starting"
+        if is_refused and is_starting and self._is_same_claim:
             return self.previous_reply.reason
         return self._interface_reason()
 
