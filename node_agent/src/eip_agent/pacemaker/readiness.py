@@ -242,17 +242,23 @@ class ReadinessCheck:
         # might be running by now. A new fault therefore needs a CIB copy from this step.
         has_new_fault = any(confirmed.get(name) not in (None, stored.get(name)) for name in faults)
         if has_new_fault and self._forecast_at < now:
-            self._refresh_missing_services()
+            if not self._refresh_missing_services():
+                return
             confirmed = {name: self._missing[name] for name in confirmed if name in self._missing}
         self._store.update_record("readiness", missing_services=confirmed)
 
-    def _refresh_missing_services(self) -> None:
-        """Update `_missing` from the live CIB, which is much faster than a whole forecast."""
+    def _refresh_missing_services(self) -> bool:
+        """Update `_missing` from the live CIB, which is much faster than a whole forecast.
+
+        Return False if the CIB cannot be read. A new forecast is then due after the cooldown.
+        """
         try:
             self._missing = self._copy_live_cib().find_missing_services()
         except (CommandError, OSError) as error:
             self._call_status.record_failure("command_failed", str(error))
-            self._missing, self._should_retry = {}, True
+            self._should_retry = True
+            return False
+        return True
 
     def _copy_live_cib(self) -> CibCopy:
         # Use Pacemaker's name for this node, which can differ from the host name.

@@ -333,6 +333,16 @@ def test_missing_service_is_checked_again_if_its_confirmation_fails(harness: Har
     assert report_service(harness, "stopped", 20) == "stopped"
 
 
+def test_failed_confirmation_of_a_new_fault_does_not_clear_a_stored_fault(harness: Harness) -> None:
+    assert report_service(harness, "stopped", 30) == "stopped"
+    harness.missing = {**harness.missing, "vip": MissingService("web", "stopped")}
+    harness.set_crm_mon("web has stopped")
+    harness.run_for(14)
+    harness.cib = "<truncated"
+    harness.run_for(2)
+    assert harness.store.peek().readiness.missing_services.keys() == {"eip"}
+
+
 @pytest.mark.parametrize(
     ("forecast_seconds", "is_in_transition", "limit_seconds"),
     [(2, False, 20), (4, False, 20), (12, False, 20), (0.1, True, 95), (8, True, 95)],
