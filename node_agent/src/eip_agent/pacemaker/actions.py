@@ -582,8 +582,8 @@ class NodeAttribute:
 
     def __init__(self, settings: Settings, attrd_updater: ToolRunner, cibadmin: ToolRunner) -> None:
         self._settings, self._attrd_updater, self._cibadmin = settings, attrd_updater, cibadmin
-        # Whether a Pacemaker poll has failed since `step` last saw a usable poll result.
-        self._had_poll_error = False
+        # When a Pacemaker poll last failed, and the last such time that `step` has followed up on.
+        self._poll_error_at = self._handled_poll_error_at = NEVER
         # The last time that the quorum device voted for the other node, or that the attribute still
         # said so.
         self._outvoted_at = NEVER
@@ -595,9 +595,9 @@ class NodeAttribute:
         # The phase at the last successful write: "outvoted", "rejoining" or "normal".
         self._written_phase = "normal"
 
-    def record_poll_error(self) -> None:
+    def record_poll_error(self, now: float) -> None:
         """Remember a failed Pacemaker poll, because the error can end before the next `step`."""
-        self._had_poll_error = True
+        self._poll_error_at = max(self._poll_error_at, now)
 
     def step(self, snapshot: NodeState) -> None:
         """Write the attribute if Pacemaker does not show the correct value."""
@@ -612,12 +612,14 @@ class NodeAttribute:
 
         # If the attribute is missing after failed polls, an ACL may have denied access to the CIB.
         # That can leave a malformed CIB section that hides this node's attributes, so delete it.
-        if self._had_poll_error and is_view_current(snapshot) and not (shows_id or shows_reporting):
-            self._cibadmin(_CIB_REPAIR_ARGUMENTS)
+        # An error that is newer than the snapshot is left for the next step.
+        error_at = self._poll_error_at
         if snapshot.errors.cluster_poll:
-            self._had_poll_error = True
-        elif is_view_current(snapshot):
-            self._had_poll_error = False
+            self.record_poll_error(snapshot.now)
+        elif is_view_current(snapshot) and self._handled_poll_error_at < error_at <= snapshot.now:
+            self._handled_poll_error_at = error_at
+            if not (shows_id or shows_reporting):
+                self._cibadmin(_CIB_REPAIR_ARGUMENTS)
 
         should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
         is_correct = shows_id == should_show_id and shows_reporting == is_reporting

@@ -225,7 +225,7 @@ class PacemakerSource:
         was_idle = self._is_idle()
         delay_seconds = self._monitor.poll_pacemaker()
         if self._store.cluster_polls.error:
-            self._node_attribute.record_poll_error()
+            self._node_attribute.record_poll_error(self._store.system.monotonic())
         if was_idle:
             self._store.action_wake.set()
         return delay_seconds

@@ -51,6 +51,8 @@ def run_steps(*steps: Step) -> list[str]:
             quorum_vote=QuorumVote(state=overrides.get("vote", "")),
             errors=CallErrors(cluster_poll=overrides.get("cluster_error", "")),
         )
+        if "poll_fails_at" in overrides:
+            attribute.record_poll_error(overrides["poll_fails_at"])
         attribute.step(snapshot)
     return values[1:]
 
@@ -89,6 +91,10 @@ def test_cib_is_repaired_only_if_attribute_is_missing_after_a_failed_poll() -> N
     assert run_steps(denied, (1, {"shows": ""}), (2, {"shows": ""})) == ["repair", "i-1@1"]
     assert run_steps(denied, (1, {})) == []
     assert run_steps((1, {"shows": ""})) == ["i-1@1"]
+
+
+def test_cib_is_repaired_if_a_poll_fails_after_the_snapshot_of_a_step_was_taken() -> None:
+    assert run_steps((0, {"poll_fails_at": 0.5}), (3, {"shows": ""})) == ["repair", "i-1@3"]
 
 
 def test_attribute_is_not_written_while_pacemaker_is_unreadable() -> None:
