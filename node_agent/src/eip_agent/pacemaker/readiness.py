@@ -392,7 +392,9 @@ class ReadinessCheck:
         started_at = self._system.monotonic()
         health_problems = self._store.peek().pacemaker.health_problems
         self._forecast_node_state = self._store.peek().pacemaker.state
-        cib_xml, self._missing = "", {}
+        # An unreadable CIB does not show that a service has recovered, so the stored faults remain.
+        self._missing = dict(self._store.peek().readiness.missing_services)
+        cib_xml = ""
         try:
             cib = self._copy_live_cib()
             self._store.update_record("readiness", cluster_name=_get_cluster_name(cib.root))

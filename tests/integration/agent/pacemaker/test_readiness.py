@@ -339,8 +339,26 @@ def test_failed_confirmation_of_a_new_fault_does_not_clear_a_stored_fault(harnes
     harness.set_crm_mon("web has stopped")
     harness.run_for(14)
     harness.cib = "<truncated"
-    harness.run_for(2)
+    for _ in range(30):
+        harness.run_for(1)
+        assert harness.store.peek().readiness.missing_services.keys() == {"eip"}
+
+
+def test_stored_fault_remains_until_a_cib_copy_shows_the_service_running(harness: Harness) -> None:
+    assert report_service(harness, "stopped", 30) == "stopped"
+    readable_cib, harness.cib = harness.cib, "<truncated"
+    harness.set_crm_mon("another resource has started")
+    harness.run_for(1)
     assert harness.store.peek().readiness.missing_services.keys() == {"eip"}
+
+    harness.cib = readable_cib
+    harness.run_for(5)
+    assert harness.store.peek().readiness.missing_services.keys() == {"eip"}
+
+    harness.missing = {}
+    harness.set_crm_mon("the service has started")
+    harness.run_for(2)
+    assert not harness.store.peek().readiness.missing_services
 
 
 @pytest.mark.parametrize(
