@@ -620,6 +620,7 @@ class NodeAttribute:
             self._handled_poll_error_at = error_at
             if not (shows_id or shows_reporting):
                 self._cibadmin(_CIB_REPAIR_ARGUMENTS)
+                self._attempted_at = NEVER  # The repair may have deleted the last write.
 
         should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
         is_correct = shows_id == should_show_id and shows_reporting == is_reporting

@@ -28,7 +28,7 @@ def run_steps(*steps: Step) -> list[str]:
 
     def cibadmin(arguments: list[str]) -> str:
         assert "//transient_attributes[not(@id)]" in arguments
-        values.insert(1, "repair")
+        values.append("repair")
         return ""
 
     attribute = NodeAttribute(Settings(), attrd_updater, cibadmin)
@@ -95,6 +95,15 @@ def test_cib_is_repaired_only_if_attribute_is_missing_after_a_failed_poll() -> N
 
 def test_cib_is_repaired_if_a_poll_fails_after_the_snapshot_of_a_step_was_taken() -> None:
     assert run_steps((0, {"poll_fails_at": 0.5}), (3, {"shows": ""})) == ["repair", "i-1@3"]
+
+
+def test_attribute_is_written_again_immediately_after_a_postponed_repair() -> None:
+    values = run_steps(
+        (0, {"cluster_error": "denied"}),
+        (3, {"shows": "", "poll_fails_at": 3.5}),
+        (6, {"shows": ""}),
+    )
+    assert values == ["i-1@3", "repair", "i-1@6"]
 
 
 def test_attribute_is_not_written_while_pacemaker_is_unreadable() -> None:
