@@ -4,8 +4,8 @@ set -eu
 # Real clusters
 packages="awscli ca-certificates corosync crmsh curl iproute2 iptables libxml2-utils nftables procps"
 packages="$packages pacemaker pacemaker-cli-utils pcs resource-agents systemd util-linux"
-# The service in the on-call tests
-packages="$packages nginx"
+# The services and the fence agent of the production clusters. fence_aws needs boto3 and requests.
+packages="$packages fence-agents nginx postgresql python3-boto3 python3-requests resource-agents-paf"
 # The agent's packages, their repository and the Ansible role
 packages="$packages apt-utils createrepo-c dnf gnupg lintian man-db rpm rpmlint"
 # Metrics, alert rules and dashboards
@@ -35,6 +35,6 @@ apt-get update -qq
 # shellcheck disable=SC2086 # Word splitting is intended.
 apt-get install -y -qq --no-install-recommends $missing >/dev/null
 # Keep the newly installed services from starting at the next boot.
-for service in corosync nginx pacemaker pcsd prometheus prometheus-node-exporter; do
+for service in corosync nginx pacemaker pcsd postgresql prometheus prometheus-node-exporter; do
     case "$missing " in *" $service "*) systemctl --quiet disable "$service" 2>/dev/null || : ;; esac
 done
