@@ -31,4 +31,4 @@ Support:
     config, log, metrics, system: Settings, logging, Prometheus metrics and OS access.
 """
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
