@@ -324,6 +324,11 @@ def test_promotable_clone_is_recognized_in_any_spelling(value: str) -> None:
     assert f"vip with {role}c " in plan_join(f'<clone id="c">{APP}{meta}</clone>', service="app")
 
 
+def test_new_ip_starts_after_the_promotion() -> None:
+    commands = plan_join(f'<master id="c">{APP}</master>', service="app")
+    assert "order promote c then start vip symmetrical=false" in commands
+
+
 def test_new_ip_follows_promoted_replica_of_bundle() -> None:
     bundle = f'<bundle id="b"><podman promoted-max="1"/>{APP}</bundle>'
     assert "vip with Promoted b " in plan_join(bundle, service="app")

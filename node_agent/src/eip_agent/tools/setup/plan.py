@@ -837,6 +837,11 @@ class CommandBuilder:
         yield from self._create_constraint(action, name, service_id)
         if service.tag in ("group", "primitive"):
             yield from self._create_constraint("start_before", name, service_id)
+        elif _is_promotable(service):
+            orders = self._find_constraints("order", name)
+            if not orders & self._find_constraints("order", service_id):
+                order_id = f"{_ID_PREFIX}promote-{service_id}-then-{name}"
+                yield self._build("start_after_promotion", id=order_id, clone=service_id, ip=name)
 
     def _place_local_resource(self, name: str, group: str) -> Iterator[Command]:
         """Yield the commands that keep an IP resource and its `IPaddr2` resource on one node.
@@ -1332,6 +1337,8 @@ _SHELL_TEMPLATES = {
         "colocate_with_promoted": "constraint colocation add {first} "
         "with Promoted {second} id={id}",
         "start_before": "constraint order {first} then {second} id={id}",
+        "start_after_promotion": "constraint order promote {clone} then start {ip} "
+        "symmetrical=false id={id}",
         "allow_on_cluster_nodes": "constraint location {resource} "
         "rule constraint-id={id} score=0 #kind eq cluster",
         "sync_corosync_conf": "cluster sync corosync",
@@ -1350,6 +1357,8 @@ _SHELL_TEMPLATES = {
         "colocate": "configure colocation {id} inf: {first} {second}",
         "colocate_with_promoted": "configure colocation {id} inf: {first} {second}:Promoted",
         "start_before": "configure order {id} Mandatory: {first} {second}",
+        "start_after_promotion": "configure order {id} Mandatory: {clone}:promote {ip}:start "
+        "symmetrical=false",
         "allow_on_cluster_nodes": "configure location {id} {resource} rule 0: #kind eq cluster",
         "sync_corosync_conf": "corosync push",
     },
