@@ -36,6 +36,7 @@ from eip_agent.state import (
     ClusterView,
     Files,
     LastAction,
+    MoveBan,
     NodeState,
     Placement,
     ResourceStatus,

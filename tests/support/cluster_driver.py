@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from eip_arbiter.aws.dynamodb import DynamoDbStore
 from eip_arbiter.decision.models import Address, ClusterState
 from eip_contract.envelope import build_event_source
-from eip_contract.report import DETAIL_TYPE, NodeReport
+from eip_contract.report import DETAIL_TYPE, NodeReport, RequestProgress
 
 from tests.support.builders import node_report
 from tests.support.invocations import Invocations, Item
@@ -69,6 +69,10 @@ class Cluster:
         """Build a steady-state report of a node that runs the resource and has the address."""
         held = {"state": "started", "for_ms": 60_000, "public_ips": (self.public_ip,)}
         return self.report(node, **{**held, **changes})
+
+    def completes(self, node: str, request_id: str = "ops-1", **changes: Any) -> NodeReport:
+        """Build the report with which the target of a failover request confirms the move."""
+        return self.runs(node, request=RequestProgress(request_id, "done"), **changes)
 
     def stands_by(self, node: str, **changes: Any) -> NodeReport:
         """Build a steady-state report of a node on which the resource is stopped."""

@@ -152,8 +152,8 @@ class Allowance(Enum):
     )
     REQUEST_BAN = Terms(
         _SIM, 10,
-        "the ban that a failover request placed on the old node has not expired",
-        "the ban on the old node expires after {} s",
+        "the ban that a failover request placed on the old node has not been removed",
+        "another agent removes its ban within {} s",
     )
     REUSED_REPORT_NUMBER = Terms(
         _SIM, 10,

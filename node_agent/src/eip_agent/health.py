@@ -26,8 +26,8 @@ logger = Logger(__name__)
 GREEN = "green"
 RED = "red"
 
-_READ_RETRY_SECONDS = 5.0
-"""Delay before retrying a failed read of the stored health, for example during boot."""
+_RETRY_SECONDS = 5.0
+"""Delay before retrying a failed read or a postponed change of the stored health."""
 _IDLE_SECONDS = 3600.0
 """Interval between runs if no checks are configured, so that the thread stays idle."""
 _MAX_RESPONSE_HEAD_BYTES = 65536
@@ -52,11 +52,11 @@ class HealthOutput(Protocol):
         Return "" if neither value is stored. Return None if the query fails.
         """
 
-    def write(self, value: str) -> None:
-        """Store `GREEN` or `RED`. `HealthMonitor` calls this after every run of the checks."""
+    def write(self, value: str) -> bool:
+        """Store `GREEN` or `RED`. Return False if the change must be requested again soon."""
 
-    def delete(self) -> None:
-        """Delete the stored value."""
+    def delete(self) -> bool:
+        """Delete the stored value. Return False if the change must be requested again soon."""
 
 
 class Hysteresis:
@@ -116,7 +116,7 @@ class HealthMonitor:
     def step(self) -> float:
         """Run every check once, store the result, and return the seconds until the next run."""
         if not self._initialized and not self._restore_state():
-            return _READ_RETRY_SECONDS
+            return _RETRY_SECONDS
         for name, check in self._checks.items():
             passed = check(self._settings.health_timeout_seconds)
             if passed is None:
@@ -134,7 +134,8 @@ class HealthMonitor:
                 logger.log(level, "Health check state changed", check=name, healthy=passed)
         if not self._checks:
             return _IDLE_SECONDS
-        self._output.write(RED if self.failing else GREEN)
+        if not self._output.write(RED if self.failing else GREEN):
+            return min(self._settings.health_seconds, _RETRY_SECONDS)
         return self._settings.health_seconds
 
     def _restore_state(self) -> bool:
@@ -143,18 +144,18 @@ class HealthMonitor:
         The stored value does not say which check failed, so all checks start red (unhealthy) on a
         red node. Otherwise, restarting the daemon would make an unhealthy node look healthy.
 
-        Return False if the stored health cannot be read.
+        Return False if the stored health cannot be read, or is obsolete and cannot be deleted yet.
         """
         stored_health = self._output.read()  # An empty string means that no value is stored.
         if stored_health is None:
+            return False
+        # If all checks were removed from the configuration, the stored value is obsolete.
+        if not self._checks and stored_health and not self._output.delete():
             return False
         self._initialized = True
         red = stored_health == RED
         thresholds = self._settings.health_failures, self._settings.health_successes
         self._states = {name: Hysteresis(*thresholds, red=red) for name in self._checks}
-        if not self._checks and stored_health:
-            # All checks were removed from the configuration, so the stored value is obsolete.
-            self._output.delete()
         return True
 
 

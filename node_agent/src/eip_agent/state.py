@@ -73,6 +73,19 @@ class Membership:
 
 
 @dataclass(frozen=True)
+class MoveBan:
+    """The constraints that keep a service off all nodes except the target of a failover request.
+
+    Attributes:
+        resources: The top-level resources that are banned.
+        banned_nodes: All configured nodes except the target.
+    """
+
+    resources: frozenset[str] = frozenset()
+    banned_nodes: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True)
 class ResourceStatus:
     """The status of the cluster's resources as seen from this node.
 
@@ -92,7 +105,7 @@ class ResourceStatus:
         incomplete_groups: The groups in `top_level` that do not run completely on this node.
         failed_groups: The incomplete groups in which a member has failed on this node and is
             stopped. That member is typically the service behind the IP, which is not watched.
-        promotable: The clones that have a promoted role.
+        promotable: The clones and bundles that have a promoted role.
         externally_managed: The watched resources whose IP is moved by another resource agent, such
             as `awseip`.
         banned_here: The resources that a location constraint bans from this node. They are grouped
@@ -100,6 +113,11 @@ class ResourceStatus:
         not_installed: The `ocf:eip-arbiter:eip` resources that Pacemaker probed on this node before
             the resource agent was installed.
         is_operation_pending: Whether any operation, including a probe, is in progress here.
+        stopping: The resources, watched or not, that are being stopped or demoted here.
+        failed_starts: A (resource, node) pair for each resource, watched or not, whose last start
+            or promotion on that node failed. A failure in a bundle also counts for the bundle.
+        exit_reasons: By resource, its resource agent's explanation of a failure on this node.
+        move_bans: The bans of failover requests that are in effect, by request ID.
     """
 
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -115,6 +133,10 @@ class ResourceStatus:
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
     not_installed: frozenset[str] = frozenset()
     is_operation_pending: bool = False
+    stopping: frozenset[str] = frozenset()
+    failed_starts: frozenset[tuple[str, str]] = frozenset()
+    exit_reasons: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    move_bans: Mapping[str, MoveBan] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -270,6 +292,8 @@ class Placement:
             them, nearest first. A failover request moves them too.
         service: The resources that belong on the same node as this resource.
         reason_subject: The resource or constraint that makes `could_run` False, or "".
+        enabled_parts: The parts of `service` that an operator has neither disabled nor left
+            unmanaged. A failover request succeeds only if all of them run on its target.
     """
 
     could_run: bool | None = None
@@ -279,6 +303,7 @@ class Placement:
     follows: tuple[str, ...] = ()
     service: Sequence[str] = dataclasses.field(default=(), compare=False)
     reason_subject: str = ""
+    enabled_parts: Sequence[str] = dataclasses.field(default=(), compare=False)
 
 
 @dataclass(frozen=True)

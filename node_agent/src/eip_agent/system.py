@@ -29,12 +29,6 @@ from eip_agent.log import Logger
 
 logger = Logger(__name__)
 
-ToolRunner = Callable[[list[str]], str]
-"""A function that runs one Pacemaker tool, such as `crm_resource`, with the given arguments.
-
-The function returns "" on success, and an error message on failure. See `System.try_command`.
-"""
-
 CHANGE_TIMEOUT_SECONDS = 10.0
 """Longer than for a query, because a command that changes the cluster waits for its daemons."""
 QUERY_TIMEOUT_SECONDS = 5.0
@@ -83,17 +77,6 @@ class System:
         The variables in `environment` are added to the agent's own environment.
         """
         return run_command(command, timeout_seconds, environment)
-
-    def try_command(self, command: Sequence[str], arguments: Sequence[str]) -> str:
-        """Run a Pacemaker tool that changes the cluster.
-
-        Return "" on success, and an error message on failure.
-
-        The command line is `command` followed by `arguments`. They are separate parameters so that
-        a caller can bind `command` once with `functools.partial`.
-        """
-        result = self.run([*command, *arguments], CHANGE_TIMEOUT_SECONDS)
-        return "" if result.status == 0 else result.describe_error(result.combined_output)
 
 
 REAL_SYSTEM = System()

@@ -85,7 +85,7 @@ def test_forced_failover_clears_a_ban_and_standby_mode(deployment: Deployment) -
     deployment.cluster.pcs(active, "node", "standby", standby)
     assert force_failover(deployment, standby)["message"].startswith(f"served by {standby} after ")
     assert wait_until_ok(deployment) == (standby, active)
-    assert "cli-" not in read_cib(deployment.cluster, "constraints", active)
+    assert "rsc_location" not in read_cib(deployment.cluster, "constraints", active)
 
 
 def test_split_brain_is_listed_and_a_forced_failover_resolves_it(deployment: Deployment) -> None:

@@ -225,7 +225,7 @@ def wait_until_request_ends(env: Environment) -> None:
     def has_ended() -> bool:
         constraints = read_cib(env.cluster, "constraints")
         addresses = get_status(env.aws)["addresses"]
-        return not any(a["request"] for a in addresses) and "cli-" not in constraints
+        return not any(a["request"] for a in addresses) and "eip-arbiter-move-" not in constraints
 
     env.cluster.wait_until(has_ended, "the request and its constraints are gone", TIMEOUT_SECONDS)
 

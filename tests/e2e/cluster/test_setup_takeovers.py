@@ -173,7 +173,7 @@ class Operator:
                 and not status["addresses"][0]["request"]
                 and self.is_serving(active)
                 and not self.list_active(get_peer(active))
-                and "cli-" not in read_cib(cluster, "constraints")
+                and "eip-arbiter-move-" not in read_cib(cluster, "constraints")
             )
 
         try:

@@ -1,59 +1,111 @@
-"""Tests the constraints of a failover request with the real `crm_resource` and a CIB file."""
+"""Tests the ban of a failover request with Pacemaker's real tools and a CIB file."""
 
 from __future__ import annotations
 
-import os
-import re
-import shutil
 import subprocess
+import time
+import xml.etree.ElementTree as ET
 from pathlib import Path
 
-from eip_agent.pacemaker.actions import FailoverRequests
+import pytest
+from eip_agent.config import Settings
+from eip_agent.pacemaker.cib_writer import CibWriter
+from eip_agent.pacemaker.crm_mon import find_unpromoted, parse_crm_mon
+from eip_agent.pacemaker.move_bans import Move, MoveBans
+from eip_agent.pacemaker.readiness import copy_cib
+from eip_agent.state import ClusterView, MoveBan
+from eip_agent.system import REAL_SYSTEM
 
-from tests.support.agent.builders import (
-    ME,
-    status,
+from tests.support.agent.builders import build_node_state
+from tests.support.agent.cibs import cib, clone, primitive
+from tests.support.agent.fake_commands import FakeCommands
+
+NODES = dict.fromkeys(("n1", "n2", "n3"), "")
+STICKY_IP = primitive("eip", "resource-stickiness=INFINITY")
+DATABASE = primitive("db", kind="Stateful")
+CLONE = clone(DATABASE, "promotable=true resource-stickiness=INFINITY")
+BUNDLE = (
+    "<bundle id='c'><docker image='x' replicas='3' promoted-max='1'/>"
+    f"<network control-port='3121'/>{DATABASE}</bundle>"
 )
-from tests.support.agent.records import with_fields
-from tests.support.prerequisites import require
-from tests.unit.agent.pacemaker.test_failover_requests import RUNNING_ON_PEER, state_with_request
-
-CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" admin_epoch="0" epoch="1"
- num_updates="0" have-quorum="1"><configuration><crm_config/><nodes>
- <node id="1" uname="n1"/><node id="2" uname="n2"/><node id="3" uname="n3"/></nodes>
- <resources><primitive id="eip" class="ocf" provider="heartbeat" type="Dummy"/></resources>
- <constraints/></configuration><status>
- <node_state id="2" uname="n2" in_ccm="true" crmd="online" join="member" expected="member"><lrm
- id="2"><lrm_resources><lrm_resource id="eip" type="Dummy" class="ocf" provider="heartbeat">
- <lrm_rsc_op id="eip_last_0" operation_key="eip_start_0" operation="start" call-id="5"
- rc-code="0" op-status="0" interval="0" transition-key="1:1:0:00000000-0000-0000-0000-000000000000"
- transition-magic="0:0;1:1:0:00000000-0000-0000-0000-000000000000" on_node="n2"/></lrm_resource>
- </lrm_resources></lrm></node_state>
- <node_state id="1" uname="n1" in_ccm="true" crmd="online" join="member" expected="member"/>
- <node_state id="3" uname="n3" in_ccm="true" crmd="online" join="member" expected="member"/>
- </status></cib>"""
 
 
-def test_operator_ban_remains_after_request_ends(tmp_path: Path) -> None:
-    require("Pacemaker's crm_resource", available=shutil.which("crm_resource") is not None)
-    cib = tmp_path / "cib.xml"
-    cib.write_text(CIB)
+class CibFile:
+    """A CIB file that all Pacemaker tools use in place of a live cluster."""
 
-    def run(arguments: list[str]) -> str:
-        environment = {**os.environ, "CIB_file": str(cib)}
-        done = subprocess.run(
-            ["crm_resource", *arguments], env=environment, capture_output=True, check=False
-        )
-        return done.stderr.decode() if done.returncode else ""
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.bans = MoveBans(CibWriter(REAL_SYSTEM, build_node_state), REAL_SYSTEM)
 
-    assert not run(["--ban", "--resource", "eip", "--node", "n3"])
-    requests, view = (
-        FailoverRequests(run, run),
-        with_fields(RUNNING_ON_PEER, resources__top_level={}),
+    def read_status(self) -> str:
+        return subprocess.check_output(["crm_mon", "-1", "--output-as=xml"], text=True)
+
+    def settle(self) -> ClusterView:
+        """Run Pacemaker's transitions, and return the resulting view."""
+        files = f"--xml-file={self.path}", f"--save-output={self.path}"
+        for _ in range(2):
+            subprocess.check_output(["crm_simulate", "--simulate", *files])
+        return parse_crm_mon(self.read_status(), "n2", ("eip", "c"))
+
+    def move(self, resource: str, target: str, request_id: str = "1.a") -> ClusterView:
+        move = Move(request_id, target, [resource], self.settle().resources.promotable, parts=())
+        assert self.bans.create("test", move).error == ""
+        return self.settle()
+
+    def end(self, request_id: str) -> list[str]:
+        """End a request, and return the IDs of the remaining constraints."""
+        self.bans.release(request_id)
+        view = self.settle()
+        self.bans.step(build_node_state(now=0.0, pacemaker=view, poll__read_at=time.monotonic()))
+        return [each.attrib["id"] for each in ET.parse(self.path).iter("rsc_location")]  # noqa: S314
+
+
+@pytest.fixture
+def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CibFile:
+    monkeypatch.setenv("CIB_file", str(tmp_path / "live.xml"))
+    monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
+    return CibFile(tmp_path / "live.xml")
+
+
+def test_move_replaces_a_manual_move_and_keeps_a_manual_ban(file: CibFile) -> None:
+    constraints = (
+        "<rsc_location id='cli-prefer-eip' rsc='eip' node='n1' score='INFINITY'/>"
+        "<rsc_location id='cli-ban-eip-on-n3' rsc='eip' node='n3' score='-INFINITY'/>"
     )
-    for now in (0, 5):
-        requests.step(state_with_request(now, pacemaker=view), 1_000)
-        assert "cli-ban-eip-on-n2" in cib.read_text()
-    requests.step(state_with_request(6, arbiter__status=status(ME)), 1_000)
-    remaining = re.findall(r'id="(cli-[a-z]+-eip[a-z0-9-]*)"', cib.read_text())
-    assert remaining == ["cli-ban-eip-on-n3"]
+    file.path.write_text(cib(STICKY_IP, nodes=NODES, constraints=constraints))
+    status = file.move("eip", "n2").resources
+    assert status.running_on["eip"] == {"n2"}
+    assert status.move_bans == {"1.a": MoveBan(frozenset({"eip"}), frozenset({"n1", "n3"}))}
+    assert file.end("1.a") == ["cli-ban-eip-on-n3"]
+
+
+def test_end_of_a_replaced_request_keeps_the_newer_ban(file: CibFile) -> None:
+    file.path.write_text(cib(STICKY_IP, nodes=NODES))
+    file.move("eip", "n3", "1")
+    assert file.move("eip", "n2", "1.1").resources.running_on["eip"] == {"n2"}
+    assert file.end("1") == ["eip-arbiter-move-eip"]
+
+
+@pytest.mark.parametrize(
+    ("resource", "schema"),
+    [(CLONE, "3.7"), (CLONE, "3.2"), (BUNDLE, "3.7")],
+    ids=["clone", "old schema", "bundle"],
+)
+def test_only_the_promoted_role_moves(file: CibFile, resource: str, schema: str) -> None:
+    scores = {"n1": "master-db=10", "n2": "master-db=5", "n3": "master-db=7"}
+    on_host = "<nvpair id='host' name='container-attribute-target' value='host'/>"
+    defaults = f"<rsc_defaults><meta_attributes id='d'>{on_host}</meta_attributes></rsc_defaults>"
+    text = cib(resource, nodes=NODES, attributes=scores).replace("-3.7", f"-{schema}")
+    file.path.write_text(text.replace("</configuration>", f"{defaults}</configuration>"))
+    assert file.settle().resources.running_on["c"] == {"n1"}
+    status = file.move("c", "n2").resources
+    assert (status.running_on["c"], list(status.move_bans)) == ({"n2"}, ["1.a"])
+    assert len(find_unpromoted(ET.fromstring(file.read_status()))) == 2  # noqa: S314
+
+
+def test_old_node_can_take_over_despite_the_ban(file: CibFile, commands: FakeCommands) -> None:
+    commands.install("corosync-quorumtool", "exit 1")
+    file.path.write_text(cib(STICKY_IP))
+    file.move("eip", "n2")
+    settings = Settings(node_name="n1", socket=str(file.path.with_name("agent.sock")))
+    assert copy_cib(settings).forecast({"eip": "n2"})["eip"].could_run

@@ -16,7 +16,10 @@ from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor, Hysteresis, check_http, check_tcp
 from eip_agent.log import NOTICE
 from eip_agent.pacemaker.actions import HealthAttribute
+from eip_agent.pacemaker.cib_writer import CibWriter
+from eip_agent.system import REAL_SYSTEM
 
+from tests.support.agent.builders import build_node_state, with_view
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.fake_node import FakeNode, wait_until
 from tests.support.agent.log import capture_log, get_fields
@@ -46,6 +49,7 @@ class FakeTools:
 
     def __init__(self, folder: Path, commands: FakeCommands) -> None:
         self.folder, self.commands = folder, commands
+        self.snapshot = build_node_state()
         self.log_records = capture_log(get_fields)
         self.write(
             "attrd_updater",
@@ -70,7 +74,9 @@ class FakeTools:
             health_successes=2,
             **changes,
         )
-        return HealthMonitor(settings, HealthAttribute())
+        return HealthMonitor(
+            settings, HealthAttribute(CibWriter(REAL_SYSTEM, lambda: self.snapshot))
+        )
 
 
 @pytest.fixture
@@ -104,6 +110,24 @@ def test_node_turns_red_when_unit_fails_and_green_when_it_recovers(
         {"level": logging.WARNING, "check": "unit web.service", "healthy": False},
         {"level": NOTICE, "check": "unit web.service", "healthy": True},
     ]
+
+
+@pytest.mark.parametrize(
+    ("units", "change"),
+    [(("web.service",), SET_GREEN), ((), "--name #health-eip-agent --delete")],
+    ids=["update", "delete"],
+)
+def test_postponed_change_of_the_attribute_is_retried_soon(
+    pacemaker: FakeTools, units: tuple[str, ...], change: str
+) -> None:
+    (pacemaker.folder / "known").write_text('value="green"')
+    health = pacemaker.health(health_units=units, health_seconds=60)
+    without_dc = with_view(resources__promotable=frozenset({"db-clone"}))
+    pacemaker.snapshot = build_node_state(pacemaker=without_dc)
+    assert (health.step(), pacemaker.calls()) == (5.0, [QUERY])
+    pacemaker.snapshot = build_node_state()
+    health.step()
+    assert pacemaker.calls()[-1] == change
 
 
 @pytest.mark.parametrize(

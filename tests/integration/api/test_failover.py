@@ -251,7 +251,7 @@ class TestResourceGroup:
         local.request_failover(group, resource=resource)
         for states in (("starting", "stopped"), ("started", "starting"), ("started", "started")):
             assert self.list_pending_ids(group) == ["ops-1"]
-            local.deliver(group.report("n2", resources=build_group_states(*states)))
+            local.deliver(group.completes("n2", resources=build_group_states(*states)))
         assert self.list_pending_ids(group) == []
         assert {a.holder for a in group.snapshot.addresses.values()} == {group.instance("n2")}
 

@@ -41,7 +41,7 @@ def test_completed_request_names_the_active_node_and_repeats_its_response(
     cluster: Cluster, send_request: SendRequest
 ) -> None:
     response = send_request(
-        cluster.stands_by("n1"), cluster.claims("n2", lost=()), cluster.runs("n2")
+        cluster.stands_by("n1"), cluster.claims("n2", lost=()), cluster.completes("n2")
     )
     assert response == f"moved: served by n2 after 3.0 s; {cluster.public_ip} (eip) is on n2"
     assert send_request() == response

@@ -100,7 +100,7 @@ class RecoveryChecker:
             Allowance.PENDING_REQUEST: address.request
             and queries.is_served(observer, cluster, resource),
             Allowance.ROUTE_VISIBILITY: resource in overlays,
-            Allowance.REQUEST_BAN: queries.has_request_ban(observer, cluster, resource),
+            Allowance.REQUEST_BAN: queries.has_request_ban(cluster, resource),
             Allowance.REUSED_REPORT_NUMBER: any(map(self._has_outdated_incarnation, cluster.nodes)),
             Allowance.NEW_ACTIVE_NODE: queries.has_holder_died_during_move(
                 observer, cluster, resource
@@ -286,17 +286,23 @@ def explain_outage(observer: Observer, cluster: SimulatedCluster, resource: str)
         if node.stays_off:
             yield f"{node.name} is permanently down"
             continue
-        constraint = node.peer.partition.cib.move_constraints.get(resource)
-        if constraint and constraint[1] and constraint[2] > observer.now:
-            remaining = f"{constraint[2] - observer.now:.0f} s"
-            yield f"{node.name} has a constraint against {constraint[1]} for {remaining}"
-        if (resource, node.name) in node.peer.partition.cib.failures:
-            yield f"{node.name} is banned by a failure"
+        yield from _explain_bans(observer, node, resource)
         if local_state.role != "Stopped" or local_state.busy:
             yield f"{node.name}: {local_state.role}{', failed' if local_state.failed else ''}"
         stored_node = snapshot.nodes.get(node.instance_id) if snapshot else None
         if stored_node and stored_node.report and stored_node.report.incarnation > node.incarnation:
             yield f"{node.name} is ignored: its incarnation is outdated"
+
+
+def _explain_bans(observer: Observer, node: Node, resource: str) -> Iterator[str]:
+    constraint = node.peer.partition.cib.move_constraints.get(resource)
+    if constraint and constraint[1] and constraint[2] > observer.now:
+        remaining = f"{constraint[2] - observer.now:.0f} s"
+        yield f"{node.name} has a constraint against {constraint[1]} for {remaining}"
+    if ban := node.cluster.find_move_ban(node.peer.partition, resource):
+        yield f"{node.name} has a ban that allows only {ban.target}"
+    if (resource, node.name) in node.peer.partition.cib.failures:
+        yield f"{node.name} is banned by a failure"
 
 
 class LostIpChecker:

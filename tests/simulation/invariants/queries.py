@@ -114,13 +114,10 @@ def find_problem(observer: Observer, cluster: SimulatedCluster, resource: str) -
     return None
 
 
-def has_request_ban(observer: Observer, cluster: SimulatedCluster, resource: str) -> bool:
-    """Return True if a ban that was created for a failover request has not expired yet."""
-    resource = (cluster.pacemaker.configuration.group or [resource])[0]
-    constraints = filter(
-        None, (node.peer.partition.cib.move_constraints.get(resource) for node in cluster.nodes)
-    )
-    return any(banned and observer.now < until for _, banned, until in constraints)
+def has_request_ban(cluster: SimulatedCluster, resource: str) -> bool:
+    """Return True if a running node still has the ban of a failover request."""
+    partitions = (node.peer.partition for node in cluster.nodes if node.powered)
+    return any(cluster.pacemaker.find_move_ban(partition, resource) for partition in partitions)
 
 
 def is_served(observer: Observer, cluster: SimulatedCluster, resource: str) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import xml.etree.ElementTree as ET
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from tests.simulation.product import (
@@ -51,13 +52,17 @@ class FakeTools:
     def run(self, command: Sequence[str], timeout_seconds: float) -> CommandResult:
         """Run one command."""
         name, *arguments = command
-        error = self._wait_for(name, timeout_seconds)
+        # The fault `crm_resource` stands for a failure of all commands that change the CIB.
+        tool = "crm_resource" if _is_change(name, arguments) else name
+        error = self._wait_for(tool, timeout_seconds)
         if error:
             return error
         if name == "corosync-quorumtool":
             status, output = self._quorumtool()
         elif self._node.peer.stack != "up":
             status, output = NOT_CONNECTED, "Not connected"
+        elif name == "crmadmin":
+            return self._crmadmin(timeout_seconds)
         else:
             status, output = {
                 "attrd_updater": self._attrd_updater,
@@ -100,7 +105,12 @@ class FakeTools:
             node.loop.sleep(node.rng.uniform(*FORECAST_SECONDS))
             return placements
 
-        return CibCopy(root, forecast)
+        group = node.cluster.configuration.group
+        enabled = list(
+            takewhile(lambda name: name not in node.cluster.configuration.disabled, group)
+        )
+        parts = {name: enabled for name in settings.resources if name in group}
+        return CibCopy(root, forecast, find_enabled_parts=lambda: parts)
 
     def _query(self, *command: str) -> str:
         result = self.run(command, QUERY_TIMEOUT_SECONDS)
@@ -135,6 +145,12 @@ class FakeTools:
             f"<resources>{self._resources}</resources></pacemaker-result>"
         )
 
+    def _crmadmin(self, timeout_seconds: float) -> CommandResult:
+        if state := self._node.cluster.query_dc(self._node.peer.partition):
+            return CommandResult("crmadmin", 0, f"Controller in state {state}: ok")
+        self._node.loop.sleep(timeout_seconds)
+        return CommandResult("crmadmin", None, "", "timed out")
+
     def _cmapctl(self, _arguments: list[str]) -> tuple[int, str]:
         return 0, "".join(
             f"nodelist.node.{index}.nodeid (u32) = {peer.number}\n"
@@ -157,7 +173,9 @@ class FakeTools:
 
     def _cibadmin(self, arguments: list[str]) -> tuple[int, str]:
         node = self._node
-        if "--delete-all" in arguments:
+        if _is_change("cibadmin", arguments):
+            node.region.observer.record("cibadmin", node=node.key, action=arguments[0])
+            node.cluster.change_move_bans(node.peer, arguments)
             return 0, ""
         if "--xpath" not in arguments:
             return 0, (
@@ -172,6 +190,10 @@ class FakeTools:
             for name in node.resources
         )
         return 0, f"<xpath-query>{results}</xpath-query>"
+
+
+def _is_change(name: str, arguments: Sequence[str]) -> bool:
+    return name == "cibadmin" and "--query" not in arguments
 
 
 class FakeController:

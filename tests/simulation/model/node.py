@@ -273,9 +273,7 @@ class Node:
         elif "--clear" in arguments:
             self.cluster.clear(self.peer, resource, node)
         else:
-            seconds = int(arguments[arguments.index("--lifetime") + 1].strip("PTS"))
-            constrain = self.cluster.move if "--move" in arguments else self.cluster.ban
-            constrain(self.peer, resource, node, seconds)
+            raise NotImplementedError(f"crm_resource {arguments}")
         return 0, ""
 
     def _get_executor_generation(self) -> int:

@@ -11,10 +11,12 @@ If a resource is active on multiple nodes, Pacemaker either leaves it alone
 
 from __future__ import annotations
 
-from tests.simulation.model.pacemaker_state import Cib, Partition, Peer
+from tests.simulation.model.clock import EPOCH_SECONDS
+from tests.simulation.model.pacemaker_state import Cib, Partition, Peer, is_busy
 from tests.simulation.model.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
 from tests.simulation.model.pacemaker_view import build_view
 from tests.simulation.product import ClusterView
+from tools.lab.simulated.constraints import apply_cibadmin
 
 REJOIN_SECONDS = (0.5, 3.0)
 """The time that a restarted Pacemaker takes to rejoin the cluster if Corosync kept running."""
@@ -33,7 +35,11 @@ class PacemakerCluster(Transitions):
         if not crashed:
             self.corosync.reset_links(peer)
         saved_cib = peer.partition.cib
-        cib = Cib(move_constraints=dict(saved_cib.move_constraints), epoch=saved_cib.epoch)
+        cib = Cib(
+            move_constraints=dict(saved_cib.move_constraints),
+            move_bans=dict(saved_cib.move_bans),
+            epoch=saved_cib.epoch,
+        )
         # If Corosync kept running, the node rejoins before it would elect itself as the DC.
         election_delay = REJOIN_SECONDS[1] + 0.1 if crashed else DC_DEADTIME_SECONDS
         peer.partition = Partition(peer.view, peer.name, self._loop.now + election_delay, cib)
@@ -121,29 +127,35 @@ class PacemakerCluster(Transitions):
             ),
             None,
         )
-        self._constrain(peer, resource, (node, banned), seconds)
-
-    def ban(self, peer: Peer, resource: str, node: str, seconds: float) -> None:
-        """Run `crm_resource --ban --lifetime`."""
-        self._constrain(
-            peer, resource, (self._get_move_constraint(peer.partition, resource)[0], node), seconds
-        )
-
-    def _constrain(
-        self,
-        peer: Peer,
-        resource: str,
-        preferred_and_banned: tuple[str | None, str | None],
-        seconds: float,
-    ) -> None:
-        peer.partition.cib.move_constraints[resource] = (
-            *preferred_and_banned,
-            self._loop.now + seconds,
-        )
+        peer.partition.cib.move_constraints[resource] = node, banned, self._loop.now + seconds
         # Pacemaker runs its scheduler again when a constraint expires.
         self._loop.at(seconds + 0.1, self._schedule_all)
         peer.partition.cib.epoch += 1
         self.schedule(peer.partition)
+
+    def change_move_bans(self, peer: Peer, arguments: list[str]) -> None:
+        """Run a `cibadmin` command that creates or deletes the bans of a failover request."""
+        cib = peer.partition.cib
+        bans = apply_cibadmin(cib.move_bans, arguments)
+        if bans == cib.move_bans:
+            return
+        cib.move_bans, cib.epoch = bans, cib.epoch + 1
+        for ban in bans.values():
+            seconds = max(0.0, ban.expires_at - EPOCH_SECONDS - self.now)
+            self._loop.at(seconds + 0.1, self._schedule_all)
+        for name, (_, banned, until) in cib.move_constraints.items():
+            if f"'cli-prefer-{name}'" in arguments[-1]:
+                cib.move_constraints[name] = None, banned, until
+        self.schedule(peer.partition)
+
+    def query_dc(self, partition: Partition) -> str:
+        """Return the DC's state as `crmadmin` prints it, or "" if the DC does not respond."""
+        if not self._is_dc_running(partition):
+            return ""
+        if self.now < partition.ready_at:
+            return "S_INTEGRATION"
+        has_operations = any(is_busy(self.peers[name]) for name in partition.members)
+        return "S_TRANSITION_ENGINE" if has_operations else "S_IDLE"
 
     def clear(self, peer: Peer, resource: str, node: str) -> None:
         """Run `crm_resource --clear` for one node, which also removes an operator's ban."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from tests.simulation.model.clock import Process
+from tools.lab.simulated.constraints import Ban
 from tools.lab.simulated.plan import Role
 
 OUTVOTED = "outvoted"
@@ -40,7 +41,9 @@ class Cib:
     Attributes:
         failures: The action that failed, by resource and node.
         last_on: The node that last ran each resource.
-        move_constraints: The preferred node, banned node and expiration time, by resource.
+        move_constraints: For an administrator's move, the preferred node, banned node and
+            expiration time, by resource.
+        move_bans: The bans of failover requests, by top-level resource.
         epoch: The version of the configuration on disk. The highest one wins in a merge.
         left: The nodes that shut down cleanly.
     """
@@ -51,6 +54,7 @@ class Cib:
     epoch: int = 0
 
     left: set[str] = field(default_factory=set)
+    move_bans: dict[str, Ban] = field(default_factory=dict)
 
 
 @dataclass
@@ -118,6 +122,7 @@ def merge_cibs(nodes: Sequence[Peer], sources: list[Partition], chosen: Partitio
         dict(newest.move_constraints),
         newest.epoch,
         set(chosen.cib.left),
+        dict(newest.move_bans),
     )
     for partition in sources:
         for (resource, name), action in partition.cib.failures.items():

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 
-from tests.simulation.model.clock import Loop
-from tests.simulation.model.configuration import Configuration
+from tests.simulation.model.clock import EPOCH_SECONDS, Loop
+from tests.simulation.model.configuration import GROUP, Configuration
 from tests.simulation.model.corosync import Corosync
 from tests.simulation.model.pacemaker_state import (
     LocalResource,
@@ -21,6 +21,7 @@ from tests.simulation.model.votequorum import (
     DeviceCorosync,
     Votequorum,
 )
+from tools.lab.simulated.constraints import Ban
 from tools.lab.simulated.plan import Member as PlanMember
 from tools.lab.simulated.plan import Role, Step, next_step
 
@@ -284,6 +285,8 @@ class Transitions:
 
         def may_run(peer: Peer, name: str) -> bool:
             banned = peer.name == self._get_move_constraint(partition, name)[1]
+            if move_ban := self.find_move_ban(partition, name):
+                banned |= peer.name != move_ban.target
             failed = (name, peer.name) in partition.cib.failures
             return not (banned or failed or self.configuration.forbids(name, peer.name))
 
@@ -335,6 +338,11 @@ class Transitions:
         ]
         instances = [peer.resources[resource] for peer in members if not peer.left_cleanly]
         return sum(each.role != "Stopped" and not each.found_stopped for each in instances) > 1
+
+    def find_move_ban(self, partition: Partition, resource: str) -> Ban | None:
+        """Return the ban of a failover request that is in effect for a resource or its group."""
+        ban = partition.cib.move_bans.get(GROUP if self.configuration.group else resource)
+        return ban if ban and self.now + EPOCH_SECONDS < ban.expires_at else None
 
     def _get_move_constraint(
         self, partition: Partition, resource: str

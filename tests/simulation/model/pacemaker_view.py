@@ -6,7 +6,13 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.model.configuration import GROUP
 from tests.simulation.model.pacemaker_state import OUTVOTED, Peer, state_of
-from tests.simulation.product import UNREACHABLE_SUFFIX, ClusterView, NodeMembership, ResourceStatus
+from tests.simulation.product import (
+    UNREACHABLE_SUFFIX,
+    ClusterView,
+    MoveBan,
+    NodeMembership,
+    ResourceStatus,
+)
 
 if TYPE_CHECKING:
     from tests.simulation.model.pacemaker_transitions import Transitions
@@ -97,5 +103,16 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
             },
             failed_here=frozenset(failed_here),
             partially_started=incomplete,
+            stopping=frozenset(
+                r for r, local in peer.resources.items() if local.role == "Stopping"
+            ),
+            failed_starts=frozenset(
+                key for key, action in partition.cib.failures.items() if action == "start"
+            ),
+            move_bans={
+                ban.request_id: MoveBan(frozenset([parent]), frozenset(names) - {ban.target})
+                for resource, parent in top_level.items()
+                if (ban := cluster.find_move_ban(partition, resource))
+            },
         ),
     )

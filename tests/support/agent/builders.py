@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -12,6 +13,7 @@ from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.control import RequestHandler
 from eip_agent.pacemaker.actions import FailureCleanup
+from eip_agent.pacemaker.cib_writer import CibWriter
 from eip_agent.pacemaker.source import PacemakerSource
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import (
@@ -26,7 +28,7 @@ from eip_agent.state import (
     RuntimeFiles,
     StateStore,
 )
-from eip_agent.system import ToolRunner
+from eip_agent.system import CommandResult, System
 from eip_contract.reply import UNBLOCKED, Reply
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
@@ -103,16 +105,33 @@ def report(**changes: Any) -> NodeReport:
     return with_fields(base, **changes)
 
 
-class FakeCrmResource:
-    """Records calls of `crm_resource`. The calls fail while `error` is set."""
+class FakePacemaker(System):
+    """A fake of Pacemaker's commands and the clock, behind a real `CibWriter`.
+
+    Attributes:
+        writer: The writer for the code under test.
+        snapshot: The state that the writer sees, which also provides the time.
+        dc_state: The output of `crmadmin`. If it is empty, the command times out.
+        calls: The arguments of each other command.
+        error: If set, those commands fail with this message.
+    """
 
     def __init__(self) -> None:
+        self.writer = CibWriter(self, lambda: self.snapshot)
+        self.snapshot = build_node_state()
+        self.dc_state = "S_IDLE"
         self.calls: list[str] = []
         self.error = ""
 
-    def run(self, arguments: list[str]) -> str:
+    def monotonic(self) -> float:
+        return self.snapshot.now
+
+    def run(self, command: Sequence[str], *_options: Any, **_keywords: Any) -> CommandResult:
+        name, *arguments = command
+        if name == "crmadmin":
+            return CommandResult(name, 0 if self.dc_state else None, self.dc_state)
         self.calls.append(" ".join(arguments))
-        return self.error
+        return CommandResult(name, 1 if self.error else 0, "", self.error)
 
 
 def failed_start_state(now: float, **changes: Any) -> NodeState:
@@ -148,6 +167,6 @@ def build_request_handler(
     )
 
 
-def build_failure_cleanup(folder: Path, run: ToolRunner) -> FailureCleanup:
+def build_failure_cleanup(folder: Path, writer: CibWriter) -> FailureCleanup:
     """Return the failure cleanup of a new agent whose runtime directory is `folder`."""
-    return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), run, 0.0)
+    return FailureCleanup(RuntimeFiles(str(folder)), ("eip", "vip"), writer, 0.0)

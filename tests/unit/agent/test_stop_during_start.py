@@ -11,7 +11,13 @@ from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 
-from tests.support.agent.builders import ME, build_failure_cleanup, build_request_handler, status
+from tests.support.agent.builders import (
+    ME,
+    FakePacemaker,
+    build_failure_cleanup,
+    build_request_handler,
+    status,
+)
 from tests.support.agent.records import update_store
 
 
@@ -32,7 +38,7 @@ def test_granted_start_is_refused_only_if_a_stop_supersedes_it(
 ) -> None:
     store = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
     update_store(store, arbiter__status=status(ME), arbiter__read_at=time.monotonic() + 1.0)
-    cleanup = build_failure_cleanup(tmp_path, lambda _: "")
+    cleanup = build_failure_cleanup(tmp_path, FakePacemaker().writer)
     handler = build_request_handler(
         store, cleanup, StopAfterDecision if superseded else ResourceStateMachine
     )

@@ -10,7 +10,12 @@ import pytest
 from eip_agent import resources
 from eip_agent.state import LastAction, RuntimeFiles, StateStore
 
-from tests.support.agent.builders import ME, build_failure_cleanup, build_request_handler
+from tests.support.agent.builders import (
+    ME,
+    FakePacemaker,
+    build_failure_cleanup,
+    build_request_handler,
+)
 
 
 @pytest.mark.parametrize("is_pacemaker_responding", [True, False])
@@ -21,7 +26,7 @@ def test_stop_is_recorded_after_a_new_poll_or_its_timeout(
         monkeypatch.setattr(resources, "_STOP_POLL_TIMEOUT_SECONDS", 60)
     store = StateStore("n1", ME, RuntimeFiles(str(tmp_path)))
     store.set_last_action("eip", LastAction("started", time.monotonic()))
-    cleanup = build_failure_cleanup(tmp_path, lambda _: "")
+    cleanup = build_failure_cleanup(tmp_path, FakePacemaker().writer)
     handler = build_request_handler(store, cleanup, resources.ResourceStateMachine)
     with ThreadPoolExecutor() as pool:
         stop = pool.submit(handler.handle, {"op": "stop", "resource": "eip"}, lambda: True)

@@ -28,9 +28,23 @@
 - name: request-is-completed
   description: The target has the address and runs the service.
   extends: request-waits-for-pacemaker
-  changes: {addresses.eip.request.target: n1}
+  changes: {addresses.eip.request.target: n1, nodes.n1.progress.state: done}
   expect: {rule: R020, kind: update}
   message: "failover request ops-1 ended: served by n1 after 1.0 s"
+
+- name: request-target-has-not-confirmed
+  description: The rest of the service may be stopped, or an earlier move may be taking it away.
+  extends: request-waits-for-pacemaker
+  changes: {addresses.eip.request.target: n1}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: request-target-has-confirmed-another-request
+  description: The confirmation must name this request.
+  extends: request-is-completed
+  changes: {nodes.n1.progress.id: ops-0}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
 
 - name: request-target-is-still-starting
   description: The target has the address, but does not serve yet.

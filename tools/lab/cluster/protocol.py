@@ -71,9 +71,6 @@ class Cluster(Protocol):
     def view(self, node: str) -> ClusterView | None:
         """Return the cluster status on a node, or None if Pacemaker does not respond."""
 
-    def move_resource(self, resource: str, node: str) -> None:
-        """Ask Pacemaker to move a resource to a node, as an operator would."""
-
     def clean_up(self, resource: str, node: str | None = None) -> None:
         """Clear the failures of a resource on one node, or on all nodes by default."""
 

@@ -123,9 +123,10 @@ class HealthMonitor:
         return ""
 
     def _count_move_constraints(self) -> int:
-        """Count the constraints that `crm_resource --move` and `--ban` have left in the CIB."""
+        """Count the constraints that manual moves and failover requests have left in the CIB."""
         cluster, query = self._lab.cluster, ["cibadmin", "-Q", "-o", "constraints"]
         for node in cluster.nodes:
             if cluster.view(node) is not None:
-                return cluster.run(node, query, check=False).stdout.count('id="cli-')
+                xml = cluster.run(node, query, check=False).stdout
+                return xml.count('id="cli-') + xml.count('<rsc_location id="eip-arbiter-move-')
         return 0

@@ -37,7 +37,8 @@ def _partitioned(ctx: QuorumContext) -> Iterator[None]:
         ctx.active, ctx.standby = ctx.standby, ctx.active
     quorum.repair_partition(ctx)
     constraints = _run(ctx, "cibadmin --query --scope constraints")
-    ctx.expect('id="cli-' not in constraints, "no constraint of a move remains")
+    has_move = 'id="cli-' in constraints or 'id="eip-arbiter-move-' in constraints
+    ctx.expect(not has_move, "no constraint of a move remains")
 
 
 @contextlib.contextmanager

@@ -7,10 +7,8 @@ delays were measured on a real cluster.
 from __future__ import annotations
 
 import itertools
-import math
 import os
 import random
-import re
 import signal
 import threading
 import time
@@ -21,6 +19,7 @@ from xml.etree import ElementTree as ET
 
 from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.cluster.status import ClusterView, parse_crm_mon
+from tools.lab.simulated.constraints import Ban, apply_cibadmin
 from tools.lab.simulated.node import SimulatedNode
 from tools.lab.simulated.output import format_crm_mon, format_quorumtool
 from tools.lab.simulated.plan import Member, Role, next_step, predict_roles
@@ -109,7 +108,7 @@ class SimulatedCluster:
             state.stack_running, state.leaving, state.members = True, False, {node}
             state.reachable_since, state.unreachable_since, state.shut_down = {}, {}, set()
             state.stack_started_at = time.monotonic()
-            state.last_active_node = state.move_target = None
+            state.last_active_node, state.move_bans = None, {}
             state.failures.clear()  # The node receives the current failures when it joins a peer.
 
     def stop(self, node: str) -> None:
@@ -174,10 +173,6 @@ class SimulatedCluster:
         except ET.ParseError:
             return None
 
-    def move_resource(self, resource: str, node: str) -> None:
-        """Request a move of the resource, like `crm_resource --move`."""
-        self._apply_request(self._nodes[node], ["--move", "--resource", resource, "--node", node])
-
     def clean_up(self, resource: str, node: str | None = None) -> None:
         """Clear the resource's failures on one node, or on all nodes."""
         node_option = [] if node is None else ["--node", node]
@@ -218,17 +213,21 @@ class SimulatedCluster:
         while not self._stopping.wait(TICK_SECONDS):
             with self._lock:
                 now = time.monotonic()
+                requests = []
                 for node in self._nodes.values():
-                    for request in node.pop_requests():
-                        self._apply_request(node, request)
-                    if now >= node.move_expires_at:
-                        node.move_target = None
+                    for request in node.list_requests():
+                        self._apply_request(node, request.read_text().splitlines())
+                        requests.append(request)
+                    bans = node.move_bans.items()
+                    node.move_bans = {name: b for name, b in bans if time.time() < b.expires_at}
                     if node.stack_running:
                         self._update_membership(node, now)
                 for partition in self._find_partitions():
                     self._schedule(partition, now)
                 for node in self._nodes.values():
                     self._write_outputs(node)
+                for request in requests:
+                    request.unlink()
 
     def _update_membership(self, node: SimulatedNode, now: float) -> None:
         """Add or remove each peer that has been reachable or unreachable for long enough."""
@@ -316,10 +315,8 @@ class SimulatedCluster:
                 member.last_active_node = node.name
 
     def _apply_request(self, node: SimulatedNode, arguments: list[str]) -> None:
-        """Apply a `crm_resource` call to every node in the caller's partition."""
+        """Apply a `crm_resource` or `cibadmin` call to every node in the caller's partition."""
         target = arguments[arguments.index("--node") + 1] if "--node" in arguments else None
-        lifetime = re.search(r"--lifetime PT(\d+)S", " ".join(arguments))
-        expires_at = time.monotonic() + int(lifetime[1]) if lifetime else math.inf
         with self._lock:
             for name in node.members:
                 member = self._nodes[name]
@@ -327,10 +324,8 @@ class SimulatedCluster:
                     member.failures.pop(target, None)
                 elif "--cleanup" in arguments:
                     member.failures.clear()
-                elif "--move" in arguments:
-                    member.move_target, member.move_expires_at = target, expires_at
-                elif "--clear" in arguments and target in (None, member.move_target):
-                    member.move_target = None
+                elif arguments[0] in ("--patch", "--delete-all"):
+                    member.move_bans = apply_cibadmin(member.move_bans, arguments)
 
     def _write_outputs(self, node: SimulatedNode) -> None:
         """Update the files that the node's fake commands print."""
@@ -338,7 +333,9 @@ class SimulatedCluster:
             node.write_offline_output()
             return
         roles = {name: self._nodes[name].role for name in node.members}
-        self._write_crm_mon(node, "crm_mon.xml", roles)
+        self._write_crm_mon(node, "crm_mon.xml", roles, node.move_bans)
+        is_busy = {"Starting", "Stopping"} & set(roles.values())
+        node.write_output("dc-state", "S_TRANSITION_ENGINE" if is_busy else "S_IDLE")
         self._write_predictions(node)
         node.write_output("quorumtool", format_quorumtool(self.nodes, node.members))
         links = "".join(
@@ -351,7 +348,9 @@ class SimulatedCluster:
     def _write_predictions(self, node: SimulatedNode) -> None:
         """Write the result of `crm_simulate` for each combination of members that could fail."""
         names = sorted(node.members)
-        scheduler_input = _build_scheduler_input([self._nodes[name] for name in names])
+        partition = [self._nodes[name] for name in names]
+        # The agent removes these bans from its copy of the CIB.
+        scheduler_input = _build_scheduler_input(partition, with_move_bans=False)
         inputs = scheduler_input, dict(node.failures), set(node.shut_down)
         if inputs == node.prediction_inputs:
             return
@@ -360,25 +359,31 @@ class SimulatedCluster:
             for failed_nodes in itertools.combinations(names, count):
                 suffix = "".join(f"{name}-" for name in failed_nodes)
                 roles = predict_roles(*scheduler_input, failed_nodes)
-                self._write_crm_mon(node, f"after-{suffix}.xml", roles)
+                self._write_crm_mon(node, f"after-{suffix}.xml", roles, bans={})
 
-    def _write_crm_mon(self, node: SimulatedNode, file: str, roles: Mapping[str, Role]) -> None:
+    def _write_crm_mon(
+        self, node: SimulatedNode, file: str, roles: Mapping[str, Role], bans: Mapping[str, Ban]
+    ) -> None:
         xml = format_crm_mon(
             names=self.nodes,
             shut_down=node.shut_down,
             roles=roles,
             failed=node.failures,
             resources=self._resources,
+            bans=bans,
         )
         node.write_output(file, xml)
 
 
-def _build_scheduler_input(nodes: Partition) -> tuple[list[Member], str | None, str | None]:
+def _build_scheduler_input(
+    nodes: Partition, *, with_move_bans: bool = True
+) -> tuple[list[Member], str | None, str | None]:
     """Return the arguments of `next_step` for a partition."""
-    members = [Member(n.name, n.role, n.role_since, n.name in n.failures, n.leaving) for n in nodes]
+    targets = {ban.target for node in nodes for ban in node.move_bans.values() if with_move_bans}
+    banned = {n.name for n in nodes if n.name in n.failures or targets - {n.name}}
+    members = [Member(n.name, n.role, n.role_since, n.name in banned, n.leaving) for n in nodes]
     last_active_node = next((n.last_active_node for n in nodes if n.last_active_node), None)
-    move_target = next((n.move_target for n in nodes if n.move_target), None)
-    return members, last_active_node, move_target
+    return members, last_active_node, None
 
 
 def _is_link_up(node: SimulatedNode, peer: str) -> bool:

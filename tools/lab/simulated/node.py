@@ -19,9 +19,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tools.lab.simulated.constraints import Ban
 from tools.lab.simulated.output import NOT_CONNECTED_XML
 from tools.lab.simulated.plan import Role
 
+# Like the real commands, a fake that changes the cluster returns only when the change is visible.
+_SUBMIT_REQUEST = """request=$(mktemp "$node_dir/requests/.XXXXXX")
+printf '%s\\n' "$@" > "$request"
+queued=$node_dir/requests/$(basename "$request" | tr -d .)
+mv "$request" "$queued"
+while [ -e "$queued" ]; do sleep 0.02; done
+exit 0
+"""
 _FAKE_COMMANDS = {
     "attrd_updater": "exit 0\n",  # The simulated cluster has no node attributes.
     "crm_mon": """if [ -n "$CIB_file" ]; then
@@ -36,7 +45,9 @@ echo "Could not initialize corosync configuration API error 2" >&2
 exit 1
 """,
     "corosync-quorumtool": 'cat "$node_dir/quorumtool"\n',
-    "cibadmin": """echo '<cib validate-with="x"><configuration>'
+    "cibadmin": f"""if [ "$1" != --query ]; then
+{_SUBMIT_REQUEST}fi
+echo '<cib validate-with="x"><configuration>'
 echo '<crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>'
 """,
     "crm_simulate": """for argument in "$@"; do
@@ -49,11 +60,9 @@ done
 while read -r key rest; do [ "$key" != failed: ] || failed=$rest; done < "$before"
 echo "failed: $failed$failing" > "$after"
 """,
-    "crm_resource": """case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac
-request=$(mktemp "$node_dir/requests/.XXXXXX")
-echo "$@" > "$request"
-mv "$request" "$node_dir/requests/$(basename "$request" | tr -d .)"
-""",
+    "crm_resource": f"""case "$*" in *--stack*) exec echo "<pacemaker-result/>" ;; esac
+{_SUBMIT_REQUEST}""",
+    "crmadmin": 'cat "$node_dir/dc-state"\n',
 }
 
 
@@ -78,8 +87,7 @@ class SimulatedNode:
         members: The nodes in this node's partition, including itself.
         shut_down: The peers that left the cluster cleanly.
         last_active_node: The node on which the resource last started.
-        move_target: The target of an operator's `crm_resource --move`.
-        move_expires_at: When the constraint of that move expires.
+        move_bans: The bans of failover requests, by top-level resource.
         processes: The processes that were started since the node booted.
         prediction_inputs: The state from which the `after-NAMES.xml` files were last written.
     """
@@ -100,8 +108,7 @@ class SimulatedNode:
     members: set[str] = field(default_factory=set)
     shut_down: set[str] = field(default_factory=set)
     last_active_node: str | None = None
-    move_target: str | None = None
-    move_expires_at: float = 0.0
+    move_bans: dict[str, Ban] = field(default_factory=dict)
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     prediction_inputs: object = None
 
@@ -128,14 +135,12 @@ class SimulatedNode:
         self.write_output("crm_mon.xml", NOT_CONNECTED_XML)
         self.write_output("cfgtool", "")
 
-    def pop_requests(self) -> list[list[str]]:
-        """Remove the queued `crm_resource` calls and return the arguments of each."""
-        requests = []
-        for path in sorted((self.folder / "requests").iterdir()):
-            if not path.name.startswith("."):  # A hidden file is still being written.
-                requests.append(path.read_text().split())
-                path.unlink()
-        return requests
+    def list_requests(self) -> list[Path]:
+        """Return a file for each waiting `crm_resource` or `cibadmin` call.
+
+        A file has one argument per line. Deleting the file ends the call.
+        """
+        return sorted((self.folder / "requests").glob("[!.]*"))  # Hidden files are incomplete.
 
     def spawn(self, argv: Sequence[str], *, log: str, env: Mapping[str, str]) -> None:
         """Start a daemon that is killed when the node powers off or the lab exits."""

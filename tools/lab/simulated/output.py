@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from tools.lab.simulated.constraints import Ban
 from tools.lab.simulated.plan import Role
 
 NOT_CONNECTED_XML = (
@@ -31,6 +32,7 @@ def format_crm_mon(
     roles: Mapping[str, Role],
     failed: Mapping[str, str],
     resources: Sequence[str],
+    bans: Mapping[str, Ban] | None = None,
 ) -> str:
     """Return the parts of `crm_mon --output-as=xml` that the agent and the lab read.
 
@@ -40,6 +42,7 @@ def format_crm_mon(
         roles: The role of the resource on each online node of this partition.
         failed: The key of the failed operation, for each node that has one.
         resources: The ID of the resource, or the IDs of the members of a group.
+        bans: The bans of failover requests, by top-level resource.
     """
     online = roles.keys()
     dc = min(online)
@@ -67,6 +70,12 @@ def format_crm_mon(
         f' failed="false" nodes_running_on="{len(active)}">{locations}</resource>'
         for resource in resources
     )
+    bans_xml = "".join(
+        f'<ban id="{ban.rule_id}" resource="{resource}" node="{name}"/>'
+        for resource, ban in (bans or {}).items()
+        for name in names
+        if name != ban.target
+    )
     if len(resources) > 1:
         resources_xml = f'<group id="service">{resources_xml}</group>'
     return (
@@ -75,7 +84,7 @@ def format_crm_mon(
         ' with_quorum="true"/><cluster_options stonith-enabled="false"'
         ' no-quorum-policy="ignore" maintenance-mode="false"/></summary>'
         f"<nodes>{nodes}</nodes><resources>{resources_xml}</resources>"
-        f"<failures>{failures}</failures>"
+        f"<failures>{failures}</failures><bans>{bans_xml}</bans>"
         '<status code="0" message="OK"/></pacemaker-result>\n'
     )
 

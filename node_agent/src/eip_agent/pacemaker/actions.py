@@ -1,14 +1,13 @@
-"""The changes that the agent makes in Pacemaker.
+"""The cleanups and node attributes that the agent maintains in Pacemaker.
 
 - `FailureCleanup` cleans up starts that failed because this node did not get the floating IP.
 - `Reprobe` makes Pacemaker notice that a local resource has lost its floating IP.
 - `StaleProbeCleanup` clears a probe result from before the resource agent was installed.
-- `FailoverRequests` moves a resource to this node at an operator's request.
 - `NodeAttribute` shares this node's EC2 instance ID and status with the other nodes.
 - `HealthAttribute` publishes the result of this node's health checks.
 
-The daemon calls each `step` method periodically with a snapshot of the node's state. A
-`ToolRunner` runs one Pacemaker command and returns an error message, which is empty on success.
+The daemon calls each `step` method periodically with a snapshot of the node's state. All changes
+go through a `CibWriter`. If it postpones a change, the next step evaluates that change again.
 Names that end in `_at` or `_since` are monotonic times in seconds.
 
 The arbiter is the service on AWS that receives each node's reports and grants each floating IP to
@@ -21,13 +20,9 @@ refused, and fails in Pacemaker, if the arbiter does not grant the IP to this no
 
 from __future__ import annotations
 
-import logging
-import re
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from eip_contract.report import RequestProgress
-from eip_contract.state import AddressStatus
 from eip_contract.vote import RECALLED, REFUSED
 
 from eip_agent.config import Settings
@@ -44,15 +39,15 @@ from eip_agent.ownership import (
     is_running_on_holder,
     is_view_current,
 )
+from eip_agent.pacemaker.cib_writer import CibWriter, WriteResult
 from eip_agent.pacemaker.crm_mon import (
     INSTANCE_ATTRIBUTE,
     OUTVOTED_VALUE,
     UNREACHABLE_SUFFIX,
-    parse_crm_mon,
 )
 from eip_agent.report import is_arbiter_receiving
-from eip_agent.state import NEVER, NodeState, Placement, ResourceStatus, RuntimeFiles
-from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System, ToolRunner
+from eip_agent.state import NEVER, NodeState, RuntimeFiles
+from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System
 
 logger = Logger(__name__)
 
@@ -76,34 +71,14 @@ _STALE_PROBE_DELAY_SECONDS = 5.0
 # The most attempts per resource. If the result keeps returning, the resource agent is missing.
 _MAX_STALE_PROBE_ATTEMPTS = 3
 
-# The location constraints of a move expire unless the agent keeps renewing them.
-_CONSTRAINT_LIFETIME_SECONDS = 10
-_CONSTRAINT_RENEWAL_SECONDS = 3.0
-# A failover request fails after this much time without any activity in Pacemaker.
-_IDLE_TIMEOUT_SECONDS = 15.0
-# How long a failover request may wait for Pacemaker's scheduler before the idle timeout starts. A
-# query takes many seconds on a busy machine. If it began before the request, it must also be
-# repeated after a pause.
-_SCHEDULER_WAIT_SECONDS = 45.0
-# How long Pacemaker may ignore a preference for this node before the old node is banned too.
-_PREFERENCE_TIMEOUT_SECONDS = 5.0
-# The age at which the arbiter's status or a scheduler result is stale. A request can end while this
-# node cannot reach AWS, and a move based on the stale status would stop a healthy service.
-_MAX_DATA_AGE_SECONDS = 5.0
-# A report holds the progress of only one request, chosen in this order. Failures come first,
-# because reporting a failure ends that request and frees the field for the next request.
-_PROGRESS_PRIORITY = ("failed", "moving", "seen", "done")
-# The report format's limit for a progress message, in characters.
-_MAX_DETAIL_LENGTH = 120
-_DEFAULT_REJECTION_REASON = "Pacemaker would not run the resource on the target node"
-
 # How long to wait before rewriting an instance ID attribute that Pacemaker still does not show.
 _ATTRIBUTE_RETRY_SECONDS = 30.0
 # The time allowed for a node to finish rejoining the cluster after a partition.
 _REJOIN_SECONDS = 10.0
 # If an ACL denies writing the attribute during a join, Pacemaker 2.1.5 leaves a CIB section without
 # an ID. That section hides all attributes of the node from the scheduler, even a shutdown request.
-_CIB_REPAIR_ARGUMENTS = ["--delete-all", "--force", "--xpath", "//transient_attributes[not(@id)]"]
+_MALFORMED_SECTION = "//transient_attributes[not(@id)]"
+_CIB_REPAIR_COMMAND = ("cibadmin", "--delete-all", "--force", "--xpath", _MALFORMED_SECTION)
 
 # The health attribute is rewritten at this interval, because a restart of Pacemaker erases it.
 _HEALTH_REFRESH_SECONDS = 60.0
@@ -142,12 +117,12 @@ class FailureCleanup:
         self,
         runtime_files: RuntimeFiles,
         watched_resources: tuple[str, ...],
-        crm_resource: ToolRunner,
+        writer: CibWriter,
         now: float,
     ) -> None:
         self._runtime_files = runtime_files
         self._watched_resources = watched_resources
-        self._crm_resource = crm_resource
+        self._writer = writer
         self._pending = {
             name: _PendingCleanup(now)
             for name in watched_resources
@@ -236,10 +211,13 @@ class FailureCleanup:
             self._clean_up(snapshot, resource, cleanup)
 
     def _clean_up(self, snapshot: NodeState, resource: str, cleanup: _PendingCleanup) -> None:
-        self._attempted_at[resource] = snapshot.now
         arguments = ["--cleanup", "--resource", resource, "--node", snapshot.node_name]
-        if error := self._crm_resource(arguments):
-            logger.warning("Cannot clean up failed start", resource=resource, reason=error)
+        result = self._writer.write(f"cleanup of {resource}", ["crm_resource", *arguments])
+        if result.is_postponed:
+            return
+        self._attempted_at[resource] = snapshot.now
+        if result.error:
+            logger.warning("Cannot clean up failed start", resource=resource, reason=result.error)
         else:
             cleanup.updated_at, cleanup.was_cleaned = snapshot.now, True
             # Back off, because each cleanup can lead to another refused start. For example,
@@ -263,8 +241,8 @@ class Reprobe:
     `crm_resource --fail` would be faster, but Pacemaker accepts it only from root and hacluster.
     """
 
-    def __init__(self, crm_resource: ToolRunner) -> None:
-        self._crm_resource = crm_resource
+    def __init__(self, writer: CibWriter) -> None:
+        self._writer = writer
         # By resource, when the arbiter's status first showed that another node has the IP.
         self._lost_since: dict[str, float] = {}
         self._next_probe_at: dict[str, float] = {}
@@ -293,8 +271,10 @@ class Reprobe:
         if snapshot.now < self._next_probe_at.get(resource, NEVER):
             return
         self._next_probe_at[resource] = snapshot.now + _REPROBE_INTERVAL_SECONDS
-        arguments = ["--refresh", "--resource", resource, "--node", snapshot.node_name]
-        if error := self._crm_resource(arguments):
+        target = ["--resource", resource, "--node", snapshot.node_name]
+        command = ["crm_resource", "--refresh", *target]
+        # Until the probe, the service keeps running on a node that does not have the IP.
+        if error := self._writer.write(f"probe of {resource}", command, urgent=True).error:
             logger.warning("Cannot request a probe", resource=resource, reason=error)
         else:
             logger.info("Requested a probe after losing the floating IP", resource=resource)
@@ -308,8 +288,8 @@ class StaleProbeCleanup:
     A restart of the daemon, which every installation causes, resets the limit on attempts.
     """
 
-    def __init__(self, crm_resource: ToolRunner) -> None:
-        self._crm_resource = crm_resource
+    def __init__(self, writer: CibWriter) -> None:
+        self._writer = writer
         self._attempts: Counter[str] = Counter()
         self._idle_since: float | None = None
 
@@ -323,248 +303,19 @@ class StaleProbeCleanup:
         elif self._idle_since is None:
             self._idle_since = snapshot.now
         elif snapshot.poll.read_at - self._idle_since >= _STALE_PROBE_DELAY_SECONDS:
-            resource, self._idle_since = min(due), None
-            self._attempts[resource] += 1
+            resource = min(due)
             # Without `--force`, the refresh would also erase the history of the resource's group.
             target = ["--resource", resource, "--node", snapshot.node_name]
-            if error := self._crm_resource(["--refresh", "--force", *target]):
-                logger.warning("Cannot request a probe", resource=resource, reason=error)
+            command = ["crm_resource", "--refresh", "--force", *target]
+            result = self._writer.write(f"probe of {resource}", command)
+            if result.is_postponed:
+                return
+            self._idle_since = None
+            self._attempts[resource] += 1
+            if result.error:
+                logger.warning("Cannot request a probe", resource=resource, reason=result.error)
             else:
                 logger.info("Requested a probe to clear a stale result", resource=resource)
-
-
-@dataclass
-class _Request:
-    """The local state of one failover request.
-
-    Attributes:
-        progress: The progress to report to the arbiter.
-        received_at: When the agent first read the request from the arbiter's status.
-        last_activity_at: When Pacemaker last made progress. The idle timeout counts from then.
-        is_prepared: Whether the step that clears restrictions for `--force` has been reached.
-        move_requested_at: When the constraints were last created or renewed, or `NEVER`.
-        banned_nodes: For each resource that the move has constrained, the nodes that it banned.
-    """
-
-    progress: RequestProgress
-    received_at: float
-    last_activity_at: float
-    is_prepared: bool = False
-    move_requested_at: float = NEVER
-    banned_nodes: dict[str, set[str]] = field(default_factory=dict)
-
-
-class FailoverRequests:
-    """Moves a resource to this node when an operator requests a failover to this node.
-
-    A move begins only after Pacemaker's scheduler confirms that the resource could run here. The
-    move's constraints are renewed while the request is pending. They expire if this node or its
-    agent dies, so no other node has to remove them. Only the arbiter ends a request.
-
-    If the resource follows a service through colocations, that service is moved too. Moving only
-    the resource would separate the two if the score is finite, and could stop both otherwise.
-
-    Attributes:
-        progress: The progress to include in the next report. None if there is no request.
-    """
-
-    def __init__(self, crm_resource: ToolRunner, crm_attribute: ToolRunner) -> None:
-        self._crm_resource, self._crm_attribute = crm_resource, crm_attribute
-        self._requests: dict[str, _Request] = {}
-        self.progress: RequestProgress | None = None
-
-    def step(self, snapshot: NodeState, now_epoch_ms: int) -> bool:
-        """Advance each request, and return True if `progress` changed."""
-        # Drop the requests that the arbiter has ended or replaced.
-        for resource, request in list(self._requests.items()):
-            current = snapshot.failover_requests.get(resource)
-            if current is None or current.request_id != request.progress.id:
-                self._clear_constraints(snapshot, self._requests.pop(resource))
-        # `address` is the status of a floating IP, which includes the request's ID and expiry time.
-        for resource, address in snapshot.failover_requests.items():
-            new_request = _Request(
-                # The ID is always set here; `or ""` only satisfies the type checker.
-                RequestProgress(address.request_id or "", "seen"),
-                received_at=snapshot.arbiter.read_at,
-                last_activity_at=snapshot.now,
-            )
-            request = self._requests.setdefault(resource, new_request)
-            is_pending = (
-                request.progress.state != "failed" and now_epoch_ms < address.request_until_ms
-            )
-            if is_pending and (error := self._advance(snapshot, address, request)):
-                self._clear_constraints(snapshot, request)
-                self._set_progress(request, "failed", error)
-        # A report has room for the progress of only one request, so choose the most important.
-        previous = self.progress
-        self.progress = min(
-            (request.progress for request in self._requests.values()),
-            key=lambda progress: _PROGRESS_PRIORITY.index(progress.state),
-            default=None,
-        )
-        return self.progress != previous
-
-    def _advance(self, snapshot: NodeState, address: AddressStatus, request: _Request) -> str:
-        """Start or continue the move for one failover request.
-
-        Return an error message if the request has failed. Return "" if it is in progress or done.
-        """
-        now, resource = snapshot.now, address.resource
-        state = get_resource_state(snapshot, resource)
-        # Pacemaker's scheduler predicts whether the resource could run here. `could_run` is True
-        # for yes, False for no, and None if the prediction is missing or inconclusive.
-        placement = snapshot.readiness.placements.get(resource, Placement())
-        # The service comes first, so that the IP stays where it is if the service cannot be moved.
-        names = *reversed(placement.follows), resource
-        status = snapshot.resources
-        if placement.follows:  # The snapshot has the status of only the watched resources.
-            status = parse_crm_mon(snapshot.poll.crm_mon_xml, snapshot.node_name, names).resources
-        # A resource moves with the outermost group or clone that contains it.
-        to_move = {status.top_level.get(name, name): name for name in names}
-        states = {state, *map(status.roles.get, placement.follows)}
-        is_done = states == {"started"} and status.incomplete_groups.isdisjoint(to_move)
-        # Nothing can start here until the peer returns the quorum device's vote, which takes as
-        # long as its services need to stop. Only the request's own timeout limits that wait.
-        is_refused = snapshot.quorum_vote.state == REFUSED
-        if snapshot.pacemaker.is_in_transition or state == "starting" or is_done or is_refused:
-            request.last_activity_at = now
-        if is_done:
-            self._set_progress(request, "done", "the resource is running on the target node")
-            return ""
-        # A blocker is a message that says why the move must wait, or "" if it can proceed. A
-        # blocker fails the request only when the idle timeout expires.
-        blocker = _find_connection_blocker(snapshot, request.received_at)
-        # Prepare the move once, as soon as AWS and Pacemaker are available.
-        if not blocker and not request.is_prepared:
-            request.is_prepared = True
-            if address.request_force:  # The operator used `--force`.
-                return self._clear_local_restrictions(snapshot, status, list(to_move))
-        if request.move_requested_at == NEVER:  # The move has not begun.
-            # Each Pacemaker poll advances `checked_at` while the prediction is still valid. An old
-            # `checked_at` therefore means that the scheduler is computing a new prediction.
-            is_scheduler_busy = now - snapshot.readiness.checked_at > _MAX_DATA_AGE_SECONDS
-            can_wait = now - request.received_at <= _SCHEDULER_WAIT_SECONDS
-            if not blocker and is_scheduler_busy and can_wait:
-                request.last_activity_at = now  # Postpone the idle timeout.
-            blocker = blocker or _find_scheduler_blocker(snapshot, address, request.received_at)
-        elif placement.could_run is False and not snapshot.pacemaker.is_in_transition:
-            # The move has begun, but the resource can no longer run here, typically because its
-            # start failed. Give up now, because the move's ban also keeps it off the old node.
-            return placement.reason or _DEFAULT_REJECTION_REASON
-        if now - request.last_activity_at >= _IDLE_TIMEOUT_SECONDS:
-            suffix = "" if snapshot.membership.quorate else ", and has no quorum"
-            return blocker or f"Pacemaker has been idle for {_IDLE_TIMEOUT_SECONDS:.0f} s{suffix}"
-        is_due = now - request.move_requested_at >= _CONSTRAINT_RENEWAL_SECONDS
-        # The generator is lazy, so no command runs unless it is due, or after the first error.
-        errors = (self._move(snapshot, status, name, request) for name in to_move.values())
-        return next(filter(None, errors), "") if is_due and not (blocker or is_refused) else ""
-
-    def _clear_local_restrictions(
-        self, snapshot: NodeState, status: ResourceStatus, top_levels: list[str]
-    ) -> str:
-        """Clear this node's failures, bans and standby mode. Return the first error, if any."""
-        node_option = ["--node", snapshot.node_name]
-        errors = []
-        for top_level in top_levels:
-            errors.append(self._crm_resource(["--cleanup", "--resource", top_level, *node_option]))
-            # `top_level` is an outermost resource to move. Its members can have their own bans.
-            banned = sorted(status.banned_here.get(top_level, ()))
-            errors += [
-                self._crm_resource(["--clear", "--resource", name, *node_option]) for name in banned
-            ]
-        if snapshot.pacemaker.state == "standby":
-            for lifetime in ("forever", "reboot"):
-                arguments = ["--delete", "--name", "standby", "--lifetime", lifetime, *node_option]
-                errors.append(self._crm_attribute(arguments))
-        return next((error for error in errors if error), "")
-
-    def _move(
-        self, snapshot: NodeState, status: ResourceStatus, resource: str, request: _Request
-    ) -> str:
-        """Create or renew the constraints that move one resource. Return the error, if any.
-
-        `--move` adds a preference for this node. `--force` also bans the old node, which is
-        necessary because infinite stickiness outweighs any preference.
-        """
-        if request.move_requested_at == NEVER:
-            request.last_activity_at = snapshot.now
-        request.move_requested_at = snapshot.now
-        self._set_progress(request, "moving", "waiting for Pacemaker to move the resource")
-        lifetime = f"PT{_CONSTRAINT_LIFETIME_SECONDS}S"
-        top_level = status.top_level.get(resource, resource)
-        banned_nodes = request.banned_nodes.setdefault(top_level, set())
-        options = ["--resource", top_level, "--lifetime", lifetime]
-        move_here = ["--move", *options, "--node", snapshot.node_name]
-        # Avoid a ban for a promotable clone: a ban with a lifetime stops the old instance instead
-        # of demoting it, even with `--promoted`. Fall back on a ban if the plain `--move` fails or
-        # Pacemaker ignores it. Once this move has created a ban, keep using bans.
-        idle_seconds = snapshot.now - request.last_activity_at
-        needs_ban = banned_nodes or idle_seconds >= _PREFERENCE_TIMEOUT_SECONDS
-        if top_level in status.promotable and not needs_ban:
-            error = self._crm_resource(move_here)
-            if not error:
-                return ""
-        # Renew the bans explicitly. `--force` bans a node only while the resource runs there, but
-        # the ban must last until the resource's dependencies have stopped too.
-        for node in sorted(banned_nodes):
-            self._crm_resource(["--ban", *options, "--node", node])
-        # Remember the nodes that `--force` is about to ban, to renew and remove those bans later.
-        banned_nodes.update(status.running_on.get(resource, frozenset()) - {snapshot.node_name})
-        return self._crm_resource([*move_here, "--force"])
-
-    def _clear_constraints(self, snapshot: NodeState, request: _Request) -> None:
-        """Remove the location constraints that `_move` created for the request."""
-        while request.banned_nodes:
-            top_level, banned_nodes = request.banned_nodes.popitem()
-            # Without `--node`, the command would also remove an operator's bans on other nodes.
-            for node in (*sorted(banned_nodes), snapshot.node_name):
-                self._crm_resource(["--clear", "--resource", top_level, "--node", node])
-
-    def _set_progress(self, request: _Request, state: str, detail: str) -> None:
-        """Store and log a new progress state. If the state is unchanged, `detail` is ignored."""
-        if state == request.progress.state:
-            return
-        request_id = request.progress.id
-        detail = re.sub("[^ -~]", " ", detail)[:_MAX_DETAIL_LENGTH]  # Printable ASCII only.
-        request.progress = RequestProgress(request_id, state, detail)
-        level = logging.WARNING if state == "failed" else logging.INFO
-        logger.log(
-            level, "Failover request state changed", request=request_id, state=state, details=detail
-        )
-
-
-def _find_connection_blocker(snapshot: NodeState, received_at: float) -> str:
-    """Return why a move must wait for AWS or Pacemaker, or "" if both are available.
-
-    AWS is unavailable if the arbiter's status is stale or reports cannot be sent. Pacemaker is
-    available if its latest poll succeeded and is not older than the failover request. `received_at`
-    is when that request arrived.
-    """
-    if snapshot.now - snapshot.arbiter.read_at > _MAX_DATA_AGE_SECONDS or snapshot.errors.publish:
-        return "cannot reach AWS"
-    if not is_view_current(snapshot) or snapshot.poll.read_at < received_at:
-        return "cannot read the Pacemaker status"
-    return ""
-
-
-def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, received_at: float) -> str:
-    """Return why the move cannot begin, or "" if it can.
-
-    Pacemaker's scheduler predicts whether the resource could run here (`could_run`). True allows
-    the move, and False prevents it. None means inconclusive, and allows the move only with
-    `--force`. The prediction must not be older than `received_at`, when the failover request
-    arrived.
-    """
-    placement = snapshot.readiness.placements.get(address.resource)
-    if placement is None or snapshot.readiness.checked_at < received_at:
-        return "Pacemaker's scheduler has not responded"
-    if placement.could_run is None:
-        return (
-            ""
-            if address.request_force
-            else f"the move may fail and needs --force: {placement.reason}"
-        )
-    return "" if placement.could_run else (placement.reason or _DEFAULT_REJECTION_REASON)
 
 
 class NodeAttribute:
@@ -580,8 +331,8 @@ class NodeAttribute:
       would leave running.
     """
 
-    def __init__(self, settings: Settings, attrd_updater: ToolRunner, cibadmin: ToolRunner) -> None:
-        self._settings, self._attrd_updater, self._cibadmin = settings, attrd_updater, cibadmin
+    def __init__(self, settings: Settings, writer: CibWriter) -> None:
+        self._settings, self._writer = settings, writer
         # When a Pacemaker poll last failed, and the last such time that `step` has followed up on.
         self._poll_error_at = self._handled_poll_error_at = NEVER
         # The last time that the quorum device voted for the other node, or that the attribute still
@@ -617,9 +368,10 @@ class NodeAttribute:
         if snapshot.errors.cluster_poll:
             self.record_poll_error(snapshot.now)
         elif is_view_current(snapshot) and self._handled_poll_error_at < error_at <= snapshot.now:
-            self._handled_poll_error_at = error_at
-            if not (shows_id or shows_reporting):
-                self._cibadmin(_CIB_REPAIR_ARGUMENTS)
+            if shows_id or shows_reporting:
+                self._handled_poll_error_at = error_at
+            elif not self._writer.write("CIB repair", _CIB_REPAIR_COMMAND).is_postponed:
+                self._handled_poll_error_at = error_at
                 self._attempted_at = NEVER  # The repair may have deleted the last write.
 
         should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
@@ -659,13 +411,18 @@ class NodeAttribute:
             # CIB, even if the CIB lost that value during a join.
             suffix = "" if is_reporting else UNREACHABLE_SUFFIX
             value = f"{snapshot.instance_id}@{snapshot.now:.0f}{suffix}"
+        command = ["attrd_updater", "--name", INSTANCE_ATTRIBUTE, "--update", value]
+        # The quorum vote decides whether this node may run resources at all, so it never waits.
+        is_vote = "outvoted" in (phase, self._written_phase)
+        result = self._writer.write("instance attribute", command, urgent=is_vote)
+        if result.is_postponed:
+            return
         self._attempted_at, self._was_reporting = snapshot.now, is_reporting
-        error = self._attrd_updater(["--name", INSTANCE_ATTRIBUTE, "--update", value])
-        if not error:
+        if not result.error:
             self._written_phase = phase
         elif not self._last_error:  # Log only the first of consecutive failures.
-            logger.warning("Cannot set the instance ID node attribute", reason=error)
-        self._last_error = error
+            logger.warning("Cannot set the instance ID node attribute", reason=result.error)
+        self._last_error = result.error
 
 
 class HealthAttribute:
@@ -675,8 +432,8 @@ class HealthAttribute:
     the agent, so that a restart of the agent changes nothing.
     """
 
-    def __init__(self, system: System = REAL_SYSTEM) -> None:
-        self._system = system
+    def __init__(self, writer: CibWriter, system: System = REAL_SYSTEM) -> None:
+        self._writer, self._system = writer, system
         self._has_logged_wait = False
         self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
         self._written_value, self._written_at = "", NEVER
@@ -697,23 +454,25 @@ class HealthAttribute:
             return None
         return next((value for value in (RED, GREEN) if f'value="{value}"' in output), "")
 
-    def write(self, value: str) -> None:
-        """Set the attribute, unless the same value was written recently."""
+    def write(self, value: str) -> bool:
+        """Set the attribute, unless it was just set to this value. Return False if postponed."""
         now = self._system.monotonic()
         if value == self._written_value and now - self._written_at < _HEALTH_REFRESH_SECONDS:
-            return
-        if self._update("--update", value, "--delay", "0"):
+            return True
+        result = self._update("--update", value, "--delay", "0")
+        if result.status == 0:
             self._written_value, self._written_at = value, now
+        return not result.is_postponed
 
-    def delete(self) -> None:
-        """Delete the attribute."""
-        self._update("--delete")
+    def delete(self) -> bool:
+        """Delete the attribute. Return False if that was postponed."""
+        return not self._update("--delete").is_postponed
 
-    def _update(self, *arguments: str) -> bool:
-        """Run `attrd_updater`, record the outcome, and return True on success."""
-        result = self._system.run([*self._command, *arguments], QUERY_TIMEOUT_SECONDS)
+    def _update(self, *arguments: str) -> WriteResult:
+        """Run `attrd_updater`, and record the outcome."""
+        result = self._writer.write("health attribute", [*self._command, *arguments])
         if result.status == 0:
             self._write_status.record_success()
-        else:
-            self._write_status.record_failure(str(result.status), result.describe_error())
-        return result.status == 0
+        elif result.error:
+            self._write_status.record_failure(str(result.status), result.error)
+        return result

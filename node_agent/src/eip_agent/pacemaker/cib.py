@@ -20,6 +20,7 @@ from functools import cached_property
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.crm_mon import (
+    MOVE_BAN_PREFIX,
     OUTVOTED_VALUE,
     REMOTE_AGENT,
     find_running_nodes,
@@ -51,8 +52,6 @@ and constraints that select resources by pattern."""
 
 _EXIT_VALUE_NOT_SET = (6, 105)
 """The exit statuses of `crm_attribute` and `crm_resource` for a value that is not set."""
-_RC_OK = "0"
-_RC_PENDING = "193"
 
 
 class ClusterTooLargeError(CommandError):
@@ -148,6 +147,15 @@ class Cib:
         for node, attributes in values.items():
             _set_node_attributes(root, node, attributes, set_id=f"eip-agent-{name}-{node}")
         return self.save_as(name, root)
+
+    def without_move_bans(self) -> Cib:
+        """Return this CIB, or a copy of it that lacks the constraints of failover requests."""
+        if not any(map(_is_move_ban, self.root.iterfind("configuration/constraints/*"))):
+            return self
+        root = copy.deepcopy(self.root)
+        for section in root.iterfind("configuration/constraints"):
+            section[:] = [constraint for constraint in section if not _is_move_ban(constraint)]
+        return self.save_as("without-move-bans", root)
 
     def save_as(self, name: str, root: ET.Element | None) -> Cib:
         """Return the CIB `<name>.xml` in the same folder. Write `root` to it, unless it is None."""
@@ -382,28 +390,6 @@ def find_remote_nodes(crm_mon: ET.Element) -> frozenset[str]:
     ).difference(bundle_nodes)
 
 
-def find_failed_starts(crm_mon: ET.Element) -> frozenset[tuple[str, str]]:
-    """Return a (resource, node) pair for each failed start or promotion.
-
-    A failure counts only if it was the latest attempt and the resource still has a fail count on
-    that node. A failure that is older than `failure-timeout` counts until Pacemaker clears it.
-    """
-    return frozenset(
-        (get_base_name(history), node.get("name", ""))
-        for node in crm_mon.iterfind("node_history/node")
-        for history in node.iterfind("resource_history")
-        if history.get("fail-count", "0") != "0"
-        and any(_has_last_attempt_failed(history, task) for task in ("start", "promote"))
-    )
-
-
-def _has_last_attempt_failed(history: ET.Element, task: str) -> bool:
-    """Return True if the latest `task` operation in a `<resource_history>` element failed."""
-    attempts = history.findall(f"operation_history[@task='{task}']")
-    last = max(attempts, key=lambda attempt: int(attempt.get("call", "0")), default=None)
-    return last is not None and last.get("rc", _RC_OK) not in (_RC_OK, _RC_PENDING)
-
-
 def _find_fencing_devices(crm_mon: ET.Element) -> dict[str, frozenset[str]]:
     """Map every fencing device to the nodes on which it is started and has not failed."""
     devices: dict[str, frozenset[str]] = {}
@@ -424,6 +410,10 @@ def _find_fenced_nodes(graph: ET.Element) -> set[str]:
         if event.get("operation") == "stonith"
         and event.find("attributes[@CRM_meta_stonith_action='on']") is None
     }
+
+
+def _is_move_ban(constraint: ET.Element) -> bool:
+    return constraint.get("id", "").startswith(MOVE_BAN_PREFIX)
 
 
 def _count_primitives(cib: ET.Element) -> int:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
-from eip_agent.state import ClusterView, Membership, ResourceStatus
+from eip_agent.state import ClusterView, Membership, MoveBan, ResourceStatus
 
 RC_DISCONNECTED = 102
 """The exit status and `<status code>` of `crm_mon` if Pacemaker is not running on this node."""
@@ -34,6 +34,8 @@ OUTVOTED_VALUE = "outvoted"
 """The attribute's value on a node whose partition has lost the quorum device's vote."""
 OUTVOTED_CONSTRAINT = "eip-arbiter-outvoted"
 """The ID of the location constraint that bans all resources from an outvoted node."""
+MOVE_BAN_PREFIX = "eip-arbiter-move-"
+"""The prefix of the IDs of the location constraints that move a service for a failover request."""
 
 _RC_NOT_INSTALLED = 5
 """The `rc` of an operation whose resource agent is missing."""
@@ -50,6 +52,7 @@ _OTHER_IP_AGENTS = (":awseip", ":aws-vpc-move-ip", "heartbeat:eip")
 """The name suffixes of resource agents that move an IP. Vendors ship copies as other providers."""
 
 _TRANSITIONAL_ROLES = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")
+_PROMOTABLE_ROLES = ("Promoted", "Unpromoted", "Master", "Slave", "Promoting", "Demoting")
 _STATE_BY_ROLE = {
     "Started": "started",
     "Promoted": "started",
@@ -313,7 +316,6 @@ def _parse_resources(
         for member in failed_here.intersection(map(get_base_name, group))
         if get_state_on_node(local_name, find_instance_sets_in(group, member), root) == "stopped"
     )
-    promotable_clones = root.iterfind("resources/clone[@multi_state='true']")
     pending_path = f"node_history/node[@name='{local_name}']/*/*[@rc='{_RC_PENDING}']"
     return ResourceStatus(
         roles=roles,
@@ -324,12 +326,16 @@ def _parse_resources(
         partially_started=partially_started,
         incomplete_groups=incomplete_groups,
         failed_groups=groups_with_failed_member & incomplete_groups,
-        promotable=frozenset(clone.get("id", "") for clone in promotable_clones),
+        promotable=_find_promotable(root),
         # The watched resources whose IP is moved by a third-party resource agent.
         externally_managed=tuple(sorted(externally_managed)),
         banned_here=banned_here,
         not_installed=find_not_installed(root, local_name),
         is_operation_pending=root.find(pending_path) is not None,
+        stopping=_find_stopping(root, local_name),
+        failed_starts=_find_failed_starts_with_bundles(root),
+        exit_reasons=_find_exit_reasons(root, local_name),
+        move_bans=_find_move_bans(root),
     )
 
 
@@ -371,6 +377,83 @@ def find_failed_resources(root: ET.Element, node: str) -> frozenset[str]:
         and (operation := _OPERATION_KEY.match(failure.get("op_key", "")))
         and operation["task"] in _BANNING_TASKS
     )
+
+
+def find_failed_starts(root: ET.Element) -> frozenset[tuple[str, str]]:
+    """Return a (resource, node) pair for each failed start or promotion.
+
+    A failure counts only if it was the latest attempt and the resource still has a fail count on
+    that node. A failure that is older than `failure-timeout` counts until Pacemaker clears it.
+    """
+    return frozenset(
+        (get_base_name(history), node.get("name", ""))
+        for node in root.iterfind("node_history/node")
+        for history in node.iterfind("resource_history")
+        if history.get("fail-count", "0") != "0"
+        and any(_has_last_attempt_failed(history, task) for task in ("start", "promote"))
+    )
+
+
+def _has_last_attempt_failed(history: ET.Element, task: str) -> bool:
+    """Return True if the latest `task` operation in a `<resource_history>` element failed."""
+    attempts = history.findall(f"operation_history[@task='{task}']")
+    last = max(attempts, key=lambda attempt: int(attempt.get("call", "0")), default=None)
+    return last is not None and last.get("rc", "0") not in ("0", str(_RC_PENDING))
+
+
+def _find_failed_starts_with_bundles(root: ET.Element) -> frozenset[tuple[str, str]]:
+    """Return `find_failed_starts`, and a (bundle, host) pair for each failure in a bundle."""
+    failures = find_failed_starts(root)
+    return failures.union(
+        (bundle.get("id", ""), replica.hosts.get(node, node))
+        for name, node in failures
+        for bundle in root.iterfind("resources/bundle")
+        for replica in find_instance_sets_in(bundle, name)
+    )
+
+
+def _find_exit_reasons(root: ET.Element, node: str) -> dict[str, str]:
+    """Return the resource agents' explanations of the failures on a node, by resource."""
+    return {
+        operation["resource"]: reason
+        for failure in root.iterfind(f"failures/failure[@node='{node}']")
+        if (operation := _OPERATION_KEY.match(failure.get("op_key", "")))
+        and (reason := failure.get("exitreason"))
+    }
+
+
+def _find_stopping(root: ET.Element, node: str) -> frozenset[str]:
+    """Return the resources that are being stopped or demoted on a node."""
+    return frozenset(
+        get_base_name(instance)
+        for instance in root.iterfind(f"resources//resource/node[@name='{node}']/..")
+        if {instance.get("role"), instance.get("pending")} & {"Stopping", "Demoting"}
+    )
+
+
+def _find_promotable(root: ET.Element) -> frozenset[str]:
+    """Return the clones and bundles that have a promoted role."""
+    elements = root.findall("resources/clone[@multi_state='true']")
+    # `crm_mon` does not mark a bundle as promotable, so check the roles of its replicas.
+    elements += [
+        bundle
+        for bundle in root.iterfind("resources/bundle")
+        if any(instance.get("role") in _PROMOTABLE_ROLES for instance in bundle.iter("resource"))
+    ]
+    return frozenset(element.get("id", "") for element in elements)
+
+
+def _find_move_bans(root: ET.Element) -> dict[str, MoveBan]:
+    """Return the bans of failover requests by request ID. `move_bans` defines their format."""
+    bans: dict[str, MoveBan] = {}
+    for element in root.iterfind("bans/ban"):  # There is one element per resource and node.
+        rule_id, resource = element.get("id", ""), element.get("resource", "")
+        request_id = rule_id.removeprefix(f"{MOVE_BAN_PREFIX}{resource}.")
+        if request_id != rule_id:
+            ban = bans.get(request_id, MoveBan())
+            nodes = ban.banned_nodes | {element.get("node", "")}
+            bans[request_id] = MoveBan(ban.resources | {resource}, nodes)
+    return bans
 
 
 def get_state_on_node(node: str, instance_sets: Iterable[InstanceSet], root: ET.Element) -> str:

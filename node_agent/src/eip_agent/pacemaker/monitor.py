@@ -64,7 +64,7 @@ logger = Logger(__name__)
 # because some clusters never probe (`enable-startup-probes=false`).
 PROBE_TIMEOUT_SECONDS = 300.0
 
-# The Pacemaker poll interval while a resource is starting.
+# The Pacemaker poll interval while a resource is starting, or moving at an operator's request.
 _STARTING_POLL_SECONDS = 0.5
 # The Pacemaker poll interval while the cluster is degraded or changing.
 _FAST_POLL_SECONDS = 2.0
@@ -201,13 +201,10 @@ class ClusterMonitor:
         self._record_membership_change(previous.pacemaker, snapshot.pacemaker)
         # Wake the thread that asks Pacemaker's scheduler where the resources could run.
         self._store.readiness_wake.set()
-        if is_any_resource_starting(snapshot):
+        is_moving = snapshot.failover_requests or snapshot.resources.move_bans
+        if is_any_resource_starting(snapshot) or is_moving:
             return _STARTING_POLL_SECONDS
-        needs_attention = (
-            view.state not in ("online", "standby")
-            or find_lost_peers(snapshot)
-            or snapshot.failover_requests
-        )
+        needs_attention = view.state not in ("online", "standby") or find_lost_peers(snapshot)
         # A node that joins publishes its EC2 instance ID in a node attribute. Pacemaker sends no
         # alert for that change, so briefly poll faster until every member has an ID.
         is_awaiting_instance_id = (

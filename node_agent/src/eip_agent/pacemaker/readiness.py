@@ -40,6 +40,7 @@ from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
 from eip_agent.pacemaker.corosync import parse_votes
 from eip_agent.pacemaker.scheduler import (
     build_unknown_placements,
+    find_enabled_parts,
     find_followed_resources,
     find_missing_services,
     predict_placements,
@@ -94,12 +95,14 @@ class CibCopy:
             part of their service. It raises the same errors.
         find_followed_resources: A function that returns `Placement.follows` for each resource. It
             raises the same errors.
+        find_enabled_parts: The same for `Placement.enabled_parts`.
     """
 
     root: ET.Element
     forecast: Callable[[Mapping[str, str]], dict[str, Placement]]
     find_missing_services: Callable[[], dict[str, MissingService]] = dict
     find_followed_resources: Callable[[], dict[str, tuple[str, ...]]] = dict
+    find_enabled_parts: Callable[[], dict[str, list[str]]] = dict
 
 
 def copy_cib(settings: Settings) -> CibCopy:
@@ -108,11 +111,14 @@ def copy_cib(settings: Settings) -> CibCopy:
     _remove_directory(folder)
     os.makedirs(folder, mode=0o700)
     cib = Cib.copy_live(settings, folder)
+    # A move's ban does not prevent a failover, because the agents remove it if the target fails.
+    cib = cib.without_move_bans()
     return CibCopy(
         cib.root,
         partial(predict_placements, cib),
         partial(find_missing_services, cib),
         partial(find_followed_resources, cib),
+        partial(find_enabled_parts, cib),
     )
 
 
@@ -178,6 +184,7 @@ class ReadinessCheck:
         self._should_retry = False
         # A forced failover needs these without a prediction, so they outlast a failed forecast.
         self._follows: dict[str, tuple[str, ...]] = {}
+        self._enabled_parts: dict[str, list[str]] = {}
 
         # The resources that run here without their service, including those in the grace period.
         self._missing: dict[str, MissingService] = {}
@@ -401,6 +408,7 @@ class ReadinessCheck:
             cib_xml = ET.tostring(cib.root, "unicode")
             # These come first, because they also work if the cluster is too large to simulate.
             self._follows = cib.find_followed_resources()
+            self._enabled_parts = cib.find_enabled_parts()
             self._missing = cib.find_missing_services()
             placements = cib.forecast(self._holders)
         except (CommandError, OSError) as error:
@@ -412,6 +420,8 @@ class ReadinessCheck:
             self._call_status.record_success()
         for name, follows in self._follows.items():
             placements[name] = dataclasses.replace(placements[name], follows=follows)
+        for name, parts in self._enabled_parts.items():
+            placements[name] = dataclasses.replace(placements[name], enabled_parts=parts)
         finished_at = self._system.monotonic()
         cooldown_seconds = min(_COOLDOWN_FACTOR * (finished_at - started_at), _MAX_COOLDOWN_SECONDS)
         self._cooldown_until = finished_at + cooldown_seconds

@@ -45,7 +45,6 @@ from eip_agent.pacemaker.cib import (
     Simulation,
     SimulationResult,
     check_cib_complete,
-    find_failed_starts,
     find_remote_nodes,
     parse_xml,
 )
@@ -53,6 +52,7 @@ from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
     find_failed_resources,
+    find_failed_starts,
     find_group_or_self,
     find_not_installed,
     find_primitives,
@@ -554,6 +554,15 @@ def find_followed_resources(cib: Cib) -> dict[str, tuple[str, ...]]:
     """
     graph = ServiceGraph(cib)
     return {name: graph.find_followed(name) for name in cib.settings.resources}
+
+
+def find_enabled_parts(cib: Cib) -> dict[str, list[str]]:
+    """Map each watched resource to the parts of its service whose absence here would be a fault."""
+    graph = ServiceGraph(cib)
+    return {
+        name: [p for p in graph.find_service(name) if _explain_missing(cib, graph, p).is_fault]
+        for name in cib.settings.resources
+    }
 
 
 def find_missing_services(cib: Cib) -> dict[str, MissingService]:

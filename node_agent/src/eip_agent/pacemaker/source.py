@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass
-from functools import partial
 from typing import Callable
 
 from eip_contract.report import RequestProgress
@@ -22,13 +21,13 @@ from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import Logger
 from eip_agent.pacemaker.actions import (
-    FailoverRequests,
     FailureCleanup,
     HealthAttribute,
     NodeAttribute,
     Reprobe,
     StaleProbeCleanup,
 )
+from eip_agent.pacemaker.cib_writer import CibWriter
 from eip_agent.pacemaker.corosync import (
     CommandLinks,
     LibraryLinks,
@@ -36,6 +35,7 @@ from eip_agent.pacemaker.corosync import (
     find_unconfigured,
     read_qdevice_node_count,
 )
+from eip_agent.pacemaker.failover_requests import FailoverRequests
 from eip_agent.pacemaker.monitor import (
     ClusterMonitor,
     Controller,
@@ -46,15 +46,15 @@ from eip_agent.pacemaker.monitor import (
     Links,
     is_uninstalled,
 )
+from eip_agent.pacemaker.move_bans import MoveBans
 from eip_agent.pacemaker.readiness import CibCopy, ReadinessCheck, copy_cib
 from eip_agent.report import get_seconds_until_unreachable
 from eip_agent.source import Task
 from eip_agent.state import StateStore
-from eip_agent.system import ToolRunner
 
 logger = Logger(__name__)
 
-# The interval between runs of `_run_actions` during fast reporting or while a cleanup is pending.
+# The interval between runs of `_run_actions` during fast reporting or while a change is pending.
 _FAST_ACTION_INTERVAL_SECONDS = 1.0
 # The interval in the steady state. It is longer to save CPU time.
 _STEADY_ACTION_INTERVAL_SECONDS = 3.0
@@ -149,18 +149,15 @@ class PacemakerSource:
         self._environment, self._reporter, self._clock = environment, reporter, clock
         self._system = system = store.system
 
-        crm_resource = self._build_tool_runner("crm_resource")
+        self._writer = writer = CibWriter(system, store.snapshot)
         self._cleanup = FailureCleanup(
-            store.runtime_files, settings.resources, crm_resource, system.monotonic()
+            store.runtime_files, settings.resources, writer, system.monotonic()
         )
-        self._reprobe = Reprobe(crm_resource)
-        self._stale_probes = StaleProbeCleanup(crm_resource)
-        self._failover_requests = FailoverRequests(
-            crm_resource, self._build_tool_runner("crm_attribute")
-        )
-        self._node_attribute = NodeAttribute(
-            settings, self._build_tool_runner("attrd_updater"), self._build_tool_runner("cibadmin")
-        )
+        self._reprobe = Reprobe(writer)
+        self._stale_probes = StaleProbeCleanup(writer)
+        self._move_bans = MoveBans(writer, system)
+        self._failover_requests = FailoverRequests(writer, self._move_bans)
+        self._node_attribute = NodeAttribute(settings, writer)
 
         self._monitor = ClusterMonitor(
             store,
@@ -169,7 +166,7 @@ class PacemakerSource:
             controller=environment.controller,
             links=environment.links,
         )
-        self._health = HealthMonitor(settings, HealthAttribute(system))
+        self._health = HealthMonitor(settings, HealthAttribute(writer, system))
         self._readiness = ReadinessCheck(
             store, settings, environment.copy_cib, environment.get_message_count
         )
@@ -226,7 +223,7 @@ class PacemakerSource:
         delay_seconds = self._monitor.poll_pacemaker()
         if self._store.cluster_polls.error:
             self._node_attribute.record_poll_error(self._store.system.monotonic())
-        if was_idle:
+        if was_idle or self._store.peek().resources.move_bans:
             self._store.action_wake.set()
         return delay_seconds
 
@@ -244,10 +241,6 @@ class PacemakerSource:
     def is_uninstalled(self) -> bool:
         """Return True if Pacemaker confirms that no resource uses `ocf:eip-arbiter:eip`."""
         return is_uninstalled(self._store.snapshot(), self._system)
-
-    def _build_tool_runner(self, command: str) -> ToolRunner:
-        """Return a function that runs `command` and returns its error message ("" on success)."""
-        return partial(self._system.try_command, [command])
 
     def _start_quorum_device(self) -> None:
         """Start the quorum device's thread if the device is configured and not yet running.
@@ -287,9 +280,12 @@ class PacemakerSource:
         if self._failover_requests.step(snapshot, self._clock.now_ms()):
             self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)
+        self._move_bans.step(snapshot)
         if snapshot.failover_requests:
             # An operator is waiting for a move. `claim_seconds` is the shortest report interval.
             return self._settings.claim_seconds
+        if self._move_bans.has_bans or self._writer.has_postponed_changes():
+            return _FAST_ACTION_INTERVAL_SECONDS
         # A shortened report interval means that something needs attention, such as a missing peer.
         if pending_cleanups or self._store.report_interval_seconds < self._settings.report_seconds:
             return _FAST_ACTION_INTERVAL_SECONDS

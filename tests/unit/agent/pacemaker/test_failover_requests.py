@@ -6,100 +6,96 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.pacemaker.actions import FailoverRequests
 from eip_agent.state import NodeState, Placement
 
-from tests.support.agent.builders import (
-    ME,
-    PEER,
-    FakeCrmResource,
-    build_node_state,
-    status,
-    with_view,
-)
+from tests.support.agent.builders import ME, PEER, status
 from tests.support.agent.records import with_fields
-
-MOVE = "--move --resource web --lifetime PT10S --node n1 --force"
-CLEARS = ["--clear --resource web --node n2", "--clear --resource web --node n1"]
-BANNED, UNKNOWN = {"eip": Placement(False, reason="a ban")}, {"eip": Placement(reason="too slow")}
-RUNNING_ON_PEER = with_view(
-    membership__quorate=True,
-    resources__top_level={"eip": "web"},
-    resources__running_on={"eip": frozenset({"n2"})},
+from tests.support.agent.requests import (
+    BAN,
+    BANS_ME,
+    BANS_PEER,
+    BUSY,
+    PROMOTABLE,
+    RUNNING_ON_PEER,
+    UNBAN,
+    RequestDriver,
+    state_with_ban,
+    state_with_request,
 )
 
-
-def state_with_request(now: float = 0.0, *, force: bool = False, **changes: Any) -> NodeState:
-    request = status(
-        PEER, request_id="o1", request_target=ME, request_until_ms=5_000, request_force=force
-    )
-    times = dict.fromkeys(
-        ("now", "arbiter__read_at", "poll__read_at", "readiness__checked_at"), now
-    )
-    base = build_node_state(
-        arbiter__status=request,
-        pacemaker=RUNNING_ON_PEER,
-        readiness__placements={"eip": Placement(True)},
-        **times,
-    )
-    return with_fields(base, **changes)
+BANNED, UNKNOWN = {"eip": Placement(False, reason="a ban")}, {"eip": Placement(reason="too slow")}
+STARTED: dict[str, Any] = {
+    "history__last_roles": {"eip": "started"},
+    "pacemaker__resources__roles": {"eip": "started", "app": "started"},
+}
+START_FAILED: dict[str, Any] = {"pacemaker__resources__failed_starts": frozenset({("app", "n1")})}
+MONITOR_FAILED: dict[str, Any] = {"pacemaker__resources__failed_here": frozenset({"app"})}
 
 
-def run_steps(*snapshots: NodeState, error: str = "") -> tuple[list[str], str]:
+def run_steps(
+    *snapshots: NodeState, error: str = "", dc_state: str = "S_IDLE"
+) -> tuple[list[str], str]:
     """Run a step for each snapshot, and return the commands and the final progress."""
-    pacemaker = FakeCrmResource()
-    pacemaker.error = error
-    requests = FailoverRequests(pacemaker.run, pacemaker.run)
-    for snapshot in snapshots:
-        requests.step(snapshot, 1_000)
-    progress = requests.progress
-    return pacemaker.calls, f"{progress.state}: {progress.detail}" if progress else ""
+    driver = RequestDriver()
+    driver.pacemaker.error = error
+    return driver.run(*snapshots, dc_state=dc_state), driver.progress
 
 
-def test_top_level_resource_is_moved_and_constraints_are_cleared_when_request_ends() -> None:
-    assert run_steps(
-        state_with_request(),
-        state_with_request(1),
-        state_with_request(2, arbiter__status=status(ME)),
-    ) == (
-        [MOVE, *CLEARS],
-        "",
-    )
+def test_slow_move_changes_the_cib_only_at_its_beginning_and_end() -> None:
+    """Only the DC shows this transition, as is the case during notifications."""
+    driver = RequestDriver()
+    moving = (state_with_ban(now, readiness__placements=BANNED) for now in range(1, 300))
+    assert driver.run(state_with_request(), *moving, dc_state=BUSY) == [BAN]
+    assert driver.progress.startswith("moving")
+    assert driver.run(state_with_ban(300, arbiter__status=status(ME))) == [UNBAN]
 
 
-@pytest.mark.parametrize(("unfinished", "state"), [({"web"}, "moving"), (set(), "done")])
-def test_request_is_done_only_when_whole_group_runs_locally(
-    unfinished: set[str], state: str
-) -> None:
-    view = with_fields(RUNNING_ON_PEER, resources__incomplete_groups=frozenset(unfinished))
-    started = state_with_request(1, pacemaker=view, history__last_roles={"eip": "started"})
-    assert run_steps(state_with_request(), started)[1].startswith(state)
-
-
-def test_constraints_are_renewed_during_a_slow_stop() -> None:
-    stopping = with_fields(RUNNING_ON_PEER, resources__running_on={}, is_in_transition=True)
-    later = (
-        state_with_request(now, pacemaker=stopping, readiness__placements=UNKNOWN)
-        for now in range(1, 31)
-    )
-    commands, progress = run_steps(state_with_request(), *later)
-    assert commands == [MOVE] + 10 * ["--ban --resource web --lifetime PT10S --node n2", MOVE]
+def test_restarted_agent_continues_the_move_without_a_cib_change() -> None:
+    commands, progress = run_steps(state_with_ban(0, force=True), state_with_ban(1, force=True))
+    assert commands == []
     assert progress.startswith("moving")
 
 
-def test_promoted_instance_is_banned_only_if_preference_has_no_effect() -> None:
-    idle = with_fields(RUNNING_ON_PEER, resources__promotable=frozenset({"web"}))
-    busy, prefer = dataclasses.replace(idle, is_in_transition=True), MOVE.removesuffix(" --force")
-    assert run_steps(*(state_with_request(now, pacemaker=busy) for now in range(10)))[0] == 4 * [
-        prefer
-    ]
-    without_effect = [
-        *(state_with_request(now, pacemaker=idle) for now in range(7)),
-        state_with_request(9, pacemaker=busy),
-    ]
-    ban = "--ban --resource web --lifetime PT10S --node n2"
-    assert run_steps(*without_effect)[0] == [prefer, prefer, MOVE, ban, MOVE]
-    assert run_steps(without_effect[0], error="already active")[0][:2] == [prefer, MOVE]
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"pacemaker__resources__incomplete_groups": frozenset({"web"})},
+        {"pacemaker__resources__roles": {"eip": "started", "app": "starting"}},
+        {"pacemaker__resources__stopping": frozenset({"app"})},
+        {"pacemaker__resources__move_bans": BANS_ME},
+        {"readiness__placements": {}},
+    ],
+    ids=["incomplete group", "starting", "stopping", "moving away", "unknown service"],
+)
+def test_request_is_done_only_when_the_whole_service_runs_locally(changes: dict[str, Any]) -> None:
+    driver = RequestDriver()
+    driver.run(state_with_request(), *(state_with_ban(now, **STARTED | changes) for now in (1, 2)))
+    assert driver.progress.startswith("moving")
+    driver.run(state_with_ban(3, **STARTED), state_with_ban(4, **STARTED))
+    assert driver.progress.startswith("done")
+
+
+def test_result_waits_up_to_ten_seconds_for_the_end_of_the_transition() -> None:
+    driver = RequestDriver()
+    driver.run(*(state_with_ban(now, **STARTED) for now in range(10)), dc_state=BUSY)
+    assert driver.progress.startswith("moving")
+    driver.run(state_with_ban(10, **STARTED), dc_state=BUSY)
+    assert driver.progress.startswith("done")
+
+
+def test_move_of_a_promotable_clone_waits_for_an_idle_dc_and_a_new_prediction() -> None:
+    driver = RequestDriver()
+    busy = (state_with_request(now, **PROMOTABLE) for now in range(60))
+    assert driver.run(*busy, dc_state=BUSY) == []
+    assert driver.run(state_with_request(60, readiness__checked_at=58.0, **PROMOTABLE)) == []
+    assert driver.run(state_with_request(61, **PROMOTABLE)) == [BAN]
+
+
+def test_move_begins_only_after_the_ban_of_a_replaced_request_is_removed() -> None:
+    driver = RequestDriver()
+    banned = (state_with_request(now, pacemaker__resources__move_bans=BANS_ME) for now in range(3))
+    assert driver.run(*banned) == [UNBAN]
+    assert driver.run(state_with_request(3)) == [BAN]
 
 
 @pytest.mark.parametrize(
@@ -107,6 +103,7 @@ def test_promoted_instance_is_banned_only_if_preference_has_no_effect() -> None:
     [
         ({"readiness__placements": BANNED}, "a ban"),
         ({"readiness__placements": UNKNOWN}, "the move may fail and needs --force: too slow"),
+        (START_FAILED, "app failed on n1 earlier and needs a cleanup"),
         ({"poll__read_at": -1.0}, "cannot read the Pacemaker status"),
         ({"errors__cluster_poll": "timed out"}, "cannot read the Pacemaker status"),
         ({"arbiter__read_at": -6.0}, "cannot reach AWS"),
@@ -134,7 +131,7 @@ def test_request_waits_for_a_slow_scheduler(before: dict[str, Any]) -> None:
     """The wait covers an outdated query (9 s), a pause (10 s) and a new query (9 s)."""
     waiting = (state_with_request(now, **before) for now in range(28))
     commands, progress = run_steps(*waiting, state_with_request(28, readiness__checked_at=19.0))
-    assert (commands, progress) == ([MOVE], "moving: waiting for Pacemaker to move the resource")
+    assert (commands, progress) == ([BAN], "moving: waiting for Pacemaker to move the resource")
 
 
 def test_request_fails_after_a_minute_without_scheduler_response() -> None:
@@ -145,37 +142,36 @@ def test_request_fails_after_a_minute_without_scheduler_response() -> None:
 @pytest.mark.parametrize(
     ("next_state", "reason"),
     [
-        (state_with_request(1, readiness__placements=BANNED), "a ban"),
-        (state_with_request(15), "Pacemaker has been idle for 15 s"),
+        (state_with_ban(1, **START_FAILED), "app failed on n1"),
+        (
+            state_with_ban(1, pacemaker__resources__exit_reasons={"app": "why"}, **MONITOR_FAILED),
+            "app failed on n1: why",
+        ),
+        (state_with_ban(15), "Pacemaker did not move eip, app to n1"),
     ],
 )
 def test_failed_move_is_cleared_and_not_retried(next_state: NodeState, reason: str) -> None:
     assert run_steps(state_with_request(), next_state, state_with_request(20)) == (
-        [MOVE, *CLEARS],
+        [BAN, UNBAN],
         f"failed: {reason}",
     )
 
 
-@pytest.mark.parametrize("role", ["stopped", "started"], ids=["lost", "done and undone"])
-def test_move_is_repeated_when_a_join_discards_its_constraints(role: str) -> None:
-    commands, _ = run_steps(
-        state_with_request(),
-        state_with_request(1, history__last_roles={"eip": role}),
-        state_with_request(3),
-    )
-    assert commands.count(MOVE) == 2
+def test_monitor_failure_from_before_the_move_does_not_fail_the_request() -> None:
+    states = state_with_request(**MONITOR_FAILED), state_with_ban(1, **MONITOR_FAILED)
+    assert run_steps(*states)[1].startswith("moving")
 
 
 def test_move_begins_when_pacemaker_is_online_again() -> None:
     offline = state_with_request(pacemaker=dataclasses.replace(RUNNING_ON_PEER, state="offline"))
     assert run_steps(offline)[0] == []
-    assert run_steps(offline, state_with_request(5))[0] == [MOVE]
+    assert run_steps(offline, state_with_request(5))[0] == [BAN]
 
 
 def test_move_error_is_reported_as_truncated_printable_text() -> None:
     assert (
-        run_steps(state_with_request(), error="no\nway" + 200 * "!")[1]
-        == "failed: no way" + 114 * "!"
+        run_steps(state_with_request(), error="no\away" + 200 * "!")[1]
+        == "failed: cibadmin: exit status 1: no way" + 89 * "!"
     )
 
 
@@ -198,7 +194,7 @@ def test_force_clears_restrictions_once_and_overrides_only_an_inconclusive_resul
         *still_banned, state_with_request(3, force=True, readiness__placements=UNKNOWN)
     )[0] == [
         *clear_commands,
-        MOVE,
+        BAN,
     ]
 
 
@@ -213,18 +209,15 @@ def test_concurrent_requests_both_run_and_the_failure_is_reported() -> None:
     vip = dataclasses.replace(eip, resource="vip", request_id="o2")
     both = dataclasses.replace(status(), addresses={"eip": eip, "vip": vip})
     allowed = dict.fromkeys(both.addresses, Placement(True))
-    next_state = state_with_request(
-        1, arbiter__status=both, readiness__placements={**allowed, "vip": BANNED["eip"]}
-    )
-    commands, progress = run_steps(
-        state_with_request(arbiter__status=both, readiness__placements=allowed), next_state
-    )
-    assert (commands[:2], progress) == ([MOVE, MOVE.replace("web", "vip")], "failed: a ban")
-    unchanged = (
+    first, second = (
         state_with_request(now, arbiter__status=both, readiness__placements=allowed)
-        for now in range(3)
+        for now in range(2)
     )
-    assert run_steps(*unchanged)[0] == commands[:2], "each request has its own renewal timer"
+    driver = RequestDriver()
+    assert driver.run(first) == [BAN], "the second move must first see the ban of the first"
+    assert driver.run(with_fields(second, pacemaker__resources__move_bans=BANS_PEER)) == [BAN]
+    driver.run(with_fields(second, pacemaker__resources__failed_here=frozenset({"vip"})))
+    assert driver.progress == "failed: vip failed on n1"
 
 
 def test_forced_move_waits_without_idle_timeout_while_the_peer_has_the_vote() -> None:
@@ -234,4 +227,4 @@ def test_forced_move_waits_without_idle_timeout_while_the_peer_has_the_vote() ->
     cleanup = "--cleanup --resource web --node n1"
     assert run_steps(*refused) == ([cleanup], "seen: none")
     voting = state_with_request(61, force=True, quorum_vote__state="lent")
-    assert run_steps(*refused, voting)[0] == [cleanup, MOVE]
+    assert run_steps(*refused, voting)[0] == [cleanup, BAN]

@@ -9,7 +9,7 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.source import PacemakerSource
 from eip_agent.state import ClusterView, RuntimeFiles, StateStore
-from eip_agent.system import System
+from eip_agent.system import CommandResult, System
 
 NOW = 1000.0
 
@@ -54,8 +54,8 @@ def test_first_event_in_an_idle_cluster_wakes_the_actions(tmp_path: Path) -> Non
 def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    try_command = Mock(return_value="")
-    monkeypatch.setattr(StoppedClock, "try_command", try_command)
+    run = Mock(return_value=CommandResult("", 0, ""))
+    monkeypatch.setattr(StoppedClock, "run", run)
     source, store = build_source(tmp_path, message_count=None)
     source.list_poll_tasks()[0].step()
     assert store.cluster_polls.error
@@ -65,4 +65,4 @@ def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(
     store.update(pacemaker=ClusterView("online"))
     source.list_action_tasks()[0].step()
 
-    assert [call.args[0] for call in try_command.call_args_list].count(["cibadmin"]) == 1
+    assert [call.args[0][0] for call in run.call_args_list].count("cibadmin") == 1

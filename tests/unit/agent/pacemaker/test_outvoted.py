@@ -6,8 +6,18 @@ from typing import Any
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.actions import NodeAttribute
-from eip_agent.state import ArbiterView, CallErrors, ClusterView, Membership, NodeState, QuorumVote
+from eip_agent.state import (
+    ArbiterView,
+    CallErrors,
+    ClusterView,
+    Membership,
+    NodeState,
+    QuorumVote,
+    ResourceStatus,
+)
 from eip_contract.vote import REFUSED
+
+from tests.support.agent.builders import FakePacemaker
 
 Step = tuple[float, dict[str, Any]]
 
@@ -17,26 +27,15 @@ def run_steps(*steps: Step) -> list[str]:
 
     By default, reports reach the arbiter, and Pacemaker shows the last value that was written.
     """
-    values, overrides = ["i-1@earlier"], dict[str, Any]()
-
-    def attrd_updater(arguments: list[str]) -> str:
-        assert arguments[:3] == ["--name", "eip-arbiter-instance", "--update"], (
-            "unexpected attribute"
-        )
-        values.extend([] if "error" in overrides else arguments[3:])
-        return str(overrides.get("error", ""))
-
-    def cibadmin(arguments: list[str]) -> str:
-        assert "//transient_attributes[not(@id)]" in arguments
-        values.append("repair")
-        return ""
-
-    attribute = NodeAttribute(Settings(), attrd_updater, cibadmin)
+    values, pacemaker = ["i-1@earlier"], FakePacemaker()
+    attribute = NodeAttribute(Settings(), pacemaker.writer)
     for now, overrides in steps:
         shown = overrides.get("shows", values[-1])
         view = ClusterView(
             overrides.get("state", "online"),
+            resources=ResourceStatus(promotable=frozenset({"db-clone"})),
             membership=Membership(
+                dc="n1",
                 instance_ids=("i-1",) if shown.startswith("i-1") else (),
                 reporting=frozenset(["n1"] if shown and not shown.endswith("-unheard") else []),
             ),
@@ -53,7 +52,13 @@ def run_steps(*steps: Step) -> list[str]:
         )
         if "poll_fails_at" in overrides:
             attribute.record_poll_error(overrides["poll_fails_at"])
+        pacemaker.snapshot, pacemaker.calls = snapshot, []
+        pacemaker.error = overrides.get("error", "")
+        pacemaker.dc_state = overrides.get("dc_state", "S_IDLE")
         attribute.step(snapshot)
+        for call in () if pacemaker.error else pacemaker.calls:
+            value = call.removeprefix("--name eip-arbiter-instance --update ")
+            values.append("repair" if call.endswith("//transient_attributes[not(@id)]") else value)
     return values[1:]
 
 
@@ -108,3 +113,22 @@ def test_attribute_is_written_again_immediately_after_a_postponed_repair() -> No
 
 def test_attribute_is_not_written_while_pacemaker_is_unreadable() -> None:
     assert run_steps((0, {"vote": REFUSED}), (5, {"state": "unknown"})) == ["outvoted"]
+
+
+BUSY = {"dc_state": "S_TRANSITION_ENGINE"}
+
+
+def test_loss_of_aws_is_written_only_after_the_transition() -> None:
+    lost = {"report_seen_at": 0}
+    assert run_steps((20, lost | BUSY), (21, lost | BUSY), (22, lost)) == ["i-1@22-unheard"]
+
+
+def test_quorum_vote_is_written_during_a_transition_but_its_repetition_waits() -> None:
+    values = run_steps((0, {"vote": REFUSED} | BUSY), (5, BUSY), (16, BUSY), (20, {}))
+    assert values == ["outvoted", "i-1@5", "i-1@20"]
+
+
+def test_cib_repair_waits_for_the_end_of_the_transition() -> None:
+    missing = {"shows": ""}
+    values = run_steps((0, {"cluster_error": "denied"}), (1, missing | BUSY), (2, missing))
+    assert values == ["repair", "i-1@2"]

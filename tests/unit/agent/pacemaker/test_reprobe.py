@@ -12,7 +12,7 @@ from eip_agent.state import ClusterView, LastAction, NodeState
 from tests.support.agent.builders import (
     ME,
     PEER,
-    FakeCrmResource,
+    FakePacemaker,
     failed_start_state,
     status,
     with_view,
@@ -29,9 +29,9 @@ def lost_grant_state(term: int = 3, holder: str = PEER, **changes: Any) -> NodeS
     )
 
 
-def build_reprobe() -> tuple[FakeCrmResource, Reprobe]:
-    pacemaker = FakeCrmResource()
-    return pacemaker, Reprobe(pacemaker.run)
+def build_reprobe() -> tuple[FakePacemaker, Reprobe]:
+    pacemaker = FakePacemaker()
+    return pacemaker, Reprobe(pacemaker.writer)
 
 
 def test_probe_waits_for_the_recurring_monitor_during_a_partition() -> None:
@@ -123,8 +123,8 @@ def test_no_probe_is_requested_if_address_returned_between_reads() -> None:
 
 def run_stale_probe_cleanup(*, is_polling: bool = True, **view: Any) -> list[str]:
     """Return the commands of ten minutes in which a "not installed" result never disappears."""
-    pacemaker = FakeCrmResource()
-    cleanup = StaleProbeCleanup(pacemaker.run)
+    pacemaker = FakePacemaker()
+    cleanup = StaleProbeCleanup(pacemaker.writer)
     stale = with_view(resources__not_installed=frozenset({"eip"}), **view)
     state = failed_start_state(0.0).replace(pacemaker=stale)
     for now in range(0, 600, 10):

@@ -476,10 +476,10 @@ def find_request_end(context: RuleContext, request: FailoverRequest) -> RequestE
     if target is None:
         return RequestEnd(RequestOutcome.FAILED, f"{request.target} is no longer registered")
     elapsed_s = (context.now_ms - request.issued_at_ms) / 1000
-    # The resource group can include resources without a floating IP, which the arbiter cannot see.
-    # So if the target's agent reports progress on the request, wait until it reports "done".
+    # The arbiter sees only the resources that have a floating IP. Only the target's agent knows
+    # whether the rest of the service runs there, and whether an earlier move is taking it away.
     progress = target.report.request if target.report else None
-    is_done = progress is None or progress.state == "done"
+    is_done = progress is not None and (progress.id, progress.state) == (request.id, "done")
     # Require a report from after the IP's last change. An older report might describe a service
     # that has been stopped since.
     is_new_report = target.report and target.report.sent_at_ms > context.address.changed_at_ms

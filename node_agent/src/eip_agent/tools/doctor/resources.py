@@ -21,6 +21,7 @@ from eip_contract.report import ReasonCode
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
 from eip_agent.pacemaker.crm_mon import (
+    MOVE_BAN_PREFIX,
     OUTVOTED_CONSTRAINT,
     find_assigned_nodes,
     find_group_or_self,
@@ -531,6 +532,10 @@ def _check_constraints(cib: Cib, resources: set[str]) -> Iterator[Finding]:
         if constraint_id.startswith("cli-ban"):
             message += " and remains from a manual move"
             yield warning(check, message, f"Run: crm_resource --clear --resource {resource}")
+        elif constraint_id.startswith(MOVE_BAN_PREFIX):
+            message += " during a failover request; a running agent removes it after the move"
+            remediation = f"If no agent is running, run: pcs constraint delete {constraint_id}"
+            yield warning(check, message, remediation)
         else:
             remediation = f"If this is unintended, run: pcs constraint delete {constraint_id}"
             yield note(check, message, remediation)

@@ -1,0 +1,223 @@
+"""The location constraints that make Pacemaker move a service for a failover request.
+
+A move is one CIB change, which bans the service from every node except the target. For a promotable
+clone, it bans only the promoted role. The ban is never renewed, because each change could abort the
+transition that performs the move (see `cib_writer`).
+
+A preference for the target, as `pcs resource move` creates, would not work. It ties with infinite
+stickiness, and it overrides the negative score with which a resource agent forbids a promotion.
+
+The target's agent creates the ban, but every agent removes it when the move is over. The removal
+therefore depends neither on the target nor on AWS. docs/internals/switchover.md has the reasons for
+each rule.
+"""
+
+from __future__ import annotations
+
+import time
+import xml.etree.ElementTree as ET
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from eip_agent.log import Logger
+from eip_agent.ownership import is_view_current
+from eip_agent.pacemaker.cib_writer import CibWriter, DcState, WriteResult
+from eip_agent.pacemaker.crm_mon import MOVE_BAN_PREFIX
+from eip_agent.state import NEVER, MoveBan, NodeState
+from eip_agent.system import System
+
+logger = Logger(__name__)
+
+# A ban expires in case no agent is left to remove it. The expiry does not abort a transition.
+BAN_LIFETIME_SECONDS = 600
+# Pacemaker can still be idle just after a ban is created, for example with `transition-delay`.
+_MIN_BAN_AGE_SECONDS = 10.0
+# A target that has had no contact with AWS for this long probably cannot get the IP.
+_AWS_TIMEOUT_SECONDS = 10.0
+# Reads from DynamoDB are eventually consistent, so a node can see a ban before it sees the request.
+_STATUS_LAG_SECONDS = 2.0
+# The exit status of `cibadmin` if a change does not conform to the CIB's schema.
+_EXIT_INVALID_CONFIGURATION = 78
+_CONSTRAINTS_PATH = "/cib/configuration/constraints"
+
+
+@dataclass(frozen=True)
+class Move:
+    """The move of a service that a failover request needs.
+
+    Attributes:
+        request_id: The ID of the failover request.
+        target: The name of the node to move to.
+        resources: The top-level resources to ban from all other nodes.
+        promotable: The resources of which only the promoted role moves.
+        parts: The other names under which an operator may have moved the service before.
+    """
+
+    request_id: str
+    target: str
+    resources: Collection[str]
+    promotable: Collection[str]
+    parts: Collection[str]
+
+
+@dataclass
+class _TrackedBan:
+    """A ban that this agent has created or seen, and has not deleted yet.
+
+    Attributes:
+        seen_at: When the agent created the ban or first saw it, in monotonic seconds.
+        has_request_ended: Whether the ban's request is known to have ended.
+    """
+
+    seen_at: float
+    has_request_ended: bool = False
+
+
+class MoveBans:
+    """Creates the bans for moves to this node, and removes the bans of all finished moves."""
+
+    def __init__(self, writer: CibWriter, system: System) -> None:
+        self._writer, self._system = writer, system
+        self._tracked: dict[str, _TrackedBan] = {}  # By request ID.
+        self._written_at = self._aws_contact_at = NEVER
+
+    @property
+    def has_bans(self) -> bool:
+        """True if a ban may still need to be removed."""
+        return bool(self._tracked)
+
+    def is_view_outdated(self, snapshot: NodeState) -> bool:
+        """Return True if this agent has changed a ban since the snapshot's poll of Pacemaker."""
+        return snapshot.poll.read_at <= self._written_at
+
+    def create(self, change: str, move: Move) -> WriteResult:
+        """Create the ban for a move. `change` identifies the write for `CibWriter`."""
+        expires_at = self._system.time() + BAN_LIFETIME_SECONDS
+        for role in ("Promoted", "Master"):  # CIB schemas before 3.7 accept only the old name.
+            patch = _build_patch(move, role, expires_at)
+            result = self._writer.write(change, ["cibadmin", "--patch", "--xml-text", patch])
+            if result.status != _EXIT_INVALID_CONFIGURATION:
+                break
+        if not result.is_postponed:  # A command that timed out may have created the ban.
+            self._written_at = self._system.monotonic()
+            self._tracked[move.request_id] = _TrackedBan(self._written_at)
+        return result
+
+    def release(self, request_id: str) -> None:
+        """Record that a request has ended, so that its ban is removed as soon as that is safe."""
+        if tracked := self._tracked.get(request_id):
+            tracked.has_request_ended = True
+
+    def step(self, snapshot: NodeState) -> None:
+        """Remove the ban of each move that is over, regardless of which node created it."""
+        if not snapshot.errors.publish:
+            self._aws_contact_at = snapshot.arbiter.read_at
+        if not is_view_current(snapshot) or self.is_view_outdated(snapshot):
+            return
+        bans = snapshot.resources.move_bans
+        for request_id in bans:
+            self._tracked.setdefault(request_id, _TrackedBan(snapshot.now))
+        for request_id, tracked in list(self._tracked.items()):
+            tracked.has_request_ended |= _has_request_ended(snapshot, request_id, tracked.seen_at)
+            ban = bans.get(request_id)
+            if ban is None:
+                # `crm_mon` omits an expired ban, although it is still in the CIB. If another agent
+                # has deleted the ban, this command changes nothing.
+                if not self._remove(request_id, "the ban is no longer in effect").is_postponed:
+                    self._tracked.pop(request_id, None)  # An error is not worth a retry.
+            elif reason := _explain_target_failure(snapshot, ban):
+                # The failure has already aborted the transition, and the service has no node now.
+                self._remove(request_id, reason, urgent=True)
+            elif reason := self._explain_end(snapshot, ban, tracked):
+                self._remove(request_id, reason)
+
+    def _explain_end(self, snapshot: NodeState, ban: MoveBan, tracked: _TrackedBan) -> str:
+        """Return why a ban is no longer needed, or "" if its move is still in progress."""
+        if tracked.has_request_ended:
+            return "the request has ended"
+        # Only the target's connection counts. The old node's loss of AWS is a reason to move.
+        is_target = snapshot.node_name not in ban.banned_nodes
+        contact_at = max(self._aws_contact_at, tracked.seen_at)
+        if is_target and snapshot.now - contact_at >= _AWS_TIMEOUT_SECONDS:
+            return "the target cannot reach AWS"
+        is_old = snapshot.now - tracked.seen_at >= _MIN_BAN_AGE_SECONDS
+        return "Pacemaker is idle" if is_old and self._writer.query_dc() is DcState.IDLE else ""
+
+    def _remove(self, request_id: str, reason: str, *, urgent: bool = False) -> WriteResult:
+        """Delete all constraints of a request in one CIB change."""
+        # A later request reuses the constraints' IDs, so select them by the IDs of their rules.
+        xpath = f"//rsc_location[rule/@id=concat(@id,'.{request_id}')]"
+        command = ["cibadmin", "--delete-all", "--force", "--xpath", xpath]
+        result = self._writer.write(f"end of request {request_id}", command, urgent=urgent)
+        if result.is_postponed:
+            return result
+        self._written_at = self._system.monotonic()
+        if result.error:
+            logger.warning("Cannot remove a move's ban", request=request_id, reason=result.error)
+        else:
+            logger.info("Removed a move's ban", request=request_id, reason=reason)
+            del self._tracked[request_id]
+        return result
+
+
+def find_failed_start(snapshot: NodeState, node: str, resources: Collection[str]) -> str:
+    """Return a part of a service whose last start or promotion failed on a node, or "".
+
+    `resources` are the top-level resources that the service's move bans.
+    """
+    parts = set()
+    for name, placement in snapshot.readiness.placements.items():
+        if snapshot.resources.top_level.get(name, name) in resources:
+            parts.update((name, *placement.enabled_parts))
+    failed = (part for part in parts if (part, node) in snapshot.resources.failed_starts)
+    return min(failed, default="")
+
+
+def _explain_target_failure(snapshot: NodeState, ban: MoveBan) -> str:
+    """Return why the service cannot run on the target of a move, or "" if it still might."""
+    target = min(snapshot.membership.online - ban.banned_nodes, default="")
+    if not target:
+        return "the target is not online"
+    failed = find_failed_start(snapshot, target, ban.resources)
+    return f"{failed} failed on {target}" if failed else ""
+
+
+def _has_request_ended(snapshot: NodeState, request_id: str, ban_seen_at: float) -> bool:
+    """Return True if the arbiter's status is newer than a ban and lacks the ban's request."""
+    status = snapshot.arbiter.status
+    return (
+        status is not None
+        and snapshot.arbiter.read_at >= ban_seen_at + _STATUS_LAG_SECONDS
+        and all(address.request_id != request_id for address in status.addresses.values())
+    )
+
+
+def _build_patch(move: Move, promoted_role: str, expires_at: float) -> str:
+    """Return the input for `cibadmin --patch` that begins a move.
+
+    Each resource gets the constraint `eip-arbiter-move-<resource>`. The ID does not depend on the
+    request, so two requests can never ban a resource from all nodes together. The constraint's rule
+    has the ID `eip-arbiter-move-<resource>.<request ID>`, which `crm_mon` shows to all agents.
+
+    `expires_at` is in seconds since the epoch.
+    """
+    patch = ET.Element("diff", format="2")
+    # The preference from an earlier manual move would return the service when the ban is removed.
+    obsolete = [f"cli-prefer-{name}" for name in sorted({*move.resources, *move.parts})]
+    for constraint_id in (*obsolete, *(MOVE_BAN_PREFIX + name for name in move.resources)):
+        path = f"{_CONSTRAINTS_PATH}/rsc_location[@id='{constraint_id}']"
+        ET.SubElement(patch, "change", operation="delete", path=path)
+    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(expires_at))
+    for name in move.resources:
+        change = ET.SubElement(
+            patch, "change", operation="create", path=_CONSTRAINTS_PATH, position="0"
+        )
+        location = ET.SubElement(change, "rsc_location", id=MOVE_BAN_PREFIX + name, rsc=name)
+        rule_id = f"{MOVE_BAN_PREFIX}{name}.{move.request_id}"
+        rule = ET.SubElement(location, "rule", id=rule_id, score="-INFINITY")
+        if name in move.promotable:  # Pacemaker ignores a role on a constraint that has a rule.
+            rule.set("role", promoted_role)
+        other_nodes = {"attribute": "#uname", "operation": "ne", "value": move.target}
+        ET.SubElement(rule, "expression", other_nodes, id=f"{rule_id}-node")
+        ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
+    return ET.tostring(patch, "unicode")
