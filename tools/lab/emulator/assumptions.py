@@ -10,7 +10,11 @@ import dataclasses
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Latencies:
-    """The durations of AWS operations. The defaults come from published measurements."""
+    """The durations of AWS operations.
+
+    The defaults come from published measurements, except that instances stop and start faster than
+    on EC2, to keep the tests short.
+    """
 
     associate_seconds: tuple[float, ...] = (1.0,)
     """Durations of `AssociateAddress`. Successive calls cycle through the values."""
@@ -18,12 +22,18 @@ class Latencies:
     """The time from `PutEvents` until the event reaches a target."""
     other_move_seconds: float = 0.0
     """The duration of `DisassociateAddress` and of route changes. The benchmarks set it."""
+    power_off_seconds: float = 4.0
+    """The time from `StopInstances` until the machine loses power. See `power`."""
+    stopped_seconds: float = 6.0
+    """The time from the power loss until the instance's state is "stopped"."""
+    pending_seconds: float = 2.0
+    """The time from `StartInstances` until the machine boots."""
 
 
 PUBLISHED = Latencies()
 VARIABLE = Latencies(associate_seconds=(1, 10, 0, 5, 1, 2, 1, 0, 1, 0, 1, 2, 1, 0, 1, 0, 1))
 """All 17 published measurements. Their median is the default."""
-INSTANT = Latencies((0.0,), 0.0)
+INSTANT = Latencies((0.0,), 0.0, power_off_seconds=0.0, stopped_seconds=0.0, pending_seconds=0.0)
 
 
 @dataclasses.dataclass(slots=True)

@@ -30,6 +30,7 @@ from tools.lab.emulator.faults import FaultSwitch
 from tools.lab.emulator.functions import Functions
 from tools.lab.emulator.journal import Journal, Move, Reroute
 from tools.lab.emulator.metrics import Metric, Metrics
+from tools.lab.emulator.power import PowerControl
 from tools.lab.emulator.role_policies import authorize, authorize_key_use
 from tools.lab.emulator.s3 import FakeS3
 from tools.lab.emulator.scheduler import Scheduler
@@ -101,6 +102,7 @@ class AwsEmulator:
         self.latencies, self._associations = latencies, itertools.count()
         self._url_subscribers: list[Callable[[bytes], None]] = []
         self.scheduler = Scheduler()
+        self.power = PowerControl(self)
         self.metrics = Metrics()
         self.alarms = Alarms(self.metrics, self._publish, self._store_alarm_state)
         self._auto_evaluate_alarms = minute_seconds > 0
@@ -223,6 +225,11 @@ class AwsEmulator:
     def subscribe_to_url_requests(self, callback: Callable[[bytes], None]) -> None:
         """Call `callback` with the body of each function URL request as it arrives."""
         self._url_subscribers.append(callback)
+
+    def get_instance_state(self, instance_id: str) -> str:
+        """Return an instance's state, such as "running", without calling the API."""
+        with moto_services.get_lock("ec2"):
+            return str(ec2_backends[self.account_id][self.region].get_instance(instance_id).state)
 
     def set_instance_state(self, instance_id: str, state: str) -> None:
         """Set an instance's state and emit EC2's state-change events on the default bus.
@@ -356,6 +363,8 @@ class AwsEmulator:
     def _handle_ec2(self, request: Request) -> Reply:
         authorize(request, self.context)
         time.sleep(self._next_latency_seconds(request))
+        if reply := self.power.handle_request(request):
+            return reply
         ec2 = ec2_backends[self.account_id][self.region]
         alternative = alternative_responses.override_ec2_response(self.assumptions, request, ec2)
         return alternative or moto_services.call(request, self.account_id)
