@@ -21,6 +21,7 @@ from tools.lab.scenarios import (
     on_call,
     outages,
     peers,
+    production,
     quorum,
     quorum_comparison,
     recall,
@@ -37,6 +38,7 @@ from tools.lab.timeline import Verbosity
 
 SUITES: dict[str, Suite[Any]] = {
     "failover": failover.SUITE,
+    "production": production.SUITE,
     "peers": peers.SUITE,
     "outages": outages.SUITE,
     "layouts": layouts.SUITE,

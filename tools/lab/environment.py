@@ -65,6 +65,8 @@ def real_cluster(
     *,
     token_ms: int = 1000,
     quorum: str = "",
+    properties: Mapping[str, str] | None = None,
+    defaults: Mapping[str, str] | None = None,
     resources: Sequence[str] | None = None,
     overlays: Mapping[str, str] | None = None,
     tables: int = 3,
@@ -77,6 +79,8 @@ def real_cluster(
         size: The number of nodes.
         token_ms: Corosync's token timeout.
         quorum: The votequorum options, if they differ from the defaults.
+        properties: The cluster properties that differ from the common two-node settings.
+        defaults: The resource defaults that differ from those settings.
         resources: The resources that get an Elastic IP. By default, the layout decides.
         overlays: The overlay IPs by resource name.
         tables: The number of route tables for each overlay IP.
@@ -97,7 +101,12 @@ def real_cluster(
             start(cluster, name)
 
     cluster = RealCluster(
-        size, token_ms=token_ms, quorum=quorum, defaults=RESOURCE_DEFAULTS, at_boot=boot
+        size,
+        token_ms=token_ms,
+        quorum=quorum,
+        properties=properties,
+        defaults={**RESOURCE_DEFAULTS, **(defaults or {})},
+        at_boot=boot,
     )
     work_dir = sandbox.STATE / "aws"
     parameters = {"EnableOverlayIps": "true"} if overlays else {}

@@ -31,7 +31,7 @@ class Clients:
     def __init__(self, tables: Sequence[str], nodes: Mapping[str, int], journal: Journal) -> None:
         self._nodes = dict(nodes)
         self._changes: queue.SimpleQueue[Entry | None] = queue.SimpleQueue()
-        self._processes = {table: _create_namespace() for table in tables}
+        self._processes = {table: create_namespace() for table in tables}
         for number, process in enumerate(self._processes.values(), FIRST_HOST_NUMBER):
             network.connect_client(_get_link_name(number), number, process.pid)
         for entry in journal.reroutes():
@@ -80,7 +80,7 @@ def _get_link_name(number: int) -> str:
     return f"client-{number}"
 
 
-def _create_namespace() -> subprocess.Popen[str]:
+def create_namespace() -> subprocess.Popen[str]:
     """Start an idle process, and wait until it is in a new network namespace."""
     idle = ["sh", "-c", "echo && exec sleep infinity"]
     process = subprocess.Popen(["unshare", "--net", "--", *idle], stdout=subprocess.PIPE, text=True)

@@ -90,6 +90,11 @@ class RealCluster:
         """The node names, starting with `n1`."""
         return tuple(self._nodes)
 
+    @property
+    def powered_nodes(self) -> Sequence[str]:
+        """The names of the nodes that are powered on."""
+        return tuple(name for name, node in self._nodes.items() if node.is_powered_on)
+
     def node(self, name: str) -> Node:
         """Return the node with this name."""
         return self._nodes[name]
@@ -155,7 +160,7 @@ class RealCluster:
             self._apply_partition()
 
     def _apply_partition(self) -> None:
-        powered = {name for name, node in self._nodes.items() if node.is_powered_on}
+        powered = set(self.powered_nodes)
         network.move_to_bridge(sorted(powered - self._partitioned), network.RING_BRIDGE)
         network.move_to_bridge(sorted(powered & self._partitioned), network.PARTITION_BRIDGE)
 
@@ -254,6 +259,14 @@ class RealCluster:
         """Write a file or copy a directory to every node. See `Node.install`."""
         for node in self._nodes.values():
             node.install(path, content, mode)
+
+    def shell(self, node: str, script: str, seconds: float = 300.0) -> str:
+        """Run a shell script as root on a node, and return its output without outer whitespace.
+
+        Raises:
+            ClusterError: A command in the script failed.
+        """
+        return self.run(node, ["sh", "-ec", script], seconds=seconds).stdout.strip()
 
     def pcs(self, node: str, *arguments: str) -> str:
         """Run `pcs` on a node and return its output."""

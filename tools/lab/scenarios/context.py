@@ -14,23 +14,24 @@ from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import Deployment
 from tools.lab.environment import Environment, as_deployment
-from tools.lab.scenarios.results import Result
+from tools.lab.scenarios.results import Result, format_unmet_expectation
 from tools.lab.timeline import Event, Timeline
 
 Condition = Callable[[], object]
 
 
 class Context(abc.ABC):
-    """A two-node cluster on which scenarios run one after another.
+    """A cluster on which scenarios run one after another.
 
     A suite's subclass defines when its cluster is ready, and adds its own observations.
 
     Attributes:
         active: The node that had the IP when the scenario started.
-        standby: The other node.
+        standby: The first of the other nodes.
         result: The result of the current scenario.
         started_at: The `time.monotonic()` value from which durations are measured.
         links_up_at: When the Corosync links last came up.
+        is_reusable: False if the next scenario needs a new cluster.
         timeout_seconds: The default timeout for waiting.
     """
 
@@ -40,7 +41,8 @@ class Context(abc.ABC):
         self.deployment = deployment
         self.aws, self.world, self.cluster = deployment.aws, deployment.world, deployment.cluster
         self.timeline = Timeline(self.aws, self.world)
-        self.active, self.standby = self.cluster.nodes
+        self.active, self.standby = self.cluster.nodes[:2]
+        self.is_reusable = True
         self.result = Result("setup")
         self.started_at = self.links_up_at = time.monotonic()
 
@@ -51,7 +53,7 @@ class Context(abc.ABC):
     def prepare(self) -> tuple[str, str]:
         """Wait for the steady state, then update and return the active and the standby node."""
         self.active = self.wait_for_steady_state()
-        (self.standby,) = set(self.cluster.nodes) - {self.active}
+        self.standby = min(set(self.cluster.nodes) - {self.active})
         return self.active, self.standby
 
     @contextlib.contextmanager
@@ -97,7 +99,7 @@ class Context(abc.ABC):
     def expect(self, is_met: object, description: str) -> None:
         """Record a failure if an expectation is not met. The scenario continues."""
         if not is_met:
-            self.result.failures.append(f"expected: {description}")
+            self.result.failures.append(format_unmet_expectation(description))
 
     def expect_eventually(
         self, condition: Condition, description: str, seconds: float | None = None

@@ -1,0 +1,72 @@
+"""An administrator's access to Pacemaker: its logs, its state and its location constraints."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from tools.lab.cluster.protocol import ClusterError
+from tools.lab.cluster.real import RealCluster
+from tools.lab.production.service import Service
+
+REQUEST_CONSTRAINT_PREFIX = "eip-arbiter-move"
+"""The start of the ID of each constraint that an agent creates for a failover request."""
+
+
+class Pacemaker:
+    """Runs Pacemaker's own tools, which need much less CPU time than `pcs`."""
+
+    def __init__(self, cluster: RealCluster) -> None:
+        self._cluster = cluster
+        self._log_offsets = dict.fromkeys(cluster.nodes, 0)
+
+    def run(self, script: str) -> str:
+        """Run a shell script on the first node that has power, and return its output."""
+        if nodes := self._cluster.powered_nodes:
+            return self._cluster.shell(nodes[0], script)
+        raise ClusterError("All nodes are powered off")
+
+    def skip_logs(self) -> None:
+        """Make `search_logs` ignore all lines that have been written so far."""
+        for node in self._log_offsets:
+            self._log_offsets[node] = self._get_log_path(node).stat().st_size
+
+    def search_logs(self, pattern: str) -> list[str]:
+        """Return the log lines of all nodes that match a regular expression, oldest first."""
+        lines = []
+        for node, offset in self._log_offsets.items():
+            with self._get_log_path(node).open("rb") as log:
+                log.seek(offset)
+                lines += log.read().decode(errors="replace").splitlines()
+        return sorted(filter(re.compile(pattern).search, lines))
+
+    def count_operations(self, action: str, resource: str, result: str = "ok") -> int:
+        """Count a resource's completed operations in the logs. The arguments are patterns."""
+        pattern = rf"Result of ({action}) operation for {resource} on \S+: ({result})"
+        return len(self.search_logs(pattern))
+
+    def is_idle(self) -> bool:
+        """Return True if there is a DC, and it has no transition in progress."""
+        return "S_IDLE" in self.run('crmadmin --status "$(crmadmin -qD)" 2>&1 || true')
+
+    def list_location_constraints(self, prefix: str = "") -> list[str]:
+        """Return the IDs of the location constraints that start with a prefix."""
+        xml = self.run("cibadmin --query --scope constraints")
+        return re.findall(rf'<rsc_location\b[^>]* id="({re.escape(prefix)}[^"]*)"', xml)
+
+    def delete_location_constraint(self, constraint_id: str) -> None:
+        """Delete a location constraint, if it still exists."""
+        self.run(f"""cibadmin --delete --xml-text '<rsc_location id="{constraint_id}"/>'""")
+
+    def begin_move(self, service: Service, target: str) -> None:
+        """Ask Pacemaker to move a service. The constraints remain until `end_move` is called."""
+        # A preference alone cannot overcome infinite stickiness, so --force also adds a ban.
+        option = "--promoted" if service.is_promotable else "--force"
+        self.run(f"crm_resource --move --resource {service.top_resource} --node {target} {option}")
+
+    def end_move(self, service: Service) -> None:
+        """Remove the constraints that `begin_move` created."""
+        self.run(f"crm_resource --clear --resource {service.top_resource}")
+
+    def _get_log_path(self, node: str) -> Path:
+        return self._cluster.node(node).disk / "var/log/pacemaker/pacemaker.log"

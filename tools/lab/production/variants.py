@@ -1,0 +1,163 @@
+"""The configurations of the production clusters, and how to start a cluster for each one."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from tools.lab.cluster.network import AWS_INTERFACE
+from tools.lab.cluster.protocol import ClusterError
+from tools.lab.deployment import OVERLAY_IP
+from tools.lab.environment import Environment, install_agents, real_cluster
+from tools.lab.production.client import Client
+from tools.lab.production.client_network import ClientNetwork
+from tools.lab.production.context import ProductionContext
+from tools.lab.production.fencing import FENCE_AGENT, Fencing
+from tools.lab.production.postgres import BIN_DIR, Postgres
+from tools.lab.production.service import Service
+from tools.lab.production.web import Nginx, SlowService
+from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp
+
+_FILE_BY_PACKAGE = {
+    "awscli": Path("/usr/bin/aws"),
+    "fence-agents": FENCE_AGENT,
+    "nginx": Path("/usr/sbin/nginx"),
+    "postgresql": BIN_DIR / "initdb",
+    "python3-boto3": Path("/usr/lib/python3/dist-packages/boto3"),
+    "resource-agents-paf": Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms"),
+}
+
+
+@dataclass(frozen=True)
+class Variant:
+    """The configuration of a cluster.
+
+    Attributes:
+        create_service: Returns the service, which is not installed yet.
+        size: The number of nodes.
+        token_ms: Corosync's token timeout. The default is Corosync's own.
+        properties: The cluster properties that differ from those of `tools.lab.environment`.
+        defaults: The resource defaults that differ from those of `tools.lab.environment`.
+        has_fencing: True if the cluster uses `fence_aws`.
+        has_overlay_ip: True for an overlay IP, and False for an Elastic IP.
+        is_control: True if `awseip` or `aws-vpc-move-ip` manages the IP.
+        before_setup: Shell commands to run on a node before the IP's resource is created.
+        after_setup: Shell commands to run on a node afterward.
+    """
+
+    create_service: Callable[[Environment], Service]
+    size: int = 2
+    token_ms: int = 3000
+    properties: Mapping[str, str] = field(default_factory=dict)
+    defaults: Mapping[str, str] = field(default_factory=dict)
+    has_fencing: bool = False
+    has_overlay_ip: bool = False
+    is_control: bool = False
+    before_setup: Sequence[str] = ()
+    after_setup: Sequence[str] = ()
+
+
+WEB = Variant(Nginx)
+POSTGRES = Variant(
+    Postgres,
+    token_ms=5000,
+    properties={"no-quorum-policy": "stop"},
+    defaults={"resource-stickiness": "10", "migration-threshold": "5"},  # As in PAF's guides.
+    has_fencing=True,
+)
+OVERLAY = Variant(
+    partial(SlowService, delay_seconds=5),
+    defaults={"resource-stickiness": "1000", "migration-threshold": "3"},
+    has_overlay_ip=True,
+)
+VARIANTS: Mapping[str, Variant] = {
+    "web": WEB,
+    "web-control": replace(WEB, is_control=True),
+    "postgres": POSTGRES,
+    "postgres-control": replace(POSTGRES, is_control=True),
+    "overlay": OVERLAY,
+    "overlay-control": replace(OVERLAY, is_control=True),
+}
+
+
+def find_missing_packages() -> list[str]:
+    """Return the missing Debian packages that only the production clusters need."""
+    return [package for package, file in _FILE_BY_PACKAGE.items() if not file.exists()]
+
+
+@contextlib.contextmanager
+def start_cluster(variant: Variant) -> Iterator[ProductionContext]:
+    """Start a cluster with its service, add the floating IP, and connect the client.
+
+    Raises:
+        ClusterError: A package is missing, or a step failed.
+    """
+    if missing := find_missing_packages():
+        raise ClusterError(f"Missing: {', '.join(missing)}. Run: tools/install-packages.sh")
+    with (
+        real_cluster(
+            variant.size,
+            token_ms=variant.token_ms,
+            properties=variant.properties,
+            defaults=variant.defaults,
+            resources=() if variant.has_overlay_ip else None,
+            overlays={RESOURCE: OVERLAY_IP} if variant.has_overlay_ip else None,
+            tables=variant.size,
+        ) as environment,
+        contextlib.closing(ClientNetwork(environment)) as network,
+    ):
+        service = variant.create_service(environment)
+        client = Client(network, service)
+        ctx = ProductionContext(
+            environment, service, client, Fencing(environment), is_control=variant.is_control
+        )
+        _configure(ctx, variant)
+        with client.run(), ctx.timeline.run_client(client.get_serving_node):
+            yield ctx
+
+
+def _configure(ctx: ProductionContext, variant: Variant) -> None:
+    ctx.service.install()
+    if variant.has_fencing:
+        ctx.fencing.enable()
+    for command in variant.before_setup:
+        ctx.pacemaker.run(command)
+    if not variant.is_control:
+        install_agents(ctx.environment)
+    ctx.wait(lambda: ctx.list_service_nodes() and ctx.pacemaker.is_idle(), "the service runs")
+    (node,) = ctx.list_service_nodes()
+    if variant.is_control:
+        _add_control_ip(ctx, AwsVpcMoveIp() if variant.has_overlay_ip else Awseip())
+    else:
+        # The lab's nodes have no default route, from which setup could determine the interface.
+        option = f"--option nic={AWS_INTERFACE}" if variant.has_overlay_ip else ""
+        ctx.cluster.shell(node, f"eip-agent setup --yes --with {ctx.service.top_resource} {option}")
+    for command in variant.after_setup:
+        ctx.pacemaker.run(command)
+    ctx.permanent_constraints = set(ctx.pacemaker.list_location_constraints())
+
+
+def _add_control_ip(ctx: ProductionContext, solution: Awseip | AwsVpcMoveIp) -> None:
+    """Create the IP's resource with default settings, and place it as `eip-agent setup` would."""
+    service, top = ctx.service, ctx.service.top_resource
+    if service.is_promotable:
+        commands = [
+            f"constraint colocation add {RESOURCE} with Promoted {top}",
+            f"constraint order promote {top} then start {RESOURCE} symmetrical=false",
+        ]
+    elif top != service.resource:
+        commands = [f"resource group add {top} {RESOURCE} --before {service.resource}"]
+    else:
+        commands = [
+            f"constraint colocation add {RESOURCE} with {top}",
+            f"constraint order {RESOURCE} then {top}",
+        ]
+    draft = "/run/draft.xml"
+    ctx.pacemaker.run(f"cibadmin --query > {draft}")
+    solution.create(ctx.environment, "-f", draft)
+    for command in commands:
+        ctx.pacemaker.run(f"pcs -f {draft} {command}")
+    ctx.pacemaker.run(f"pcs cluster cib-push {draft} --config")
