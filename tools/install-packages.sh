@@ -35,6 +35,7 @@ apt-get update -qq
 # shellcheck disable=SC2086 # Word splitting is intended.
 apt-get install -y -qq --no-install-recommends $missing >/dev/null
 # Keep the newly installed services from starting at the next boot.
-for service in corosync nginx pacemaker pcsd postgresql prometheus prometheus-node-exporter; do
+for service in corosync nginx pacemaker postgresql prometheus prometheus-node-exporter; do
     case "$missing " in *" $service "*) systemctl --quiet disable "$service" 2>/dev/null || : ;; esac
 done
+case "$missing " in *" pcs "*) systemctl --quiet disable pcsd pcsd-ruby 2>/dev/null || : ;; esac
