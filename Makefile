@@ -39,7 +39,7 @@ ifeq ($(HAS_TEST_PATHS),)
 	@$(PY) -m tools.planted_bugs
 endif
 
-soak: $(VENV)/.soak ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|hostile|spec|mutants|distros)
+soak: $(VENV)/.soak ## Search for rare failures (MINUTES=60, ONLY=sim|cluster|production|hostile|spec|mutants|distros)
 	@$(PY) -m tools.soak --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 lint: $(VENV)/.dev ## Check formatting, style, types, imports and the templates

@@ -23,7 +23,7 @@ from tools.interpreters import find_interpreter
 from tools.source_tree import ROOT
 
 PYTHON = os.path.relpath(sys.executable, ROOT)
-VIOLATION = re.compile(r"^[Ss]eed \d+: |VIOLA")
+VIOLATION = re.compile(r"^[Ss]eed \d+: |VIOLA|^FAILED |^The scenario failed")
 """Matches a violation in a batch's output. A batch that is stopped early has no exit status."""
 MAX_FAILURES = 5
 """A suite stops after this many failed batches."""
@@ -42,6 +42,7 @@ class Suite:
         seeds_per_batch: How many consecutive seeds one batch uses.
         program: A program that must be installed and run as root, or "".
         max_batches: The number of batches after which the suite would only repeat itself.
+        timeout_seconds: The time after which a batch counts as hanging.
         shows_output: Whether the output of a successful batch is printed.
         batches: The number of completed batches.
         seconds: The time used so far.
@@ -55,6 +56,7 @@ class Suite:
     seeds_per_batch: int = 1
     program: str = ""
     max_batches: float = math.inf
+    timeout_seconds: float = BATCH_TIMEOUT_SECONDS
     shows_output: bool = False
     batches: int = 0
     seconds: float = 0.0
@@ -76,6 +78,7 @@ def build_suites() -> list[Suite]:
     pythons = [path for minor in range(9, 15) if (path := find_interpreter(f"3.{minor}"))]
     fault_modes, releases = ("", "--overlay", "--predictions"), ("trixie", "sid", "bookworm")
     quorum_policies = ("freeze", "stop")
+    services = ("postgres", "web", "overlay")
     run = f"{PYTHON} -m"
     return [
         Suite(
@@ -126,6 +129,27 @@ def build_suites() -> list[Suite]:
             program="pcs",
         ),
         Suite(
+            "production",
+            "all scenarios on one production cluster and its control",
+            25,
+            lambda seed: (
+                f"{run} tools.lab run production "
+                f"--variants {services[seed % 3]} {services[seed % 3]}-control"
+            ),
+            program="fence_aws",
+            timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
+        ),
+        Suite(
+            "production",
+            "10 random faults on production clusters",
+            8,
+            lambda seed: (
+                f"{run} tools.lab.random_faults --runs 10 --seed {seed} "
+                f"--production {services[seed % 3]}"
+            ),
+            program="fence_aws",
+        ),
+        Suite(
             "hostile",
             "20,000 hostile inputs for the agent",
             5,
@@ -173,12 +197,12 @@ def run_batch(suite: Suite, first_seed: int, seconds_left: float) -> None:
     command = suite.build_command(first_seed + suite.batches * suite.seeds_per_batch)
     print(f"{seconds_left / 60:.0f} min left: {command}", flush=True)
     started_at = time.monotonic()
-    status, output = _run_command(command, min(seconds_left, BATCH_TIMEOUT_SECONDS))
+    status, output = _run_command(command, min(seconds_left, suite.timeout_seconds))
     suite.seconds += time.monotonic() - started_at
     lines = output.splitlines()
     problems = [line for line in lines if VIOLATION.search(line)]
-    if status is None and seconds_left > BATCH_TIMEOUT_SECONDS:
-        problems.append(f"The batch did not finish within {BATCH_TIMEOUT_SECONDS:.0f} s.")
+    if status is None and seconds_left > suite.timeout_seconds:
+        problems.append(f"The batch did not finish within {suite.timeout_seconds:.0f} s.")
     if status is None and not problems:
         print("  The time ran out, so this batch is not counted.", flush=True)
         return

@@ -235,3 +235,4 @@ class ProductionContext(RealContext):
             self.is_reusable = False
         elif (lost := self.find_missing_writes(node)) is not None:
             self.record_with_limit("lost_writes", len(lost), None if self.may_lose_writes else 0)
+        self.log(", ".join(f"{name}={value}" for name, value in self.result.values.items()))

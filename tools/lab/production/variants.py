@@ -81,6 +81,7 @@ VARIANTS: Mapping[str, Variant] = {
     "overlay": OVERLAY,
     "overlay-control": replace(OVERLAY, is_control=True),
 }
+VARIANTS_WITH_ARBITER = [name for name, variant in VARIANTS.items() if not variant.is_control]
 
 
 def find_missing_packages() -> list[str]:

@@ -22,7 +22,8 @@ from tools.lab.cluster.config import TWO_NODES
 from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.limits import Suite
-from tools.lab.random_faults import report
+from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER
+from tools.lab.random_faults import production, report
 from tools.lab.random_faults.outcome import Outcome
 from tools.lab.random_faults.plan import KINDS, draw_plan, get_cluster_size
 from tools.lab.random_faults.predictions.plan import get_cluster_index
@@ -56,7 +57,15 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     add("--new-address-seconds", type=float, help="time until EC2 replaces a node's public IP")
     add("--overlay", action="store_true", help="add an overlay IP and route table faults")
     add("--quorum-device", choices=("freeze", "stop"), help="enable with this no-quorum-policy")
+    add(
+        "--production",
+        choices=VARIANTS_WITH_ARBITER,
+        help="use this production cluster and its client",
+    )
     args = parser.parse_args(argv)
+    if args.production:
+        _check_production_arguments(parser, args)
+        args.nodes = VARIANTS[args.production].size
     if args.predictions and (args.quorum_device or args.kind or args.overlay):
         parser.error("--predictions cannot be combined with --quorum-device, --kind or --overlay")
     if args.quorum_device:
@@ -70,6 +79,14 @@ def parse_arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     return args
 
 
+def _check_production_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
+    for name in ("predictions", "nodes", "layout", "overlay", "quorum_device"):
+        if getattr(args, name) != parser.get_default(name):
+            parser.error(f"--production cannot be combined with --{name.replace('_', '-')}")
+    if args.kind and not production.is_supported(args.kind, VARIANTS[args.production]):
+        parser.error(f"--production {args.production} does not support --kind {args.kind}")
+
+
 def assign_batches(args: argparse.Namespace) -> list[list[list[int]]]:
     """Group the runs that can share a cluster into batches, and return each worker's batches."""
     batches: dict[tuple[int, int], list[int]] = {}
@@ -77,8 +94,8 @@ def assign_batches(args: argparse.Namespace) -> list[list[list[int]]]:
         if args.predictions:
             cluster_index = get_cluster_index(number)
         else:
-            # All runs with the quorum device have two nodes. Split them to keep all workers busy.
-            cluster_index = index % args.jobs if args.quorum_device else 0
+            # In these two modes, all runs have two nodes. Split them to keep all workers busy.
+            cluster_index = index % args.jobs if args.quorum_device or args.production else 0
         batches.setdefault((get_cluster_size(number), cluster_index), []).append(number)
     workers = min(args.jobs, len(batches))
     return [list(batches.values())[worker::workers] for worker in range(workers)]
@@ -97,6 +114,9 @@ def _select_runs(args: argparse.Namespace) -> Iterator[int]:
     for number in itertools.count(args.first):
         plan = draw_plan(args.seed, number, overlay=args.overlay)
         kinds = [fault.kind for fault in plan.faults]
+        variant = VARIANTS.get(args.production)
+        if variant and not all(production.is_supported(kind, variant) for kind in kinds):
+            continue
         if args.nodes in (None, plan.size) and args.kind in (None, *kinds):
             yield number
 
@@ -124,13 +144,20 @@ def _execute_runs(args: argparse.Namespace) -> Iterator[Outcome]:
         yield outcome
 
 
+def _get_allowance_suite(args: argparse.Namespace) -> Suite | None:
+    """Return the suite whose allowances apply. The checks of a client's record grant none."""
+    if args.production:
+        return None
+    return Suite.PREDICTIONS if args.predictions else Suite.FAULTS
+
+
 def main() -> int:
     """Run the command and return its exit code."""
     args = parse_arguments()
     if missing := sandbox.find_missing_requirements():
         print(*(f"Missing requirement: {name}" for name in missing), sep="\n", file=sys.stderr)
         return 2
-    for tool in () if args.predictions else find_missing_tools():
+    for tool in () if args.predictions or args.production else find_missing_tools():
         print(f"{tool} is not installed, so histories are not checked against the specification")
     # Clean up on SIGTERM, and also on SIGINT in a background job, where the shell disables it.
     for signal_number in (signal.SIGINT, signal.SIGTERM):
@@ -142,7 +169,7 @@ def main() -> int:
         print(f"The lab failed:\n{error}", file=sys.stderr)
         return 3
     seconds = round(time.monotonic() - started_at)
-    suite = Suite.PREDICTIONS if args.predictions else Suite.FAULTS
+    suite = _get_allowance_suite(args)
     print(f"Finished in {seconds} s\n", *report.format_summary(outcomes, suite), sep="\n")
     if args.json:
         document = {"seed": args.seed, "seconds": seconds}

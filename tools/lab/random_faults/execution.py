@@ -41,7 +41,7 @@ def execute_plan(lab: Lab, recorder: Recorder, plan: Plan) -> RunRecord:
     recorder.reset()
 
     started_at = time.monotonic()
-    scheduler = _FaultScheduler(lab, holder)
+    scheduler = FaultScheduler(lab, holder)
     faults = scheduler.inject_all(plan.faults)
     cleared_at = time.monotonic()
     dead_nodes = {fault.node for fault in faults if fault.kind.permanent}
@@ -76,7 +76,7 @@ def execute_plan(lab: Lab, recorder: Recorder, plan: Plan) -> RunRecord:
     return record
 
 
-class _FaultScheduler:
+class FaultScheduler:
     """Injects each fault from its own thread, and meanwhile restarts agents as systemd would.
 
     Attributes:

@@ -29,6 +29,7 @@ class Outcome:
         moves: How often the IP moved to another node.
         recovery_seconds: The time from the end of the last fault to a healthy cluster. For a
             prediction run, the time from the fault to the failover, or None if there was none.
+            On a production cluster, the client's downtime.
         allowances_used: How often the run needed each allowance.
         database_overlaps: For each time the database ran on both nodes, the seconds by reason.
         replays: The cause and the error message of each discarded attempt at this run.

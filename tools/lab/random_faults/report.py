@@ -21,7 +21,7 @@ def format_run(outcome: Outcome) -> str:
     )
 
 
-def format_summary(outcomes: Sequence[Outcome], suite: Suite) -> Iterator[str]:
+def format_summary(outcomes: Sequence[Outcome], suite: Suite | None) -> Iterator[str]:
     """Yield the lines of the final report. A run with two faults counts in two table rows."""
     yield f"{'':<24}{'runs':>6}{'moves':>7}{'median recovery':>17}{'maximum':>9}{'failed':>8}"
     for category in sorted({name for outcome in outcomes for name in outcome.categories}):
@@ -33,7 +33,7 @@ def format_summary(outcomes: Sequence[Outcome], suite: Suite) -> Iterator[str]:
         # A run requests its prediction only once, so the result without the wait is unknown.
         meaning = "how many runs waited for the allowance before they requested a prediction"
         yield from format_usage(suite, _count_allowances(outcomes), meaning)
-    else:
+    elif suite:
         yield from format_usage(suite, _count_allowances(outcomes))
     replays, failed = _count_replays(outcomes), _list_failed_runs(outcomes)
     yield (
@@ -43,12 +43,12 @@ def format_summary(outcomes: Sequence[Outcome], suite: Suite) -> Iterator[str]:
     yield f"VIOLATIONS in runs {failed}" if failed else f"No violations in {len(outcomes)} runs"
 
 
-def build_json_report(outcomes: Sequence[Outcome], suite: Suite) -> dict[str, Any]:
+def build_json_report(outcomes: Sequence[Outcome], suite: Suite | None) -> dict[str, Any]:
     """Return the totals and all outcomes as a JSON object."""
     return {
         "failed_runs": _list_failed_runs(outcomes),
         "replays": _count_replays(outcomes),
-        "allowances": describe_usage(suite, _count_allowances(outcomes)),
+        "allowances": describe_usage(suite, _count_allowances(outcomes)) if suite else {},
         "runs": [dataclasses.asdict(outcome) for outcome in outcomes],
     }
 

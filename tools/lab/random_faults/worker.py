@@ -21,6 +21,7 @@ from tools.lab.deployment import OVERLAY_IP
 from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.environment import install, real_cluster
 from tools.lab.faults.base import Lab
+from tools.lab.production.variants import VARIANTS, start_cluster
 from tools.lab.quorum_device import (
     add_services,
     build_device_config,
@@ -34,6 +35,7 @@ from tools.lab.random_faults.plan import draw_plan, get_cluster_size
 from tools.lab.random_faults.predictions.cluster import start_prediction_lab
 from tools.lab.random_faults.predictions.execution import SlowMachineError, evaluate_prediction
 from tools.lab.random_faults.predictions.plan import draw_prediction_plan
+from tools.lab.random_faults.production import evaluate_plan
 from tools.lab.random_faults.recorder import Recorder
 
 DEFAULT_LAYOUT = "dual-stack"
@@ -51,6 +53,7 @@ class Options:
     new_address_seconds: float = 20.0
     overlay: bool = False
     quorum_device: str = ""
+    production: str = ""
     logs: str = ""
 
 
@@ -88,6 +91,9 @@ def run_batch(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
     Raises:
         ClusterError: A batch of fault runs needed too many clusters.
     """
+    if options.production:
+        yield from _run_on_production_clusters(options, numbers)
+        return
     run_on_new_cluster = _run_predictions if options.predictions else _run_faults
     replayable_errors = _LAB_ERRORS if options.predictions else (UnhealthyClusterError,)
     max_clusters = 2 * len(numbers) if options.predictions else _MAX_CLUSTERS_PER_FAULT_BATCH
@@ -131,6 +137,18 @@ def _run_faults(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
             yield outcome
             if record.final.problem:
                 return
+
+
+def _run_on_production_clusters(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
+    """Execute fault runs with a client, and replace the cluster after each violation."""
+    pending = list(numbers)
+    while pending:
+        with start_cluster(VARIANTS[options.production]) as ctx:
+            while pending and ctx.is_reusable:
+                outcome = evaluate_plan(ctx, draw_plan(options.seed, pending.pop(0)))
+                if options.logs and outcome.violations:
+                    ctx.cluster.save_logs(Path(options.logs, f"run-{outcome.number}"))
+                yield outcome
 
 
 def _run_predictions(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:

@@ -18,13 +18,12 @@ from dataclasses import replace
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.postgres import Postgres
-from tools.lab.production.variants import VARIANTS, start_cluster
+from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER, start_cluster
 from tools.lab.scenarios.results import ExpectedFailure, Result
 from tools.lab.scenarios.runner import Options, Scenario, Suite
 from tools.lab.solutions import RESOURCE
 
-_WITH_ARBITER = [name for name, variant in VARIANTS.items() if not variant.is_control]
-_WITH_DATABASE = ["postgres", "postgres-control"]
+_VARIANTS_WITH_DATABASE = ["postgres", "postgres-control"]
 
 _MIN_MISSING_ROWS = 20
 # A demotion with a stalled replica lasts longer than the agents' report interval of 10 s, so any
@@ -320,7 +319,9 @@ def _expect_no_reaction(ctx: ProductionContext) -> None:
 def _compare_write_gaps(results: Sequence[Result]) -> None:
     """Fail the last PostgreSQL switchover if the median gap is longer than the control's."""
     measured = [r for r in results if r.scenario == "switchover" and "downtime_seconds" in r.values]
-    runs, control_runs = ([r for r in measured if r.variant == name] for name in _WITH_DATABASE)
+    runs, control_runs = (
+        [r for r in measured if r.variant == name] for name in _VARIANTS_WITH_DATABASE
+    )
     if not runs or not control_runs:
         return
     gap, control_gap = (
@@ -361,14 +362,14 @@ SUITE = Suite(
             "forced-failover",
             "Forced failover to a banned node",
             _force_failover,
-            variants=_WITH_ARBITER,
+            variants=VARIANTS_WITH_ARBITER,
         ),
-        Scenario("evacuate", "Evacuation of a zone", _evacuate, variants=_WITH_ARBITER),
+        Scenario("evacuate", "Evacuation of a zone", _evacuate, variants=VARIANTS_WITH_ARBITER),
         Scenario(
             "stalled-switchover",
             "Switchover to a stalled replica",
             _switch_over_to_stalled_replica,
-            variants=_WITH_DATABASE,
+            variants=_VARIANTS_WITH_DATABASE,
         ),
         Scenario(
             "stalled-cancel",
@@ -380,18 +381,23 @@ SUITE = Suite(
             "stalled-manual-move",
             "Move with crm_resource to a stalled replica while the primary loses AWS",
             _move_to_stalled_replica_without_aws,
-            variants=_WITH_DATABASE,
+            variants=_VARIANTS_WITH_DATABASE,
         ),
         Scenario("power-loss", "Power loss on the active node", _power_off_active_node),
         Scenario("service-crash", "Crash of the service", _crash_service),
-        Scenario("agent-restart", "Restart of all agents", _restart_agents, variants=_WITH_ARBITER),
+        Scenario(
+            "agent-restart",
+            "Restart of all agents",
+            _restart_agents,
+            variants=VARIANTS_WITH_ARBITER,
+        ),
         Scenario("partition", "Partition and merge", _partition_and_merge),
         Scenario("aws-outage", "Outage of the AWS APIs", _block_aws),
         Scenario(
             "partition-in-outage",
             "Partition and merge during a DynamoDB outage",
             _partition_and_merge_without_dynamodb,
-            variants=_WITH_ARBITER,
+            variants=VARIANTS_WITH_ARBITER,
             expected_failures={"web": _FAILED_START_STOPS_SERVICE},
         ),
         Scenario(

@@ -65,6 +65,31 @@ class Scenario(Generic[ContextT]):
     expected_failures: Mapping[str, ExpectedFailure] = field(default_factory=dict)
     prepare: Callable[[ContextT], None] = lambda _context: None
 
+    def execute(
+        self, context: ContextT, *, variant: str = "", run: int = 0, label: str = ""
+    ) -> Result:
+        """Run the scenario on an existing cluster. `label` is printed before its title."""
+        context.result = result = Result(self.name, variant, run)
+        try:
+            context.prepare()
+            self.prepare(context)
+            if self.needs_settled_links:
+                context.wait_for_links()
+            context.timeline.start_section(label + self.title)
+            context.started_at = time.monotonic()
+            with context.observe():
+                self.run(context)
+        except (ClusterError, OSError, subprocess.TimeoutExpired) as error:
+            result.failures.append(str(error))
+        if result.failures:
+            context.is_reusable = False
+        if expected_failure := self.expected_failures.get(variant):
+            expected_failure.apply(result)
+        for failure in result.failures:
+            context.log(f"Failure: {failure}")
+        context.timeline.flush()
+        return result
+
 
 @dataclass(frozen=True)
 class Suite(Generic[ContextT]):
@@ -90,26 +115,8 @@ class Suite(Generic[ContextT]):
     def run_scenario(
         self, context: ContextT, name: str, *, variant: str = "", run: int = 0, label: str = ""
     ) -> Result:
-        """Run one scenario on an existing cluster. `label` is printed before its title."""
-        scenario = self.by_name[name]
-        context.result = result = Result(name, variant, run)
-        try:
-            context.prepare()
-            scenario.prepare(context)
-            if scenario.needs_settled_links:
-                context.wait_for_links()
-            context.timeline.start_section(label + scenario.title)
-            context.started_at = time.monotonic()
-            with context.observe():
-                scenario.run(context)
-        except (ClusterError, OSError, subprocess.TimeoutExpired) as error:
-            result.failures.append(str(error))
-        if result.failures:
-            context.is_reusable = False
-        if expected_failure := scenario.expected_failures.get(variant):
-            expected_failure.apply(result)
-        context.timeline.flush()
-        return result
+        """Run one scenario by name. See `Scenario.execute`."""
+        return self.by_name[name].execute(context, variant=variant, run=run, label=label)
 
     def run_variant(self, variant: str, names: Sequence[str], options: Options) -> Iterator[Result]:
         """Start a cluster and yield the result of each run of the named scenarios.
