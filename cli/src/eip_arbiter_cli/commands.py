@@ -613,6 +613,10 @@ class _Evacuation:
         # For each move, the active node's instance ID and the possible targets, which are the nodes
         # outside the zone. Both come from the last `list` response.
         self._source_and_targets: dict[_MoveKey, tuple[str, list[Json]]] = {}
+        # For each request whose outcome is not known yet, a function that polls for the outcome.
+        self._outcome_polls: dict[_MoveKey, Callable[[], Json]] = {}
+        # Why a request failed although the IP had already left the zone.
+        self._late_failures: dict[_MoveKey, str] = {}
 
     def find_moves(self, *states: str) -> list[_MoveKey]:
         """Return the keys of the moves that are in one of the states."""
@@ -724,11 +728,35 @@ class _Evacuation:
             move.update(state="moved", to=active_node, message="")
             if address["state"] == "down":
                 move.update(state="down", message=cluster["problems"][0]["message"])
+            elif not self._poll_outcome(key):
+                move.update(state="pending")
+            elif key in self._late_failures:
+                move.update(state="failed", message=self._late_failures[key])
         elif not zones.get(address["active_instance"]):
             move.update(state="failed", message="No node is active, or its zone is unknown.")
         elif move["state"] != "failed":
             # A new request would replace a pending request, so wait for that request to end.
             move["state"] = "pending" if is_moving or cluster["request"] else "planned"
+
+    def _poll_outcome(self, key: _MoveKey) -> bool:
+        """Record whether a move's request failed. Return False if the poll must be repeated.
+
+        The IP's location does not prove success. If the service fails to start on the target, the
+        IP stays there until Pacemaker has moved the service back.
+        """
+        if key not in self._outcome_polls:
+            return True
+        try:
+            response = self._outcome_polls[key]()
+        except CommandError as error:
+            # A refusal means that the request was never accepted, and something else moved the IP.
+            if error.exit_code is not ExitCode.REFUSED:
+                return False
+        else:
+            if response["outcome"] == "ended":
+                self._late_failures[key] = response["message"]
+        del self._outcome_polls[key]
+        return True
 
     def _send_batch(self, keys: list[_MoveKey], *, dry_run: bool) -> None:
         """Send the requests concurrently, then wait long enough to stay within EC2's rate limit."""
@@ -762,8 +790,11 @@ class _Evacuation:
         # difference is that the arbiter refuses a switchover if the active node is unhealthy.
         for action, target in product(("switchover", "failover"), targets):
             move.update(to=target["node"], action=action)
+            send_to_target = partial(send, action=action, target=target["instance"])
+            if not dry_run:
+                self._outcome_polls[key] = send_to_target
             try:
-                response = send(action=action, target=target["instance"])
+                response = send_to_target()
             except CommandError as error:
                 # Prefer the bare reason, because the full message can suggest --force, an option
                 # that `evacuate` does not have.

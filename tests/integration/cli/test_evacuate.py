@@ -56,6 +56,7 @@ class FakeCluster:
     changes: dict[str, dict[str, Any]] = field(default_factory=dict)
     dead: tuple[str, ...] = ()
     is_start_failing: bool = False
+    fails_after_ip_moves: bool = False
     priorities: dict[str, int] = field(default_factory=dict)
 
 
@@ -129,6 +130,8 @@ class Fleet(FakeEc2, MemoryFleetStore):
                     continue
                 if cluster.is_start_failing:
                     progress = RequestProgress(request.id, "failed", "nginx did not start")
+                elif cluster.fails_after_ip_moves and address.holder == instance:
+                    progress = RequestProgress(request.id, "failed", "nginx failed on n2")
                 elif self.now_ms - request.issued_at_ms >= TAKEOVER_MS:
                     progress = RequestProgress(request.id, "done")
                     moved = list(cluster.running) if cluster.group else [resource]
@@ -331,6 +334,13 @@ def test_failed_request_is_explained_and_not_repeated(fleet: Fleet, evacuate: Ru
     result = evacuate("--yes")
     assert (result.status, len(fleet.list_requests())) == (ExitCode.PROBLEMS, 1)
     assert "nginx did not start" in result.out
+
+
+def test_request_that_fails_after_the_ip_has_moved_is_reported(fleet: Fleet, evacuate: Run) -> None:
+    fleet.add("web", fails_after_ip_moves=True)
+    result = evacuate()
+    assert (result.status, get_states(result)) == (ExitCode.PROBLEMS, {"web": "failed"})
+    assert "nginx failed on n2" in result.out
 
 
 def test_service_that_moves_back_is_reported_as_failed(fleet: Fleet, evacuate: Run) -> None:
