@@ -196,7 +196,7 @@ class LocalArbiter:
         self.request_failover(cluster, target, **more)
         self.deliver(cluster.stands_by(str(cluster.holder)))
         self.deliver(cluster.claims(target, lost=()))
-        self.deliver(cluster.completes(target, for_ms=0))
+        self.deliver(cluster.completes(target, more.get("request_id", "ops-1"), for_ms=0))
 
     def settle_on_n1(self, cluster: Cluster) -> None:
         """Make n1 the active node and the holder under term 1, and the others standby nodes.

@@ -113,6 +113,7 @@ class ResourceStatus:
         not_installed: The `ocf:eip-arbiter:eip` resources that Pacemaker probed on this node before
             the resource agent was installed.
         is_operation_pending: Whether any operation, including a probe, is in progress here.
+        bundle_nodes: The node names of the bundles' containers that run on this node.
         stopping: The resources, watched or not, that are being stopped or demoted here.
         failed_starts: A (resource, node) pair for each resource, watched or not, whose last start
             or promotion on that node failed. A failure in a bundle also counts for the bundle.
@@ -133,6 +134,7 @@ class ResourceStatus:
     banned_here: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
     not_installed: frozenset[str] = frozenset()
     is_operation_pending: bool = False
+    bundle_nodes: tuple[str, ...] = ()
     stopping: frozenset[str] = frozenset()
     failed_starts: frozenset[tuple[str, str]] = frozenset()
     exit_reasons: Mapping[str, str] = dataclasses.field(default_factory=dict)

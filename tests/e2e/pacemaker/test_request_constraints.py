@@ -22,8 +22,8 @@ from tests.support.agent.fake_commands import FakeCommands
 
 NODES = dict.fromkeys(("n1", "n2", "n3"), "")
 STICKY_IP = primitive("eip", "resource-stickiness=INFINITY")
-DATABASE = primitive("db", kind="Stateful")
-CLONE = clone(DATABASE, "promotable=true resource-stickiness=INFINITY")
+DATABASE = primitive("db", "container-attribute-target=host", "Stateful")
+CLONE = clone(primitive("db", kind="Stateful"), "promotable=true resource-stickiness=INFINITY")
 BUNDLE = (
     "<bundle id='c'><docker image='x' replicas='3' promoted-max='1'/>"
     f"<network control-port='3121'/>{DATABASE}</bundle>"
@@ -48,7 +48,8 @@ class CibFile:
         return parse_crm_mon(self.read_status(), "n2", ("eip", "c"))
 
     def move(self, resource: str, target: str, request_id: str = "1.a") -> ClusterView:
-        move = Move(request_id, target, [resource], self.settle().resources.promotable, parts=())
+        status = self.settle().resources
+        move = Move(request_id, target, [resource], status.promotable, (), status.bundle_nodes)
         assert self.bans.create("test", move).error == ""
         return self.settle()
 
@@ -93,10 +94,9 @@ def test_end_of_a_replaced_request_keeps_the_newer_ban(file: CibFile) -> None:
 )
 def test_only_the_promoted_role_moves(file: CibFile, resource: str, schema: str) -> None:
     scores = {"n1": "master-db=10", "n2": "master-db=5", "n3": "master-db=7"}
-    on_host = "<nvpair id='host' name='container-attribute-target' value='host'/>"
-    defaults = f"<rsc_defaults><meta_attributes id='d'>{on_host}</meta_attributes></rsc_defaults>"
-    text = cib(resource, nodes=NODES, attributes=scores).replace("-3.7", f"-{schema}")
-    file.path.write_text(text.replace("</configuration>", f"{defaults}</configuration>"))
+    file.path.write_text(
+        cib(resource, nodes=NODES, attributes=scores).replace("-3.7", f"-{schema}")
+    )
     assert file.settle().resources.running_on["c"] == {"n1"}
     status = file.move("c", "n2").resources
     assert (status.running_on["c"], list(status.move_bans)) == ({"n2"}, ["1.a"])

@@ -332,6 +332,7 @@ def _parse_resources(
         banned_here=banned_here,
         not_installed=find_not_installed(root, local_name),
         is_operation_pending=root.find(pending_path) is not None,
+        bundle_nodes=_find_bundle_nodes(root, local_name),
         stopping=_find_stopping(root, local_name),
         failed_starts=_find_failed_starts_with_bundles(root),
         exit_reasons=_find_exit_reasons(root, local_name),
@@ -420,6 +421,12 @@ def _find_exit_reasons(root: ET.Element, node: str) -> dict[str, str]:
         if (operation := _OPERATION_KEY.match(failure.get("op_key", "")))
         and (reason := failure.get("exitreason"))
     }
+
+
+def _find_bundle_nodes(root: ET.Element, host: str) -> tuple[str, ...]:
+    """Return the node names of the bundles' containers that run on a host."""
+    connections = f"resources/bundle/replica/resource[@resource_agent='{REMOTE_AGENT}']"
+    return tuple(map(get_base_name, root.iterfind(f"{connections}/node[@name='{host}']/..")))
 
 
 def _find_stopping(root: ET.Element, node: str) -> frozenset[str]:

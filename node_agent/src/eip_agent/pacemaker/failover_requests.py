@@ -197,6 +197,7 @@ class FailoverRequests:
             resources=service.to_move,
             promotable=service.status.promotable,
             parts=(*service.parts, *service.status.top_level.values()),
+            bundle_nodes=service.status.bundle_nodes,
         )
         result = self._bans.create(change, move)
         if result.status == 0:

@@ -51,6 +51,8 @@ class Move:
         resources: The top-level resources to ban from all other nodes.
         promotable: The resources of which only the promoted role moves.
         parts: The other names under which an operator may have moved the service before.
+        bundle_nodes: The containers on the target. Pacemaker treats each as a node of its own, so
+            the ban must exempt them too.
     """
 
     request_id: str
@@ -58,6 +60,7 @@ class Move:
     resources: Collection[str]
     promotable: Collection[str]
     parts: Collection[str]
+    bundle_nodes: Collection[str]
 
 
 @dataclass
@@ -217,7 +220,8 @@ def _build_patch(move: Move, promoted_role: str, expires_at: float) -> str:
         rule = ET.SubElement(location, "rule", id=rule_id, score="-INFINITY")
         if name in move.promotable:  # Pacemaker ignores a role on a constraint that has a rule.
             rule.set("role", promoted_role)
-        other_nodes = {"attribute": "#uname", "operation": "ne", "value": move.target}
-        ET.SubElement(rule, "expression", other_nodes, id=f"{rule_id}-node")
+        for index, node in enumerate((move.target, *move.bundle_nodes)):
+            is_other_node = {"attribute": "#uname", "operation": "ne", "value": node}
+            ET.SubElement(rule, "expression", is_other_node, id=f"{rule_id}-node-{index}")
         ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
     return ET.tostring(patch, "unicode")
