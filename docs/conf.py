@@ -34,6 +34,7 @@ NAVIGATION = {
         "CONTRIBUTING",
         "docs/internals/architecture",
         "docs/internals/rules",
+        "docs/internals/switchover",
         "docs/internals/aws-assumptions",
         "docs/internals/testing",
         "docs/internals/benchmarks",
