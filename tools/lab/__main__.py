@@ -25,6 +25,7 @@ from tools.lab.scenarios import (
     quorum,
     quorum_comparison,
     recall,
+    switchover,
 )
 from tools.lab.scenarios.results import (
     Result,
@@ -39,6 +40,7 @@ from tools.lab.timeline import Verbosity
 SUITES: dict[str, Suite[Any]] = {
     "failover": failover.SUITE,
     "production": production.SUITE,
+    "switchover": switchover.SUITE,
     "peers": peers.SUITE,
     "outages": outages.SUITE,
     "layouts": layouts.SUITE,

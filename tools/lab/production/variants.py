@@ -39,6 +39,7 @@ class Variant:
         create_service: Returns the service, which is not installed yet.
         size: The number of nodes.
         token_ms: Corosync's token timeout. The default is Corosync's own.
+        quorum: The votequorum options, if they differ from the defaults.
         properties: The cluster properties that differ from those of `tools.lab.environment`.
         defaults: The resource defaults that differ from those of `tools.lab.environment`.
         has_fencing: True if the cluster uses `fence_aws`.
@@ -51,6 +52,7 @@ class Variant:
     create_service: Callable[[Environment], Service]
     size: int = 2
     token_ms: int = 3000
+    quorum: str = ""
     properties: Mapping[str, str] = field(default_factory=dict)
     defaults: Mapping[str, str] = field(default_factory=dict)
     has_fencing: bool = False
@@ -102,6 +104,7 @@ def start_cluster(variant: Variant) -> Iterator[ProductionContext]:
         real_cluster(
             variant.size,
             token_ms=variant.token_ms,
+            quorum=variant.quorum,
             properties=variant.properties,
             defaults=variant.defaults,
             resources=() if variant.has_overlay_ip else None,

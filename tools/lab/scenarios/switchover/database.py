@@ -1,0 +1,185 @@
+"""Switchovers of a fenced PostgreSQL cluster, most of them to a replica that has just stalled."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import signal
+from collections.abc import Iterator
+from functools import partial
+
+from tools.lab.deployment import CLUSTER_ID
+from tools.lab.production.context import ProductionContext
+from tools.lab.scenarios.production import (
+    _expect_refused_promotion as expect_refused_promotion,
+)
+from tools.lab.scenarios.production import (
+    _expect_replica_check as expect_replica_check,
+)
+from tools.lab.scenarios.production import (
+    _finish_demotion as finish_demotion,
+)
+from tools.lab.scenarios.production import (
+    _move_manually as move_manually,
+)
+from tools.lab.scenarios.production import (
+    _move_to_stalled_replica_without_aws as move_manually_without_aws,
+)
+from tools.lab.scenarios.production import (
+    _stall_replica as stall_replica,
+)
+from tools.lab.scenarios.production import (
+    _wait_for_demotion as wait_for_demotion,
+)
+from tools.lab.scenarios.runner import Scenario
+from tools.lab.scenarios.switchover import steps
+
+_AGENT_CONFIG = "/etc/eip-agent/eip-agent.conf"
+_HEALTH_PORT = 5999
+
+
+@contextlib.contextmanager
+def _use_infinite_stickiness(ctx: ProductionContext) -> Iterator[None]:
+    default = "crm_attribute --type rsc_defaults --name resource-stickiness"
+    of_ip = "crm_resource --resource eip --meta --set-parameter resource-stickiness -v"
+    previous = ctx.pacemaker.run(f"{default} --query --quiet")
+    ctx.pacemaker.run(f"{default} --update INFINITY; {of_ip} INFINITY")
+    steps.wait_until_ready(ctx)
+    yield
+    ctx.wait_until_idle()
+    ctx.pacemaker.run(f"{default} --update {previous}; {of_ip} 1")
+
+
+@contextlib.contextmanager
+def _remove_order(ctx: ProductionContext) -> Iterator[None]:
+    """Let the IP start before the promotion, as in a cluster that version 0.3.0 has set up."""
+    order = ctx.pacemaker.run("cibadmin --query --xpath //rsc_order")
+    ctx.pacemaker.run("cibadmin --delete --xpath //rsc_order")
+    yield
+    ctx.wait_until_idle()
+    ctx.pacemaker.run(f"cibadmin --create --scope constraints --xml-text {shlex.quote(order)}")
+
+
+def _begin_stalled_switchover(ctx: ProductionContext) -> None:
+    stall_replica(ctx)
+    steps.request_switchover(ctx)
+    wait_for_demotion(ctx)
+
+
+def _switch_over(ctx: ProductionContext) -> None:
+    with _use_infinite_stickiness(ctx):
+        steps.expect_move(ctx)
+    expect_replica_check(ctx)
+
+
+def _refuse(ctx: ProductionContext) -> None:
+    _begin_stalled_switchover(ctx)
+    finish_demotion(ctx)
+    expect_refused_promotion(ctx)
+
+
+def _cancel_after_ip_has_moved(ctx: ProductionContext) -> None:
+    with _remove_order(ctx), _use_infinite_stickiness(ctx):
+        _begin_stalled_switchover(ctx)
+        ctx.wait(lambda: ctx.world.holder() == ctx.standby, "the IP has moved")
+        steps.cancel(ctx)
+        finish_demotion(ctx)
+        expect_refused_promotion(ctx)
+
+
+def _replace_with_forced_request(ctx: ProductionContext) -> None:
+    _begin_stalled_switchover(ctx)
+    response = ctx.call_api("failover", target=ctx.active, force=True, wait_seconds=0)
+    ctx.expect(response.get("outcome") == "accepted", "the second request is pending")
+    finish_demotion(ctx)
+    expect_refused_promotion(ctx)
+
+
+def _block_aws_on_target(ctx: ProductionContext) -> None:
+    stall_replica(ctx)
+    steps.request_switchover(ctx)
+    ctx.wait_for_log("Actions: Demote")
+    ctx.cluster.block_aws(ctx.standby, "blackhole")
+    wait_for_demotion(ctx)
+    finish_demotion(ctx, 35)  # Without the order, the IP's start would have failed by then.
+    expect_refused_promotion(ctx)
+
+
+def _block_aws_on_healthy_target(ctx: ProductionContext) -> None:
+    steps.request_switchover(ctx)
+    ctx.wait_for_log("Actions: Demote")
+    ctx.cluster.block_aws(ctx.standby, "blackhole")
+    ctx.wait_for_log(f"Result of start operation for eip on {ctx.standby}: error")
+    ctx.wait_until_served(ctx.active, seconds=60)
+
+
+def _warn_about_missing_order(ctx: ProductionContext) -> None:
+    dry_run = partial(ctx.call_api, "switchover", target=ctx.standby, dry_run=True)
+    ctx.expect(not dry_run().get("warnings"), "there is no warning with the order")
+    with _remove_order(ctx):
+        ctx.wait(lambda: dry_run().get("warnings"), "a dry run warns")
+        cli = ctx.run_cli("switchover", CLUSTER_ID, "--to", ctx.standby, "--dry-run")
+        ctx.expect("Warning: " in cli.stdout + cli.stderr, "the CLI warns")
+        doctor = ctx.cluster.run(ctx.active, ["eip-agent", "doctor"], check=False, seconds=180)
+        ctx.log(doctor.stdout)
+        ctx.expect("promot" in doctor.stdout and doctor.returncode, "the doctor warns")
+
+
+def _restart_agents(ctx: ProductionContext) -> None:
+    _begin_stalled_switchover(ctx)
+    for node in ctx.cluster.nodes:
+        ctx.kill_agent(node)
+        ctx.start_agent(node)
+    finish_demotion(ctx)
+    expect_refused_promotion(ctx)
+
+
+def _power_off_target(ctx: ProductionContext) -> None:
+    _begin_stalled_switchover(ctx)
+    ctx.cluster.power_off(ctx.standby)
+    ctx.wait_until_served(ctx.active)
+    ctx.expect(ctx.fencing.fenced == [ctx.standby], "only the target is fenced")
+
+
+def _fail_health_check_during_manual_move(ctx: ProductionContext) -> None:
+    def configure_agent(command: str) -> None:
+        ctx.cluster.shell(ctx.active, command)
+        ctx.kill_agent(ctx.active)
+        ctx.start_agent(ctx.active)
+
+    # This stands in for an application whose health endpoint needs the database.
+    server = ["timeout", "600", "python3", "-m", "http.server", str(_HEALTH_PORT)]
+    ctx.cluster.spawn(ctx.active, server, log="application.log")
+    configure_agent(f"echo 'health_tcp = 127.0.0.1:{_HEALTH_PORT}' >> {_AGENT_CONFIG}")
+    ctx.wait_for_log("health-eip-agent.*green")
+    stall_replica(ctx)
+    with move_manually(ctx):
+        wait_for_demotion(ctx)
+        ctx.cluster.node(ctx.active).kill("timeout", signal.SIGTERM)
+        finish_demotion(ctx, 25)  # The check turns red after three failures in 15 s.
+        ctx.wait(ctx.count_restarts, "a node is promoted")
+        ctx.wait_for_log("health-eip-agent.*red")
+        configure_agent(f"sed -i /^health_tcp/d {_AGENT_CONFIG}")
+        expect_refused_promotion(ctx)
+
+
+SCENARIOS = [
+    Scenario("paf-healthy-sticky", "The move overcomes infinite stickiness", _switch_over),
+    Scenario("paf-refuses", "PAF refuses, and the database returns", _refuse),
+    Scenario("paf-cancel", "PAF's check survives a cancel", _cancel_after_ip_has_moved),
+    Scenario("paf-replaced", "PAF's check survives a new request", _replace_with_forced_request),
+    Scenario("paf-agents-restart", "PAF's check survives agent restarts", _restart_agents),
+    Scenario("paf-ip-fails-ordered", "PAF's check does not need AWS", _block_aws_on_target),
+    Scenario("paf-ip-fails-unordered", "A missing order is reported", _warn_about_missing_order),
+    Scenario(
+        "paf-target-loses-aws", "The database returns to the IP", _block_aws_on_healthy_target
+    ),
+    Scenario("paf-target-dies", "The database returns after fencing", _power_off_target),
+    Scenario("paf-admin-aws-lost", "The instance attribute waits", move_manually_without_aws),
+    Scenario(
+        "paf-admin-health", "The health attribute waits", _fail_health_check_during_manual_move
+    ),
+    Scenario("quorum-healthy", "The move succeeds with the quorum device", _switch_over),
+    Scenario("quorum-refuses", "PAF's check works with the quorum device", _refuse),
+    Scenario("quorum-target-dies", "The database returns with the vote", _power_off_target),
+]
