@@ -127,6 +127,7 @@ def test_two_node_item_fits_one_write_unit_after_many_failover_requests(
     for number in range(MAX_ENDED_REQUESTS + 1):
         target = f"n{2 - number % 2}"
         local.switch_over(cluster, target, request_id=f"{number}" * 64)
+        local.deliver(cluster.runs(target))  # The agent has read that the request has ended.
     assert len(cluster.address.ended_requests) == MAX_ENDED_REQUESTS
     assert item_bytes(cluster.item()) - before < 150
     assert item_bytes(cluster.item()) < WRITE_UNIT_BYTES

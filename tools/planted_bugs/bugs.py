@@ -52,6 +52,7 @@ _RULE_EXAMPLE = "tests/unit/rules/test_scenarios.py::test_rules_make_the_expecte
 _SAFETY = "tests/integration/arbitration/test_failover_safety.py"
 _LEASE = "tests/simulation/test_lease.py"
 _LOST_ADDRESS = "tests/integration/agent/test_lost_address.py"
+_ACTIONS = "tests/unit/agent/pacemaker"
 
 BUGS = (
     Bug(
@@ -214,6 +215,23 @@ BUGS = (
         original="self._status_cache.load()",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_restarted_agent_accepts_a_manual_move_while_aws_is_unreachable",
+    ),
+    Bug(
+        id="N6",
+        name="A cancel removes the ban between a demotion and its promotion",
+        file=f"{_AGENT}/pacemaker/move_bans.py",
+        original="self._remove(request_id, reason)",
+        faulty="self._remove(request_id, reason, urgent=True)",
+        test=f"{_ACTIONS}/test_move_bans.py"
+        "::test_cancel_with_a_promotable_clone_waits_for_a_limited_time",
+    ),
+    Bug(
+        id="N7",
+        name="The instance attribute interrupts an administrator's move",
+        file=f"{_AGENT}/pacemaker/actions.py",
+        original="urgent=is_vote",
+        faulty="urgent=True",
+        test=f"{_ACTIONS}/test_outvoted.py::test_loss_of_aws_is_written_only_after_the_transition",
     ),
     Bug(
         id="V1",

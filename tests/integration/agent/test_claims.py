@@ -246,11 +246,11 @@ def test_failover_request_is_run_and_its_progress_is_reported(node: FakeNode) ->
     # The request is forced because crm_simulate fails.
     node.region.failover_request = {"id": "o1", "to": ME, "u": expires_at_ms, "f": True}
     node.region.grant(ME)
-    wait_until(lambda: any("--move" in call for call in node.calls()), "Pacemaker is asked")
+    wait_until(lambda: node.has_run_cibadmin("--patch"), "Pacemaker is asked")
     wait_until(lambda: node.region.reports[-1].request is not None, "progress is reported")
     node.region.failover_request = None
     wait_until(lambda: node.region.reports[-1].request is None, "the request ends")
-    assert node.calls()[-1] == "--clear --resource eip --node n1"
+    wait_until(lambda: node.has_run_cibadmin("--delete-all"), "the ban is removed")
 
 
 def test_alert_triggers_an_immediate_poll(node: FakeNode) -> None:

@@ -50,7 +50,7 @@ def test_completed_request_names_the_active_node_and_repeats_its_response(
 @pytest.mark.parametrize(
     ("state", "expected"),
     [
-        ("seen", "accepted: n2 is checking with Pacemaker whether it can run eip; "),
+        ("seen", "accepted: n2 is waiting until Pacemaker is ready to move eip; "),
         ("moving", "accepted: Pacemaker is moving the service to n2: eip is started on n1 and "),
         ("failed", "ended: n2 did not take over: its agent reports “a ban”; "),
     ],

@@ -191,7 +191,7 @@ def test_forced_failover_request_makes_the_clone_the_only_member(
     local.request_failover(cluster, cluster.instance("n3"), force=True)
     n3_claims(cluster, local, 2)
     for _ in range(2):
-        local.deliver(cluster.runs("n3"), after_seconds=2)
+        local.deliver(cluster.completes("n3"), after_seconds=2)
     for second in range(14):
         local.deliver(cluster.claims("n1", lost=("n3",), for_ms=1000 * second), after_seconds=1)
     assert cluster.world.holder() == "n3"

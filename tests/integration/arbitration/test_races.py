@@ -280,7 +280,7 @@ class TestRequestBetweenGrantAndConfirmation:
         assert (address.phase, address.term) == (Phase.SETTLED, 2)
         assert address.request is not None
         assert address.request.target == cluster.instance("n2")
-        local.deliver(cluster.runs("n2"))
+        local.deliver(cluster.completes("n2", address.request.id))
         assert cluster.address.request is None
 
     def test_move_to_another_node_is_not_undone_by_the_older_confirmation(

@@ -218,7 +218,7 @@ class TestActions:
             time.sleep(3)  # Let the CLI poll the pending request, even on a busy machine.
             web.send(web.stands_by("n1", next_node=None))
             web.send(web.keeps_claiming("n2", lost=()))
-            web.send(web.runs("n2", for_ms=0))
+            web.send(web.completes("n2", web.address.request.id, for_ms=0))
             time.sleep(2.5)
             web.send(web.stands_by("n1"))
 

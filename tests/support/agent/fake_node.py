@@ -328,7 +328,7 @@ class FakeNode:
 
     def _install_command(self, name: str) -> None:
         path = self.folder / name
-        records_calls = name in ("crm_resource", "attrd_updater")
+        records_calls = name in ("crm_resource", "attrd_updater", "cibadmin")
         log = f'echo "$@" >> {self.folder}/{name}.calls' if records_calls else ":"
         path.write_text(f"#!/bin/sh\n{log}\n[ ! -e {path}.out ] || exec cat {path}.out\n")
         path.chmod(0o755)
@@ -432,6 +432,10 @@ class FakeNode:
         return dict(
             json.loads(subprocess.check_output(command, env=self.environment(), timeout=60))
         )
+
+    def has_run_cibadmin(self, option: str) -> bool:
+        """Return True if the agent has run `cibadmin` with this first argument."""
+        return any(call.startswith(option) for call in self.calls("cibadmin"))
 
     def calls(self, program: str = "crm_resource") -> list[str]:
         """Return the arguments of each recorded call of a fake command."""

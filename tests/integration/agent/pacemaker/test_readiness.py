@@ -41,6 +41,7 @@ class Harness:
         monkeypatch.setattr(
             "eip_agent.pacemaker.readiness.find_missing_services", lambda _: self.missing
         )
+        monkeypatch.setattr("eip_agent.pacemaker.readiness.find_enabled_parts", lambda _: {})
         self.quorum, self.quorum_polls = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
         self.placements, self.holders = READY, dict[str, str]()

@@ -10,13 +10,13 @@ from tools.lab.production.web import SlowService
 from tools.lab.scenarios.runner import Scenario
 from tools.lab.scenarios.switchover import group, steps
 
+_SLOW_NOTIFICATIONS = "ocf:pacemaker:Stateful notify_delay=4 op notify timeout=60"
 VARIANT = replace(
     group.VARIANT,
     size=3,
     properties={"no-quorum-policy": "stop"},
     before_setup=[
-        "pcs resource create db ocf:pacemaker:Stateful notify_delay=4 op notify timeout=60"
-        " promotable notify=true",
+        f"pcs resource create db {_SLOW_NOTIFICATIONS} promotable notify=true",
         "pcs constraint colocation add service with Promoted db-clone",
         "pcs constraint order promote db-clone then start service",
     ],

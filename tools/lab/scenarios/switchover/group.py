@@ -40,7 +40,7 @@ def _power_off_target(ctx: ProductionContext) -> None:
 
 
 def _fail_start(ctx: ProductionContext) -> None:
-    """The scheduler is slow, as on a busy node, so the result cannot come from a prediction."""
+    # The scheduler is slow, as on a busy node, so the result cannot come from a prediction.
     target = ctx.cluster.node(ctx.standby)
     target.install(_SLOW_SCHEDULER, '#!/bin/sh\nsleep 1\nexec /usr/sbin/crm_simulate "$@"\n', 0o755)
     ctx.get_service(SlowService).break_start(ctx.standby)

@@ -532,7 +532,7 @@ def describe_progress(context: RuleContext, request: FailoverRequest) -> str:
         return f"{target_name} has not seen the request yet"
     # In the "seen" state, the target knows of the request but has not started the move yet.
     if progress.state == "seen":
-        return f"{target_name} is checking with Pacemaker whether it can run {resource}"
+        return f"{target_name} is waiting until Pacemaker is ready to move {resource}"
     nodes = context.state.verified_nodes.values()
     resource_states = sorted((node.name, context.resource_state(node)) for node in nodes)
     summary = join_names(f"{status} on {name}" for name, status in resource_states)
