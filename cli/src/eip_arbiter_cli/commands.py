@@ -512,6 +512,8 @@ def _print_preview(
         print_notice(f"Forced despite this check: {warning}.", output.SEVERITY_STYLES["critical"])
     if address["state"] != "down":
         print_notice("Open TCP connections to the address will break.")
+    for line in output.render_warnings(preview):
+        print_notice(line)
 
 
 def _select_address(cluster_status: Json, resource: str | None) -> Json:
@@ -597,7 +599,8 @@ class _Evacuation:
     Attributes:
         moves: The moves, by cluster and the group's first resource. A move has the fields
             `cluster`, `resources`, `state` and `message`. If they are known, it also has `from` and
-            `to` (node names) and `action` ("switchover" or "failover"). The states are:
+            `to` (node names) and `action` ("switchover" or "failover"). If its dry run returned
+            `warnings`, the move has that field too. The states are:
 
             - "planned": A request has yet to be sent, or to be sent again.
             - "pending": A failover request or a move is in progress in the cluster.
@@ -811,6 +814,8 @@ class _Evacuation:
                 # The request completed, and yet the last `list` showed the service in the zone.
                 message = "The service moved back. Check its location constraints and stickiness."
             move.update(state=state or "failed", message=message)
+            if response.get("warnings"):
+                move["warnings"] = response["warnings"]
             return
         reasons = "; ".join(refusals.values()) or "No node is known to be outside the zone."
         move.update(state="failed", to=None, action=None, message=reasons)

@@ -151,7 +151,15 @@ def render_doctor(response: Json) -> RenderableType:
         result = _render_severity(None) if check["ok"] else _render_severity("critical", "failed")
         table.add_row(result, check["check"], check["message"])
     summary = _render_problems(response["problems"], "doctor") or [Text(f"{response['message']}\n")]
-    return Group(*summary, table)
+    return Group(*summary, table, *render_warnings(response))
+
+
+def render_warnings(response: Json, label: str = "Warning") -> list[Text]:
+    """Render one line for each item of `warnings`. An older stack does not send that field."""
+    return [
+        Text(f"{label}: {warning['message']}", SEVERITY_STYLES["warning"])
+        for warning in response.get("warnings", ())
+    ]
 
 
 def render_plan(response: Json) -> RenderableType:
@@ -170,10 +178,13 @@ def render_plan(response: Json) -> RenderableType:
 def render_evacuation(result: Json) -> RenderableType:
     """Render the plan or the result of `evacuate`: one row for each service, then the totals."""
     table = _create_table("STATE", "CLUSTER", "RESOURCES", "FROM", "TO", "ACTION", "DETAILS")
+    warnings = []
     for move in result["moves"]:
         cells = (move.get(name) or "-" for name in ("from", "to", "action", "message"))
         table.add_row(move["state"], move["cluster"], ", ".join(move["resources"]), *cells)
-    return Group(table, Text(result["message"])) if result["moves"] else Text(result["message"])
+        warnings += render_warnings(move, f"Warning for {move['cluster']}")
+    totals = Text(result["message"])
+    return Group(table, *warnings, totals) if result["moves"] else totals
 
 
 def _render_problems(problems: Sequence[Json], current_action: str = "") -> list[RenderableType]:

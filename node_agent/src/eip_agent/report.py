@@ -264,9 +264,12 @@ def find_shared_group(snapshot: NodeState, resource: str) -> str:
 def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:
     """Return `state` with the Pacemaker scheduler's prediction of where the resource could run.
 
-    Return `state` unchanged if the prediction is missing or expired. Do the same while Pacemaker's
-    state is unreliable, because the prediction is derived from that state.
+    Omit the prediction if it is missing or expired. Do the same while Pacemaker's state is
+    unreliable, because the prediction is derived from that state. `starts_before_promotion` depends
+    only on the configuration, so it is always included.
     """
+    if resource in snapshot.readiness.starts_before_promotion:
+        state = dataclasses.replace(state, starts_before_promotion=True)
     placement = snapshot.readiness.placements.get(resource)
     is_expired = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
     if placement is None or is_expired or snapshot.pacemaker.state not in SETTLED_STATES:

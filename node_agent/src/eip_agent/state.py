@@ -319,6 +319,7 @@ class Readiness:
             Pacemaker from running a watched resource on this node.
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
         missing_services: By watched resource, the value of `ResourceState.missing_service`.
+        starts_before_promotion: The watched resources that lack a promotion order.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
@@ -326,6 +327,7 @@ class Readiness:
     ignored_health_problems: tuple[str, ...] = ()
     cluster_name: str = ""
     missing_services: Mapping[str, MissingService] = dataclasses.field(default_factory=dict)
+    starts_before_promotion: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)

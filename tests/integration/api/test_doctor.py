@@ -12,6 +12,7 @@ from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
+from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -173,3 +174,15 @@ class TestWithoutEc2:
         assert (
             response["message"] == "Some EC2 checks did not complete: the dry runs took too long."
         )
+
+
+def test_missing_promotion_order_is_a_warning_and_not_a_problem(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    local.settle_on_n1(cluster)
+    unordered = ResourceState("started", 0, could_run=True, starts_before_promotion=True)
+    local.deliver(cluster.runs("n1", resources={"eip": unordered}))
+    local.deliver(cluster.stands_by("n2"))
+    response = local.query("doctor", cluster)
+    assert [warning["code"] for warning in response["warnings"]] == ["starts_before_promotion"]
+    assert response["outcome"] == "ok"

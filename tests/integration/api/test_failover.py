@@ -291,3 +291,15 @@ class TestMoveIp:
         local.request_failover(web)
         with pytest.raises(RefusedError, match="failover request ops-1 is pending"):
             move_ip(web, local, force=True)
+
+
+@pytest.mark.parametrize("action", ["switchover", "failover"])
+def test_dry_run_warns_while_any_node_reports_a_missing_promotion_order(
+    web: Cluster, local: LocalArbiter, action: str
+) -> None:
+    unordered = ResourceState("started", 0, starts_before_promotion=True)
+    local.deliver(web.runs("n1", resources={"eip": unordered}))
+    (warning,) = local.request_failover(web, action=action, dry_run=True)["warnings"]
+    assert (warning["code"], warning["resource"]) == ("starts_before_promotion", "eip")
+    local.deliver(web.runs("n1"))
+    assert local.request_failover(web, action=action, dry_run=True)["warnings"] == []

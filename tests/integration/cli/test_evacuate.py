@@ -443,3 +443,27 @@ def test_dry_run_missing_confirmation_or_mistyped_zone_changes_nothing(
     result = evacuate(options)
     assert (result.status, fleet.list_requests()) == (status, [])
     assert text in result.out + result.err
+
+
+@pytest.mark.parametrize("confirmation", ["", "--yes"])
+@pytest.mark.parametrize(
+    "command", ["evacuate --zone eu-central-1a", "switchover web --to n2", "failover web --to n2"]
+)
+def test_missing_promotion_order_is_shown_before_the_confirmation(
+    fleet: Fleet,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    command: str,
+    confirmation: str,
+) -> None:
+    def decline(*_arguments: object, **_options: object) -> None:
+        raise CommandError("Declined", ExitCode.REFUSED)
+
+    unordered = ResourceState("stopped", 0, could_run=True, starts_before_promotion=True)
+    fleet.add("web", changes={"n2": {"resources": {"eip": unordered}}})
+    fleet.sleep(1)
+    monkeypatch.setattr(Context, "confirm", decline)
+    monkeypatch.setattr("sys.argv", f"eip-arbiter {command} {confirmation}".split())
+    with pytest.raises(SystemExit):
+        main()
+    assert "sudo eip-agent setup" in capsys.readouterr().err

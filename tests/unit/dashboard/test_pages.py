@@ -438,3 +438,15 @@ def test_timeline_has_no_data_since_the_reconciler_stopped(cluster_id: str) -> N
     clusters = build_fleet(*build_healthy_clusters(2), last_run_ms=NOW - 7_200_000)
     content = text(page(clusters, cluster_id))
     assert "13:20 to 11:00 UTC: ok 11:00 to 13:00 UTC: no data" in content
+
+
+@pytest.mark.parametrize("active", [{}, {"ago_ms": 200_000}], ids=["healthy", "down"])
+def test_only_buttons_that_move_the_service_warn_about_the_promotion_order(
+    active: dict[str, Any],
+) -> None:
+    standby = standby_node(**reporting("stopped", could_run=True, starts_before_promotion=True))
+    widget = page(build_fleet(build_cluster("web", active_node(**active), standby)), "web")
+    buttons = actions(widget).values()
+    assert any("target" in request for request, _ in buttons)
+    for request, prompt in buttons:
+        assert ("eip-agent setup" in prompt) == ("target" in request)

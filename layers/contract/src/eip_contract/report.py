@@ -218,6 +218,8 @@ class ResourceState:
         reason_subject: The name of the object that keeps the resource off this node, or "" if it is
             unknown. It is a resource for `RESOURCE_FAILED` and for a ban by command, a constraint
             for `BANNED_BY_CONSTRAINT`, and a systemd unit for `NODE_UNHEALTHY`.
+        starts_before_promotion: The resource follows a promoted instance, but no order makes its
+            start wait for the promotion. Operators are warned, and no decision uses it.
     """
 
     state: str
@@ -230,6 +232,7 @@ class ResourceState:
     reason_code: ReasonCode | None = None
     missing_service: MissingService | None = None
     reason_subject: str = ""
+    starts_before_promotion: bool = False
 
     @property
     def failed_resource(self) -> str:
@@ -257,6 +260,8 @@ class ResourceState:
             detail["group"] = self.group
         if self.missing_service:
             detail["missing_service"] = self.missing_service._asdict()
+        if self.starts_before_promotion:
+            detail["starts_before_promotion"] = True
         return detail
 
 
@@ -513,6 +518,10 @@ def _read_resource(resource: FieldReader) -> ResourceState:
         reason_code=None if code is None else ReasonCode.parse(code),
         missing_service=_read_service(resource) if resource.has("missing_service") else None,
         reason_subject=subject,
+        starts_before_promotion=(
+            resource.has("starts_before_promotion")
+            and resource.read_boolean("starts_before_promotion")
+        ),
     )
 
 

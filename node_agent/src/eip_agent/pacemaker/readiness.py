@@ -38,6 +38,7 @@ from eip_agent.log import CallStatus
 from eip_agent.ownership import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
 from eip_agent.pacemaker.corosync import parse_votes
+from eip_agent.pacemaker.promotion_order import find_missing_orders
 from eip_agent.pacemaker.scheduler import (
     build_unknown_placements,
     find_enabled_parts,
@@ -394,6 +395,15 @@ class ReadinessCheck:
         is_due = any(self._forecast_at < due_at <= now for due_at in due_times)
         return is_due and now >= self._cooldown_until
 
+    def _publish_configuration(self, cib: ET.Element) -> None:
+        """Store the facts that come directly from the CIB, and therefore need no scheduler."""
+        unordered = (name for name in self._settings.resources if find_missing_orders(cib, [name]))
+        self._store.update_record(
+            "readiness",
+            cluster_name=_get_cluster_name(cib),
+            starts_before_promotion=frozenset(unordered),
+        )
+
     def _update_forecast(self) -> None:
         """Run the scheduler and store its predictions. If a tool fails, store them as unknown."""
         started_at = self._system.monotonic()
@@ -404,7 +414,7 @@ class ReadinessCheck:
         cib_xml = ""
         try:
             cib = self._copy_live_cib()
-            self._store.update_record("readiness", cluster_name=_get_cluster_name(cib.root))
+            self._publish_configuration(cib.root)
             cib_xml = ET.tostring(cib.root, "unicode")
             # These come first, because they also work if the cluster is too large to simulate.
             self._follows = cib.find_followed_resources()

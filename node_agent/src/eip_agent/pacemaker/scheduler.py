@@ -48,6 +48,17 @@ from eip_agent.pacemaker.cib import (
     find_remote_nodes,
     parse_xml,
 )
+from eip_agent.pacemaker.constraints import (
+    INFINITY,
+    PROMOTED_ROLES,
+    UNPROMOTED_ROLES,
+    expand,
+    find_reachable,
+    is_mandatory_order,
+    is_symmetrical_order,
+    list_pairs,
+    parse_score,
+)
 from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
@@ -67,8 +78,6 @@ from eip_agent.pacemaker.crm_mon import (
 from eip_agent.state import NodeState, Placement
 from eip_agent.system import CommandError, check_command
 
-_INFINITY = 1_000_000
-"""The numeric value of Pacemaker's score `INFINITY`."""
 _MAX_REASON_LENGTH = 120
 """The maximum number of characters that a node report allows in a reason."""
 _MAX_FAILED_STARTS_TESTED = 4
@@ -82,8 +91,6 @@ _STONITH_ADMIN_TIMEOUT_SECONDS = _FENCER_TIMEOUT_SECONDS + 3.0
 _WATCHDOG_DEVICE = "watchdog"
 _ZERO_OR_UNSET_DURATION = re.compile(r"0*[a-z]*\Z")
 _LIST_SEPARATOR = re.compile(r"[\s,;]+")
-PROMOTED_ROLES = ("Promoted", "Master")
-_UNPROMOTED_ROLES = ("Unpromoted", "Slave")
 _RESOURCE_TAGS = ("resource", "group", "clone", "bundle")
 _COMMAND_CONSTRAINT_PREFIXES = ("cli-ban-", "cli-prefer-")
 """Pacemaker's prefixes for the IDs of the constraints that `crm_resource` creates."""
@@ -638,25 +645,24 @@ class ServiceGraph:
             self._together += (*zip(members[1:], members), *zip(members, members[1:]))
         self._restarts = list(self._needs)
         for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
-            is_mandatory = rule.get("kind", "Mandatory") == "Mandatory" and rule.get("score") != "0"
-            if is_mandatory and rule.get("first-action") not in ("stop", "demote"):
-                pairs = [(a, b) for (a, _), (b, _), _ in self._list_pairs(rule, "then", "first")]
+            if is_mandatory_order(rule) and rule.get("first-action") not in ("stop", "demote"):
+                pairs = [(a, b) for (a, _), (b, _), _ in list_pairs(cib.root, rule)]
                 self._needs += pairs
-                self._restarts += [] if rule.get("symmetrical") in ("false", "0") else pairs
+                self._restarts += pairs if is_symmetrical_order(rule) else []
         self._follows = list(self._together)
         self._add_colocations()
 
     def find_service(self, name: str) -> list[str]:
         """Return a resource and the rest of its service, nearest first."""
-        return _find_reachable(self.expand(name), self._together)
+        return find_reachable(self.expand(name), self._together)
 
     def find_prerequisites(self, name: str) -> list[str]:
         """Return a resource and everything without which Pacemaker does not run it."""
-        return _find_reachable(self.expand(name), self._needs)
+        return find_reachable(self.expand(name), self._needs)
 
     def find_restart_causes(self, name: str) -> list[str]:
         """Return a resource and everything whose start makes Pacemaker restart it."""
-        return _find_reachable(self.expand(name), self._restarts)
+        return find_reachable(self.expand(name), self._restarts)
 
     def find_disabled(self, name: str) -> str | None:
         """Return the resource, or a prerequisite of it, that an operator has stopped or demoted."""
@@ -665,31 +671,31 @@ class ServiceGraph:
             get_base_name(part)
             for part in (*status.iter("resource"), *status.iter("bundle"))
             for instance in part.iter("resource")
-            if instance.get("target_role", "").capitalize() in ("Stopped", *_UNPROMOTED_ROLES)
+            if instance.get("target_role", "").capitalize() in ("Stopped", *UNPROMOTED_ROLES)
         }
         prerequisites = self.find_prerequisites(name) if disabled else ()
         return next((part for part in prerequisites if part in disabled), None)
 
     def find_followed(self, name: str) -> tuple[str, ...]:
         """Return the other top-level resources that determine a resource's node, nearest first."""
-        parts = _find_reachable(self.expand(name), self._follows)
+        parts = find_reachable(self.expand(name), self._follows)
         elements = dict.fromkeys(find_top_level(self._cib.status, part) for part in parts)
         return tuple(get_base_name(element) for element in elements if element is not None)[1:]
 
     def _add_colocations(self) -> None:
         """Record the colocations that place resources on the same node."""
         colocations = [
-            (score >= _INFINITY, *dependent, *primary)
+            (score >= INFINITY, *dependent, *primary)
             for rule in self._cib.root.iterfind("configuration/constraints/rsc_colocation")
             # With another attribute, the resources only share a site or a similar set of nodes.
             if rule.get("node-attribute", "#uname") == "#uname"
-            for dependent, primary, score in self._list_pairs(rule, "rsc", "with-rsc")
+            for dependent, primary, score in list_pairs(self._cib.root, rule)
             if score > 0
         ]
         status = self._cib.status
         cloned = set(map(get_base_name, status.iterfind("resources/clone//resource")))
         # A read-only IP prefers a replica, and uses the promoted instance only as a fallback.
-        readers = {name for _, name, _, _, role in colocations if role in _UNPROMOTED_ROLES}
+        readers = {name for _, name, _, _, role in colocations if role in UNPROMOTED_ROLES}
         for is_mandatory, dependent, dependent_role, primary, role in colocations:
             if is_mandatory:
                 self._needs.append((dependent, primary))
@@ -713,49 +719,9 @@ class ServiceGraph:
         is_promotable = name in map(get_base_name, promotable) or any(map(is_unpromoted, replicas))
         return is_promotable and role not in PROMOTED_ROLES
 
-    def _list_pairs(
-        self, rule: ET.Element, *attributes: str
-    ) -> Iterator[tuple[tuple[str, str], tuple[str, str], float]]:
-        """Yield ((dependent, role), (primary, role), score) for each dependency in a constraint.
-
-        `attributes` name the dependent and the primary in a constraint that has no resource sets.
-        """
-        score = rule.get("score", "")
-        sets = [
-            [(name, rule.get(f"{key}-role", "")) for name in self.expand(rule.attrib[key])]
-            for key in attributes
-            if key in rule.attrib
-        ]
-        for element in rule.iterfind("resource_set"):
-            names = (name for entry in element for name in self.expand(entry.get("id", "")))
-            members = [(name, element.get("role", "")) for name in names]
-            if element.get("sequential") not in ("false", "0"):
-                set_score = parse_score(element.get("score", score))
-                yield from zip(members[1:], members, itertools.repeat(set_score))
-            # A colocated set depends on the next set, but an ordered set on the previous one.
-            sets.insert(0 if rule.tag == "rsc_order" else len(sets), members)
-        for dependents, primaries in zip(sets, sets[1:]):
-            yield from itertools.product(dependents, primaries, [parse_score(score)])
-
     def expand(self, name: str) -> list[str]:
         """Return the primitives and bundles that a resource, a tag or a template stands for."""
-        root = self._cib.root
-        members = (
-            *root.iterfind(f"configuration/tags/tag[@id='{name}']/obj_ref"),
-            *root.iterfind(f"configuration/resources//primitive[@template='{name}']"),
-            *root.iterfind(f"configuration/resources//group[@id='{name}']/primitive"),
-            *root.iterfind(f"configuration/resources/clone[@id='{name}']//primitive"),
-            *root.iterfind(f"configuration/resources/master[@id='{name}']//primitive"),
-        )
-        return [part for member in members for part in self.expand(member.get("id", ""))] or [name]
-
-
-def _find_reachable(names: Iterable[str], pairs: Collection[tuple[str, str]]) -> list[str]:
-    """Return `names` and all names that (from, to) pairs lead to, nearest first."""
-    found = list(names)
-    for name in found:  # The loop also visits the names that it appends.
-        found += sorted({target for source, target in pairs if source == name}.difference(found))
-    return found
+        return expand(self._cib.root, name)
 
 
 def _explain_failed_start(status: ET.Element, name: str, node: str) -> Reason:
@@ -860,11 +826,6 @@ def _find_promotion_reasons(top_level: ET.Element, node: str) -> Iterator[Reason
             yield Reason(
                 ReasonCode.NOT_PROMOTED, f"{get_base_name(instance)} would not be promoted"
             )
-
-
-def parse_score(text: str) -> float:
-    """Convert a Pacemaker score or fail count to a number. Return 0 if the text is invalid."""
-    return min(float(text), _INFINITY) if re.fullmatch(r"[+-]?([0-9]+|INFINITY)", text) else 0
 
 
 def _sanitize(message: str) -> str:

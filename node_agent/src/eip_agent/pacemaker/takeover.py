@@ -18,13 +18,14 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from eip_agent.pacemaker.cib import Cib, build_ban_attributes
+from eip_agent.pacemaker.constraints import PROMOTED_ROLES, parse_score
 from eip_agent.pacemaker.crm_mon import (
     find_primitives,
     find_running_nodes,
     find_unpromoted,
     get_base_name,
 )
-from eip_agent.pacemaker.scheduler import PROMOTED_ROLES, ServiceGraph, parse_score
+from eip_agent.pacemaker.scheduler import ServiceGraph
 from eip_agent.system import CommandError
 
 _TIME_LIMIT_SECONDS = 120.0

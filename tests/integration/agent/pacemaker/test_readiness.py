@@ -421,3 +421,18 @@ def test_failed_service_stays_reported_while_a_recall_stops_the_ip(harness: Harn
     assert report_service(harness, "", 60) == "failed"
     update_store(harness.store, quorum_vote__state="refused")
     assert report_service(harness, "", 2) == ""
+
+
+def test_missing_promotion_order_is_reported_without_the_scheduler(harness: Harness) -> None:
+    harness.error_type, harness.error_message = ClusterTooLargeError, "too large"
+    order = "<rsc_order first='db' first-action='promote' then='eip' then-action='start'/>"
+    for orders, expected in (("", True), (order, False)):
+        harness.cib = (
+            "<configuration><resources><master id='db'/></resources><constraints>"
+            "<rsc_colocation rsc='eip' with-rsc='db' with-rsc-role='Master' score='1'/>"
+            f"{orders}</constraints></configuration>"
+        )
+        harness.set_crm_mon(orders)
+        harness.run_for(10)
+        reported = with_placement(harness.store.snapshot(), "eip", ResourceState("started", 5))
+        assert reported.starts_before_promotion is expected

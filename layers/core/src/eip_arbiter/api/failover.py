@@ -57,6 +57,7 @@ from eip_arbiter.decision.models import (
     fingerprint_prefix,
 )
 from eip_arbiter.health import readiness
+from eip_arbiter.health.move_warnings import list_move_warnings
 from eip_arbiter.health.problems import describe_progress
 from eip_arbiter.ports import Ec2Error, StoreError
 
@@ -169,7 +170,8 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         - "ended": The request failed, timed out, or was canceled or replaced.
         - "unknown": DynamoDB did not confirm that the request was saved, or the request has ended
           but its outcome was not found in the cluster's history.
-        - "would-move": The dry run succeeded. The response also has `plan`.
+        - "would-move": The dry run succeeded. The response also has `plan`, and `warnings`, which
+          is a list of objects with the fields of `MoveWarning`.
         - "would-not-move": `dry_run` is set, and the same request was already submitted.
 
     Raises:
@@ -205,7 +207,8 @@ def request_failover(deps: Dependencies, payload: Payload) -> dict[str, Any]:
             cleanup = f"clear the bans, failures and standby mode of {move.target.name}"
             forced_steps = f"{cleanup}, start the service there, and " if move.force else ""
             plan = f"Pacemaker would {forced_steps}move {move.description}"
-            return move.build_dry_run_response(plan)
+            warnings = [warning._asdict() for warning in list_move_warnings(context)]
+            return {**move.build_dry_run_response(plan), "warnings": warnings}
         try:
             new_state = _save_request(deps.arbiter, payload.action, move, request)
         except StoreError as error:

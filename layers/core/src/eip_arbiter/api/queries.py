@@ -224,7 +224,8 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
     Returns:
         `outcome`, `message` and `checks`. The outcome is "problems" if any check failed, and "ok"
         otherwise. Each item of `checks` has the fields `check` (a name), `ok` and `message`. The
-        response also has `cluster`, `severity` and `problems`, as in the `status` action.
+        response also has `cluster`, `severity` and `problems`, as in the `status` action, and
+        `warnings`, as in the dry run of a failover. Warnings do not affect the outcome.
     """
     state = load_cluster(deps.arbiter.store, payload)
     result = deps.fleet.read_last_check(state.cluster_id)
@@ -254,6 +255,7 @@ def run_doctor(deps: Dependencies, payload: Payload) -> dict[str, Any]:
         "outcome": "problems" if failures else "ok",
         **{name: format_summary(cluster)[name] for name in ("cluster", "severity", "problems")},
         "checks": [{"check": name, "ok": ok, "message": message} for name, ok, message in checks],
+        "warnings": [warning._asdict() for warning in cluster.move_warnings],
         "message": " ".join(failures) or cluster.message,
     }
 

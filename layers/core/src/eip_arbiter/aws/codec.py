@@ -75,6 +75,8 @@ REGION_PLACEHOLDER = "~"
 """Replaces the table's Region in a node's stored zone, so that "eu-central-1a" takes two bytes."""
 REASON_SUBJECTS = "rs"
 """In a report's record, the key of `ResourceState.reason_subject`, by resource name."""
+STARTS_BEFORE_PROMOTION = "bp"
+"""In a report's record, the key of the resources with `ResourceState.starts_before_promotion`."""
 
 T = TypeVar("T")
 
@@ -319,7 +321,8 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
     """Build a report from its record.
 
     The fields of each resource are spread over five maps in the record: `RESOURCE_STATES`,
-    `RESOURCE_DETAILS`, `REASON_CODES`, `REASON_SUBJECTS` and `MISSING_SERVICES`.
+    `RESOURCE_DETAILS`, `REASON_CODES`, `REASON_SUBJECTS` and `MISSING_SERVICES`. One more field is
+    stored as the list `STARTS_BEFORE_PROMOTION`.
     """
     details = record.get(RESOURCE_DETAILS, {})
     codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
@@ -328,8 +331,13 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
         status = _decode_list(ResourceState, [state, for_ms, *details.get(name, ())])
         values = record.get(MISSING_SERVICES, {}).get(name)
         missing = _decode_list(MissingService, values) if values else None
-        status = replace(status, reason_subject=record.get(REASON_SUBJECTS, {}).get(name, ""))
-        resources[name] = replace(status, reason_code=codes.get(name), missing_service=missing)
+        resources[name] = replace(
+            status,
+            reason_code=codes.get(name),
+            reason_subject=record.get(REASON_SUBJECTS, {}).get(name, ""),
+            missing_service=missing,
+            starts_before_promotion=name in record.get(STARTS_BEFORE_PROMOTION, ()),
+        )
     return _REPORT.decode(record, resources=resources)
 
 
@@ -402,6 +410,8 @@ def encode_report(report: LastReport) -> dict[str, Any]:
     missing = {name: list(part) for name, status in resources if (part := status.missing_service)}
     if subjects := {name: each.reason_subject for name, each in resources if each.reason_subject}:
         record[REASON_SUBJECTS] = subjects
+    if unordered := [name for name, status in resources if status.starts_before_promotion]:
+        record[STARTS_BEFORE_PROMOTION] = unordered
     optional = {RESOURCE_DETAILS: details, REASON_CODES: codes, MISSING_SERVICES: missing}
     return record | {name: value for name, value in optional.items() if value}
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import html
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,7 @@ from eip_arbiter.health.models import (
     WARNING,
     Problem,
 )
+from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
 from eip_arbiter.health.readiness import describe_switchover_blocker
 
 SEVERITY_CLASSES = {CRITICAL: "bad", WARNING: "warn", INFO: "dim", None: "good"}
@@ -141,7 +142,9 @@ class Buttons:
         """Build a link to a page of a cluster, or to the overview if `page_id` is empty."""
         return _render_button(label, "link", {"cluster": page_id}, endpoint=self.widget_arn)
 
-    def render_for_problem(self, problem: Problem) -> list[Element]:
+    def render_for_problem(
+        self, problem: Problem, move_warnings: Sequence[MoveWarning] = ()
+    ) -> list[Element]:
         """Build the buttons that fix and silence a problem, omitting any that do not apply."""
         requests = [problem.remediation] if problem.remediation["action"] in _ACTION_TEXTS else []
         # A silence suppresses alerts, so the kinds of problems that are never alerted get no
@@ -149,8 +152,12 @@ class Buttons:
         can_be_silenced = problem.kind not in (*PLANNED_KINDS, "unreadable")
         if can_be_silenced and not problem.silenced_until_ms:
             requests.append({"action": "silence", "problem": problem.key, "minutes": 24 * 60})
-        cluster_id = problem.cluster
-        return [self.render_action(cluster_id, request, problem.message) for request in requests]
+        return [
+            self.render_action(
+                problem.cluster, request, problem.message, move_warnings=move_warnings
+            )
+            for request in requests
+        ]
 
     def render_switchover(
         self, context: RuleContext, target: Node, target_name: str, status: str
@@ -170,10 +177,17 @@ class Buttons:
             "active_node": context.node_name(context.address.holder),
             "target": target.instance_id,
         }
-        return self.render_action(context.state.cluster_id, request, status, target_name)
+        return self.render_action(
+            context.state.cluster_id, request, status, target_name, list_move_warnings(context)
+        )
 
     def render_action(
-        self, cluster_id: str, request: Mapping[str, Any], status: str, target_name: str = ""
+        self,
+        cluster_id: str,
+        request: Mapping[str, Any],
+        status: str,
+        target_name: str = "",
+        move_warnings: Sequence[MoveWarning] = (),
     ) -> Element:
         """Build a button that asks for confirmation and then sends a request to the API function.
 
@@ -182,6 +196,7 @@ class Buttons:
             request: The request's fields, including "action".
             status: A sentence about the current situation, shown in the confirmation prompt.
             target_name: The display name of the target node. Only an unforced move needs it.
+            move_warnings: The risks to add to the prompt if the request moves the service.
         """
         templates = _ACTION_TEXTS["forced-failover" if request.get("force") else request["action"]]
         label, warning = (template.format(name=target_name, **request) for template in templates)
@@ -193,6 +208,7 @@ class Buttons:
             request_id = f"dashboard-{self.now_ms // 1000}-{request['target']}"[:64]
             # With `wait_seconds` set to 0, the API function does not wait for the move to finish.
             payload |= {"request_id": request_id, "wait_seconds": 0}
+            warning += "".join(f" Warning: {risk.message}" for risk in move_warnings)
         prompt = {"display": "popup", "confirmation": f"{label}? {status} {warning}"}
         css_class = "primary" if "target" in request else ""
         return _render_button(label, css_class, payload, **prompt, endpoint=self.api_arn)

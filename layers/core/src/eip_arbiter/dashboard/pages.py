@@ -431,7 +431,8 @@ def _render_problem(problem: Problem, cluster: ClusterHealth, buttons: Buttons) 
     command = element("p", element("code", problem.command))
     body = element("div", headline, element("p", problem.details), *effects, command, class_="body")
     color = SEVERITY_CLASSES[problem.severity]
-    return element("div", body, *buttons.render_for_problem(problem), class_=f"problem {color}")
+    actions = buttons.render_for_problem(problem, cluster.move_warnings)
+    return element("div", body, *actions, class_=f"problem {color}")
 
 
 def _render_address_box(

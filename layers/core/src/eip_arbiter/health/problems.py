@@ -54,6 +54,7 @@ from eip_arbiter.health.models import (
     Problem,
     Timeline,
 )
+from eip_arbiter.health.move_warnings import MoveWarning, list_move_warnings
 from eip_arbiter.health.readiness import Outage, is_excluded_on_purpose, unreachable_reason
 from eip_arbiter.text import (
     build_command,
@@ -218,6 +219,11 @@ class ClusterHealth:
     def describe_role(self, node: Node) -> str:
         """Return a node's role, such as "standby", or its roles if they differ between the IPs."""
         return ", ".join(sorted({health.describe_role(node) for health in self.addresses}))
+
+    @property
+    def move_warnings(self) -> list[MoveWarning]:
+        """Return the risks of a switchover or a failover, which are the same for all IPs."""
+        return list_move_warnings(self.addresses[0].context) if self.addresses else []
 
     @property
     def severity(self) -> str | None:

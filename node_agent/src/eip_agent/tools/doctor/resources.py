@@ -20,6 +20,7 @@ from eip_contract.report import ReasonCode
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
+from eip_agent.pacemaker.constraints import FALSE_VALUES
 from eip_agent.pacemaker.crm_mon import (
     MOVE_BAN_PREFIX,
     OUTVOTED_CONSTRAINT,
@@ -32,6 +33,7 @@ from eip_agent.pacemaker.crm_mon import (
     get_base_name,
     get_cluster_options,
 )
+from eip_agent.pacemaker.promotion_order import LOOP_REMEDIATION, find_missing_orders
 from eip_agent.pacemaker.scheduler import ServiceGraph, build_unknown_placements, predict_placements
 from eip_agent.pacemaker.takeover import EventKind, Takeovers
 from eip_agent.state import Placement
@@ -57,9 +59,8 @@ _MAX_MONITOR_INTERVAL_SECONDS = 60.0
 STOP_UNEXPECTED_MIN_VERSION = (2, 1, 3)
 """The first Pacemaker version that supports `multiple-active=stop_unexpected`."""
 
-# The spellings of a Boolean value that Pacemaker accepts.
+# The spellings of true that Pacemaker accepts.
 TRUE_VALUES = ("true", "yes", "on", "1", "y")
-_FALSE_VALUES = ("false", "no", "off", "0", "n")
 
 _ALERT_CHECK = "Pacemaker alert"
 _REQUIRED_ALERT_KINDS = ("nodes", "resources")
@@ -182,6 +183,7 @@ def check_resource(cib: Cib, resource: str, failed_resources: Collection[str]) -
     yield from _check_enabled(cib, check, members)
     yield from _check_managed(cib, check, members)
     yield from _check_runs_on_one_cluster_node(cib, resource, top_level)
+    yield from _check_promotion_order(cib, check, resource)
 
     # Find the members that use this project's resource agent. There may be none, because a floating
     # IP can also follow an ordinary resource.
@@ -404,6 +406,13 @@ def _check_installed(cib: Cib, check: str, resource: str) -> Iterator[Finding]:
             message = f"{node} cannot take over: Pacemaker has recorded {resource} as not installed"
             command = f"crm_resource --refresh --resource {resource} --node {node}"
             yield failure(check, message, f"Start the agent there. If this remains, run: {command}")
+
+
+def _check_promotion_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
+    """Warn if the IP follows a promoted instance, but does not wait for its promotion."""
+    for order in find_missing_orders(cib.root, [ip]):
+        remediation = LOOP_REMEDIATION if order.would_loop else "Run: eip-agent setup"
+        yield warning(check, order.describe(), remediation)
 
 
 def _check_start_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
@@ -643,4 +652,4 @@ def _find_recipient_problem(alert: ET.Element, socket_path: str) -> tuple[str, s
 
 def _is_disabled(alert_or_recipient: ET.Element) -> bool:
     nvpairs = alert_or_recipient.iterfind("meta_attributes/nvpair[@name='enabled']")
-    return any(nvpair.get("value", "").lower() in _FALSE_VALUES for nvpair in nvpairs)
+    return any(nvpair.get("value", "").lower() in FALSE_VALUES for nvpair in nvpairs)

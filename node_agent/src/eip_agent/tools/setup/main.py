@@ -143,6 +143,8 @@ class Setup:
         _retry(lambda: _acquire_lock(lock_fd))
         plan = _retry(self._create_plan)
         if not plan.commands:
+            if plan.preamble:
+                _print(plan.preamble)
             _print("Nothing to change.")
             self._wait_for_reports(plan)  # An interrupted run may have just made the last change.
             return 0

@@ -20,6 +20,7 @@ the commands for those resources. Both use these terms:
 - Convert: change a resource from a stock agent to the arbiter's resource agent, keeping its ID.
 - New resource: an IP resource that setup creates, or created earlier, instead of converting it.
 - Place: add the group membership or the constraints that keep resources on the same node.
+- Promotion order: see `eip_agent.pacemaker.promotion_order`.
 """
 
 from __future__ import annotations
@@ -38,12 +39,20 @@ from typing import Any, NamedTuple
 from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.pacemaker.crm_mon import find_assigned_nodes, find_running_nodes, get_base_name
+from eip_agent.pacemaker.promotion_order import (
+    LOOP_REMEDIATION,
+    MissingOrder,
+    find_missing_orders,
+    get_local_id,
+)
 from eip_agent.tools.doctor.resources import ALERT_AGENT, TRUE_VALUES
+from eip_agent.tools.setup.draft import Edit, NewConstraint, NewGroup, NewMember, build_draft
 
 Command = list[str]
 
 MAINTENANCE_MODE_XPATH = "configuration/crm_config//nvpair[@name='maintenance-mode']"
 _UNSET_MAINTENANCE_MODE = ["crm_attribute", "--name", "maintenance-mode", "--delete"]
+_WAIT_UNTIL_IDLE = ["crm_resource", "--wait", "--timeout=120s"]
 
 _AWSEIP = "awseip"
 _AWS_VPC_MOVE_IP = "aws-vpc-move-ip"
@@ -80,11 +89,12 @@ _CREATED_ATTRIBUTE = "eip-agent-created"
 """The meta attribute that marks a local resource as setup's own, which `--leave` may delete."""
 
 _ID_PREFIX = "eip-agent-"
-"""The start of the ID of each attribute or attribute set that setup adds to the operator's objects.
+"""The start of the ID of each attribute, attribute set or order that setup adds to resources.
 
 The prefix lets `--leave` distinguish them from identical settings that the operator made.
 """
 _STOP_UNEXPECTED_PREFIX = f"{_ID_PREFIX}multiple-active-"
+_PROMOTION_ORDER_PREFIX = f"{_ID_PREFIX}promote-"
 
 # Neither the arbiter's resource agent nor IPaddr2 supports live migration, which a resource could
 # otherwise inherit from its group or from the resource defaults.
@@ -205,7 +215,7 @@ class Planner:
         builder.check_stock_agents()
         pending = [name for name in builder.resources if self._needs_setup(name, service)]
         if not pending and not marker:
-            return Plan(final_commands=[*builder.create_alert(), *self._delete_markers()])
+            return self._plan_missing_settings()
 
         # Find the node of each pending resource. A resumed setup skips this step, because its
         # marker already records the node and the resources.
@@ -223,16 +233,22 @@ class Planner:
 
         # Start the resources outside of Pacemaker, so that its probes find them running. Include
         # the "local" IPaddr2 resources, which add overlay IPs to the network interface.
-        to_start = running + [_get_local_id(n) for n in running if builder.needs_local_resource(n)]
+        to_start = running + [get_local_id(n) for n in running if builder.needs_local_resource(n)]
         # `dataclasses.replace` returns a copy of the builder for only the selected resources.
-        changes = list(replace(builder, resources=selected).add_resources(service))
+        selection = replace(builder, resources=selected)
+        changes = list(selection.add_resources(service))
+        # An IP resource that needs no other change can get its promotion order from any node.
+        complete = [name for name in builder.resources if name not in (*pending, *selected)]
+        other_orders = find_missing_orders(builder.cib, complete)
+        changes += builder.create_promotion_orders(other_orders)
+        notes = map(_describe_order, [*selection.predict_missing_orders(service), *other_orders])
         changes += [["crm_resource", "--force-start", "--resource", name] for name in to_start]
         plan = self._wrap_in_maintenance_mode(marker, service, running, changes, to_probe=to_start)
         if not running:
             plan.final_commands.append(["crm_resource", "--wait"])
         return replace(
             plan,
-            preamble=self._describe_placement(selected, service),
+            preamble="\n".join([self._describe_placement(selected, service), *notes]),
             remaining_nodes=sorted(set(nodes.values()) - {self.local_node}),
         )
 
@@ -274,7 +290,7 @@ class Planner:
         # An interrupted run may have deleted a resource but left its operation history. Refresh
         # such a resource too, or Pacemaker would stop it as an orphan.
         with_history = {get_base_name(entry) for entry in builder.cib.iter("lrm_resource")}
-        affected = [*selected, *map(_get_local_id, selected)]
+        affected = [*selected, *map(get_local_id, selected)]
         to_probe = [name for name in affected if name in with_history or builder.exists(name)]
         # `dataclasses.replace` returns a copy of the builder for only the selected resources.
         changes = list(replace(builder, resources=selected).remove_resources(target_agent))
@@ -290,6 +306,22 @@ class Planner:
             replacements=[builder.expand(each) for each in replacements if each is not None],
             preamble=_UNMANAGED_OVERLAY_NOTE if has_local and target_agent == _NO_AGENT else "",
             remaining_nodes=remaining_nodes,
+        )
+
+    def _plan_missing_settings(self) -> Plan:
+        """Return the plan for a cluster whose IP resources are already set up.
+
+        These changes affect no running resource, so they need no maintenance mode.
+        """
+        builder = self.builder
+        orders = find_missing_orders(builder.cib, builder.resources)
+        commands = list(builder.create_promotion_orders(orders))
+        if commands:
+            # A change to the CIB would abort a move that is in progress.
+            commands.insert(0, _WAIT_UNTIL_IDLE)
+        return Plan(
+            final_commands=[*commands, *builder.create_alert(), *self._delete_markers()],
+            preamble="\n".join(map(_describe_order, orders)),
         )
 
     def _find_marker_to_resume(self) -> SetupMarker | None:
@@ -450,7 +482,7 @@ class Planner:
             # accepted a probe but has not started it yet, the probe fails with "No such device",
             # and the controller of Pacemaker 2.1.5 exits. Both creating and refreshing a resource
             # cause probes, so wait until none is due.
-            probes.append(["crm_resource", "--wait", "--timeout=120s"])
+            probes.append(_WAIT_UNTIL_IDLE)
             probes.append(["crm_resource", "--refresh", "--force", "--resource", name])
         return Plan(
             maintenance_commands=commands + changes + probes,
@@ -529,7 +561,7 @@ class CommandBuilder:
         Raises:
             SetupError: Several resources could be the service.
         """
-        excluded = {*self.resources, *map(_get_local_id, self.resources)}
+        excluded = {*self.resources, *map(get_local_id, self.resources)}
         candidates = [
             resource.get("id", "")
             for resource in self._resolve_all("resources/*")
@@ -638,7 +670,7 @@ class CommandBuilder:
         """
         yield from self.create_alert()
         for name in self.resources:
-            primitive, local_id = self.find(name), _get_local_id(name)
+            primitive, local_id = self.find(name), get_local_id(name)
             if primitive is None:
                 meta = self._format_meta(_NEW_RESOURCE_META)
                 yield self._build("create_arbiter_resource", id=name, meta=meta)
@@ -654,8 +686,22 @@ class CommandBuilder:
                 yield _build_replace_command(_convert_to_arbiter_resource(primitive, self.cib))
         yield from self._allow_on_cluster_nodes()
         placement, groups = self._place_resources(service)
-        yield from placement
+        yield from map(self._build_edit_command, placement)
+        yield from self.create_promotion_orders(self.predict_missing_orders(service))
         yield from self._set_stop_unexpected(groups)
+
+    def predict_missing_orders(self, service: str) -> list[MissingOrder]:
+        """Return the promotion orders that the resources need once they run with `service`."""
+        placement, _ = self._place_resources(service)
+        return find_missing_orders(build_draft(self.cib, placement), self.resources)
+
+    def create_promotion_orders(self, orders: Sequence[MissingOrder]) -> Iterator[Command]:
+        """Yield the commands that create the orders, except for those that would form a loop."""
+        for clone, name, would_loop in orders:
+            if not would_loop:
+                order_id = f"{_PROMOTION_ORDER_PREFIX}{clone}-then-{name}"
+                self._check_id_unused(order_id)
+                yield self._build("start_after_promotion", id=order_id, clone=clone, resource=name)
 
     def create_alert(self) -> Iterator[Command]:
         """Yield the command that registers the alert agent, unless it is already registered.
@@ -678,7 +724,7 @@ class CommandBuilder:
             get_parameters(primitive).get("ip")
             for primitive in self._resolve_all("resources//primitive")
             if primitive.get("type") == "IPaddr2"
-            if primitive.get("id") != _get_local_id(name) or not self.owns_local_resource(name)
+            if primitive.get("id") != get_local_id(name) or not self.owns_local_resource(name)
         }
         # Setup creates a missing resource (type "") and converts an aws-vpc-move-ip resource.
         will_use_arbiter = self.get_type(name) in ("", _ARBITER_AGENT, _AWS_VPC_MOVE_IP)
@@ -687,12 +733,12 @@ class CommandBuilder:
 
     def needs_placement(self, service: str) -> bool:
         """Return True if a resource lacks the group or constraint that keeps it with `service`."""
-        commands, _ = self._place_resources(service)
-        return bool(commands)
+        placement, _ = self._place_resources(service)
+        return bool(placement)
 
     def _has_local_resource(self, name: str) -> bool:
         """Return True if the local resource exists, and is not another resource with its ID."""
-        local_id, address = _get_local_id(name), self.addresses[name]["address"]
+        local_id, address = get_local_id(name), self.addresses[name]["address"]
         ip = get_parameters(self.resolve(local_id)).get("ip")
         # If the route's destination is a prefix list, only the operator knows the IP.
         is_same_ip = ip == self.options.get("ip", address) or address.startswith("pl-")
@@ -739,7 +785,7 @@ class CommandBuilder:
         """
         if self._get_setting("crm_config", "symmetric-cluster") in ("", *TRUE_VALUES):
             return
-        local_ids = map(_get_local_id, filter(self.needs_local_resource, self.resources))
+        local_ids = map(get_local_id, filter(self.needs_local_resource, self.resources))
         for name in (*filter(self.is_new, self.resources), *local_ids):
             constraint_id = f"{name}-on-cluster-nodes"
             if self.cib.find(f".//rsc_location[@id='{constraint_id}'][@rsc='{name}']") is None:
@@ -774,41 +820,41 @@ class CommandBuilder:
             )
         return [f"{key}={value}" for key, value in parameters.items() if value]
 
-    def _place_resources(self, service: str) -> tuple[list[Command], dict[str, str]]:
+    def _place_resources(self, service: str) -> tuple[list[Edit], dict[str, str]]:
         """Plan the groups and constraints that keep related resources on the same node.
 
         Each floating IP resource that setup creates must run with `service`. Each `IPaddr2`
         ("local") resource must run with the resource that moves its overlay IP.
 
         Returns:
-            The commands, and a mapping from each IP resource to the group that it will then be in.
+            The edits, and a mapping from each IP resource to the group that it will then be in.
             The group is "" for an ungrouped resource.
         """
         service_element = self.resolve(service)
         groups = {name: self._get_group(name) for name in self.resources}
         new_resources = [name for name in self.resources if self.is_new(name)]
         ungrouped = [name for name in new_resources if not groups[name]]
-        commands = []
+        edits: list[Edit] = []
         if service_element is not None:
             # If a resource is already in a group, constrain the group instead of the resource.
             for name in dict.fromkeys(groups[resource] or resource for resource in new_resources):
                 if name == service or service in self._get_members(name):
                     continue  # This group is the service, or already contains the service.
                 if name in ungrouped and self._can_prepend_to_group(service):
-                    position = ["before", self._get_members(service)[0]]
-                    commands.append(self._add_to_group(service, name, position))
+                    first_member = self._get_members(service)[0]
+                    edits.append(NewMember(service, name, "before", first_member))
                     groups[name] = service
                 else:
-                    commands.extend(self._constrain_to_service(name, service_element))
+                    edits.extend(self._constrain_to_service(name, service_element))
         elif len(ungrouped) > 1 or any(map(self.needs_local_resource, ungrouped)):
             # There is no service, so a new group keeps the IP and local resources together.
             group = f"{ungrouped[0]}-group" if self.exists(_DEFAULT_GROUP) else _DEFAULT_GROUP
             self._check_id_unused(group)
-            commands.append(self._build("create_group", id=group, members=ungrouped))
+            edits.append(NewGroup(group, ungrouped))
             groups.update(dict.fromkeys(ungrouped, group))
         for name in filter(self.needs_local_resource, self.resources):
-            commands.extend(self._place_local_resource(name, groups[name]))
-        return commands, groups
+            edits.extend(self._place_local_resource(name, groups[name]))
+        return edits, groups
 
     def _can_prepend_to_group(self, service: str) -> bool:
         """Return True if the service is a group that can take an IP resource as its first member.
@@ -819,8 +865,8 @@ class CommandBuilder:
         members = self._get_members(service)
         return bool(members) and not any(self._find_constraints("colocation", m) for m in members)
 
-    def _constrain_to_service(self, name: str, service: ET.Element) -> Iterator[Command]:
-        """Yield the commands for the missing constraints that keep `name` with the service.
+    def _constrain_to_service(self, name: str, service: ET.Element) -> Iterator[Edit]:
+        """Yield the missing constraints that keep `name` with the service.
 
         `name` is the ID of a floating IP's resource, or of the group that contains that resource.
 
@@ -837,14 +883,9 @@ class CommandBuilder:
         yield from self._create_constraint(action, name, service_id)
         if service.tag in ("group", "primitive"):
             yield from self._create_constraint("start_before", name, service_id)
-        elif _is_promotable(service):
-            orders = self._find_constraints("order", name)
-            if not orders & self._find_constraints("order", service_id):
-                order_id = f"{_ID_PREFIX}promote-{service_id}-then-{name}"
-                yield self._build("start_after_promotion", id=order_id, clone=service_id, ip=name)
 
-    def _place_local_resource(self, name: str, group: str) -> Iterator[Command]:
-        """Yield the commands that keep an IP resource and its `IPaddr2` resource on one node.
+    def _place_local_resource(self, name: str, group: str) -> Iterator[Edit]:
+        """Yield the edits that keep an IP resource and its `IPaddr2` resource on one node.
 
         The two can start in either order, but both must start before the resources that use the IP.
 
@@ -852,7 +893,7 @@ class CommandBuilder:
             name: The ID of the IP resource.
             group: The group of the IP resource, or "" if it is not in a group.
         """
-        local_id = _get_local_id(name)
+        local_id = get_local_id(name)
         if not group or self._get_group(local_id) not in ("", group):
             # Without a shared group, other resources wait only for the IP resource.
             # Starting the local resource before the IP resource makes them wait for both.
@@ -861,17 +902,19 @@ class CommandBuilder:
         elif not self._get_group(local_id):
             # A group starts its members in order. With the local resource directly after the IP
             # resource, all later members wait for both.
-            yield self._add_to_group(group, local_id, ["after", name])
+            yield NewMember(group, local_id, "after", name)
 
-    def _add_to_group(self, group: str, name: str, position: list[str]) -> Command:
-        """Return the command that adds a resource to a group, next to an existing member.
+    def _build_edit_command(self, edit: Edit) -> Command:
+        """Return the command that creates a constraint or a group, or that extends a group."""
+        if isinstance(edit, NewConstraint):
+            return self._build(edit.action, id=edit.id, first=edit.first, second=edit.second)
+        if isinstance(edit, NewGroup):
+            return self._build("create_group", id=edit.id, members=edit.members)
+        position = [edit.side, edit.neighbor]
+        return self._build("add_to_group", group=edit.group, id=edit.id, position=position)
 
-        `position` is `["before", member_id]` or `["after", member_id]`.
-        """
-        return self._build("add_to_group", group=group, id=name, position=position)
-
-    def _create_constraint(self, action: str, first: str, second: str) -> Iterator[Command]:
-        """Yield the command that creates a constraint between two resources, unless it exists.
+    def _create_constraint(self, action: str, first: str, second: str) -> Iterator[Edit]:
+        """Yield a constraint between two resources, unless it exists.
 
         `action` is "start_before", "colocate" or "colocate_with_promoted". The resource `first`
         starts before `second`, or is colocated with `second`.
@@ -883,7 +926,7 @@ class CommandBuilder:
         constraint_id = f"{first}-{relation}-{second}"
         if not self._find_constraints(kind, first) & self._find_constraints(kind, second):
             self._check_id_unused(constraint_id)
-            yield self._build(action, id=constraint_id, first=first, second=second)
+            yield NewConstraint(action, constraint_id, first, second)
 
     def _set_stop_unexpected(self, groups: Mapping[str, str]) -> Iterator[Command]:
         """Yield the commands that set `multiple-active=stop_unexpected`.
@@ -903,7 +946,7 @@ class CommandBuilder:
             return
         members = [member for group in groups.values() for member in self._get_members(group)]
         names = [member for member in members if member not in self.resources]
-        names += [_get_local_id(name) for name in self.resources if self.needs_local_resource(name)]
+        names += [get_local_id(name) for name in self.resources if self.needs_local_resource(name)]
         for name in dict.fromkeys(names):
             primitive = self.resolve(name)
             # `primitive` is None for a local resource that this plan has yet to create.
@@ -933,20 +976,23 @@ class CommandBuilder:
             # interface. aws-vpc-move-ip takes it over from there. Without an IP resource to follow,
             # a local resource could move away from the node that the routes point to.
             if self.owns_local_resource(name):
-                yield self._build("delete_resource", id=_get_local_id(name))
+                yield self._build("delete_resource", id=get_local_id(name))
 
     def owns_local_resource(self, name: str) -> bool:
         """Return True if an IP resource has a local resource that setup created."""
-        xpath = f".//primitive[@id='{_get_local_id(name)}']/*/nvpair[@name='{_CREATED_ATTRIBUTE}']"
+        xpath = f".//primitive[@id='{get_local_id(name)}']/*/nvpair[@name='{_CREATED_ATTRIBUTE}']"
         return self.cib.find(xpath) is not None
 
     def delete_settings(self) -> Iterator[Command]:
-        """Yield the commands that delete setup's alert and its settings on other resources.
+        """Yield the commands that delete setup's alert, promotion orders and resource settings.
 
         A setting whose value the operator has changed now belongs to the operator, and stays.
         """
         if self._find_alerts():
             yield _build_delete_command(f'//alert[@path="{ALERT_AGENT}"]')
+        for order in self.cib.iterfind("configuration/constraints/rsc_order"):
+            if (order_id := order.get("id", "")).startswith(_PROMOTION_ORDER_PREFIX):
+                yield _build_delete_command(f'//rsc_order[@id="{order_id}"]')
         for nvpair in self.cib.iterfind(".//nvpair[@value='stop_unexpected']"):
             if (nvpair_id := nvpair.get("id", "")).startswith(_STOP_UNEXPECTED_PREFIX):
                 yield _build_delete_command(f'//nvpair[@id="{nvpair_id}"]')
@@ -978,7 +1024,7 @@ class CommandBuilder:
         primitive = self.read_original_definition(name)
         if primitive is None:
             self._check_target_agent(name, target_agent)
-            nic = get_parameters(self.find(_get_local_id(name))).get("nic", self.default_nic)
+            nic = get_parameters(self.find(get_local_id(name))).get("nic", self.default_nic)
             primitive = _create_stock_resource(name, self.addresses[name], nic)
             # The cluster shell chose some of the operations, so a difference need not be a change.
             ignored_tags.add("operations")
@@ -1142,6 +1188,16 @@ class CommandBuilder:
         return build_shell_command(self.cluster_shell, action, **fields)
 
 
+def _describe_order(order: MissingOrder) -> str:
+    """Return a message that explains why setup adds a promotion order, or why it cannot."""
+    if order.would_loop:
+        return f"Warning: {order.describe()}. {LOOP_REMEDIATION}"
+    return (
+        f"{order.resource} will start after {order.clone} is promoted, "
+        "because a failed start before the promotion can lose data."
+    )
+
+
 # Properties of the cluster, of resources and of floating IPs
 
 
@@ -1175,11 +1231,6 @@ def _is_promotable(resource: ET.Element) -> bool:
         return any(part.get("promoted-max", part.get("masters", "0")) != "0" for part in resource)
     promotable = _get_values(resource, "meta_attributes").get("promotable", "").lower()
     return resource.tag == "master" or (resource.tag == "clone" and promotable in TRUE_VALUES)
-
-
-def _get_local_id(name: str) -> str:
-    """Return the ID that setup gives the `IPaddr2` resource for the overlay IP resource `name`."""
-    return f"{name}-local"
 
 
 def _get_route_tables(address: Mapping[str, Any]) -> list[str]:
@@ -1337,8 +1388,8 @@ _SHELL_TEMPLATES = {
         "colocate_with_promoted": "constraint colocation add {first} "
         "with Promoted {second} id={id}",
         "start_before": "constraint order {first} then {second} id={id}",
-        "start_after_promotion": "constraint order promote {clone} then start {ip} "
-        "symmetrical=false id={id}",
+        "start_after_promotion": "constraint order promote {clone} then start {resource} "
+        "symmetrical=false kind=Optional id={id}",
         "allow_on_cluster_nodes": "constraint location {resource} "
         "rule constraint-id={id} score=0 #kind eq cluster",
         "sync_corosync_conf": "cluster sync corosync",
@@ -1357,7 +1408,7 @@ _SHELL_TEMPLATES = {
         "colocate": "configure colocation {id} inf: {first} {second}",
         "colocate_with_promoted": "configure colocation {id} inf: {first} {second}:Promoted",
         "start_before": "configure order {id} Mandatory: {first} {second}",
-        "start_after_promotion": "configure order {id} Mandatory: {clone}:promote {ip}:start "
+        "start_after_promotion": "configure order {id} Optional: {clone}:promote {resource}:start "
         "symmetrical=false",
         "allow_on_cluster_nodes": "configure location {id} {resource} rule 0: #kind eq cluster",
         "sync_corosync_conf": "corosync push",
