@@ -224,7 +224,7 @@ class ProductionContext(RealContext):
     def _record_measurements(self) -> None:
         gaps, node = self.measure_gaps(), self.client.get_serving_node()
         self.record(
-            downtime_seconds=round(sum(gaps), 1),
+            downtime_seconds=round(sum(gaps, 0.0), 1),
             longest_gap_seconds=round(max(gaps, default=0.0), 1),
             restarts=self.count_restarts(),
             fenced_nodes=len(self.fencing.fenced),

@@ -187,7 +187,7 @@ class Postgres(Service):
             "touch $PGDATA/standby.signal",
         )
         self._write_node_settings(replica)
-        # A base backup looks like a crashed primary to PAF until it has run as a replica.
+        # PAF treats a base backup as a crashed primary until the backup has run as a replica.
         self._run_as_postgres(replica, "pg_ctl --log=start.log start; pg_ctl stop")
 
     def _write_node_settings(self, node: str) -> None:

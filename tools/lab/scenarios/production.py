@@ -33,7 +33,8 @@ _DEMOTION_SECONDS = 12.0
 _AWS_LOSS_SECONDS = 30.0
 # The outage includes a monitor operation of `aws-vpc-move-ip`, which runs once a minute.
 _AWS_OUTAGE_SECONDS = 70.0
-_PARTITION_SECONDS = 20.0
+# A partition lasts this long after the cluster has reacted to it.
+_PARTITION_SECONDS, _SHORT_PARTITION_SECONDS = 20.0, 5.0
 # This covers two monitor operations of the IP's resource.
 _OBSERVATION_SECONDS = 20.0
 
@@ -100,7 +101,7 @@ def _switch_over(ctx: ProductionContext) -> None:
 
 
 def _force_failover(ctx: ProductionContext) -> None:
-    ctx.announce_fault(f"A ban keeps the service away from {ctx.standby}")
+    ctx.announce_fault(f"The service is banned from {ctx.standby}")
     role = "--promoted" if ctx.service.is_promotable else ""
     ctx.pacemaker.run(f"crm_resource --ban -r {ctx.service.top_resource} -N {ctx.standby} {role}")
     _expect_successful_request(ctx, _request_move(ctx, "failover", "--force"))
@@ -141,6 +142,9 @@ def _finish_demotion(ctx: ProductionContext, seconds: float = _DEMOTION_SECONDS)
 
 def _expect_refused_promotion(ctx: ProductionContext) -> None:
     ctx.wait(ctx.count_restarts, "a node is promoted")
+    # While the constraint of a move exists, Pacemaker can demote the old primary again.
+    ctx.wait_for_constraint_removal()
+    ctx.wait_until_idle()
     ctx.wait_until_served()
     _expect_replica_check(ctx)
     ctx.expect(ctx.list_service_nodes() == [ctx.active], "the old primary is promoted again")
@@ -252,7 +256,7 @@ def _partition_and_merge_without_dynamodb(ctx: ProductionContext) -> None:
     ctx.announce_fault("DynamoDB fails")
     outage = ctx.aws.faults.set("error", service="dynamodb")
     _partition(ctx)
-    time.sleep(_OBSERVATION_SECONDS / 4)
+    time.sleep(_SHORT_PARTITION_SECONDS)
     ctx.expect_unless_control(not ctx.measure_gaps(), _NO_GAP)
     merged_at = time.monotonic()
     _rejoin(ctx)
@@ -392,6 +396,13 @@ SUITE = Suite(
             variants=VARIANTS_WITH_ARBITER,
         ),
         Scenario("partition", "Partition and merge", _partition_and_merge),
+        Scenario(
+            "isolation",
+            "Isolation of the active node, which rejoins before it reaches AWS",
+            _isolate_active_node,
+            prepare=_activate_first_node,
+            expected_failures={"web": _REJOIN_STOPS_SERVICE},
+        ),
         Scenario("aws-outage", "Outage of the AWS APIs", _block_aws),
         Scenario(
             "partition-in-outage",
@@ -399,13 +410,6 @@ SUITE = Suite(
             _partition_and_merge_without_dynamodb,
             variants=VARIANTS_WITH_ARBITER,
             expected_failures={"web": _FAILED_START_STOPS_SERVICE},
-        ),
-        Scenario(
-            "isolation",
-            "Isolation of the active node, which rejoins before it reaches AWS",
-            _isolate_active_node,
-            prepare=_activate_first_node,
-            expected_failures={"web": _REJOIN_STOPS_SERVICE},
         ),
     ],
 )
