@@ -24,6 +24,7 @@ from tools.lab.scenarios.runner import Options, Scenario, Suite
 from tools.lab.solutions import RESOURCE
 
 _VARIANTS_WITH_DATABASE = ["postgres", "postgres-control"]
+_VARIANTS_WITHOUT_FENCING = ["web", "overlay"]
 
 _MIN_MISSING_ROWS = 20
 # A demotion with a stalled replica lasts longer than the agents' report interval of 10 s, so any
@@ -105,6 +106,11 @@ def _force_failover(ctx: ProductionContext) -> None:
     role = "--promoted" if ctx.service.is_promotable else ""
     ctx.pacemaker.run(f"crm_resource --ban -r {ctx.service.top_resource} -N {ctx.standby} {role}")
     _expect_successful_request(ctx, _request_move(ctx, "failover", "--force"))
+
+
+def _run_reconciler(ctx: ProductionContext) -> None:
+    """Make a new cluster known to `evacuate`, which reads the reconciler's results."""
+    ctx.wait(lambda: not ctx.aws.invoke("Reconciler", {}).error, "the reconciler has run")
 
 
 def _evacuate(ctx: ProductionContext) -> None:
@@ -368,7 +374,13 @@ SUITE = Suite(
             _force_failover,
             variants=VARIANTS_WITH_ARBITER,
         ),
-        Scenario("evacuate", "Evacuation of a zone", _evacuate, variants=VARIANTS_WITH_ARBITER),
+        Scenario(
+            "evacuate",
+            "Evacuation of a zone",
+            _evacuate,
+            variants=VARIANTS_WITH_ARBITER,
+            prepare=_run_reconciler,
+        ),
         Scenario(
             "stalled-switchover",
             "Switchover to a stalled replica",
@@ -401,7 +413,7 @@ SUITE = Suite(
             "Isolation of the active node, which rejoins before it reaches AWS",
             _isolate_active_node,
             prepare=_activate_first_node,
-            expected_failures={"web": _REJOIN_STOPS_SERVICE},
+            expected_failures=dict.fromkeys(_VARIANTS_WITHOUT_FENCING, _REJOIN_STOPS_SERVICE),
         ),
         Scenario("aws-outage", "Outage of the AWS APIs", _block_aws),
         Scenario(
@@ -409,7 +421,7 @@ SUITE = Suite(
             "Partition and merge during a DynamoDB outage",
             _partition_and_merge_without_dynamodb,
             variants=VARIANTS_WITH_ARBITER,
-            expected_failures={"web": _FAILED_START_STOPS_SERVICE},
+            expected_failures=dict.fromkeys(_VARIANTS_WITHOUT_FENCING, _FAILED_START_STOPS_SERVICE),
         ),
     ],
 )
