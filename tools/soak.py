@@ -79,6 +79,7 @@ def build_suites() -> list[Suite]:
     fault_modes, releases = ("", "--overlay", "--predictions"), ("trixie", "sid", "bookworm")
     quorum_policies = ("freeze", "stop")
     services = ("postgres", "web", "overlay")
+    move_variants = ("paf", "web", "three quorum")
     run = f"{PYTHON} -m"
     return [
         Suite(
@@ -136,6 +137,14 @@ def build_suites() -> list[Suite]:
                 f"{run} tools.lab run production "
                 f"--variants {services[seed % 3]} {services[seed % 3]}-control"
             ),
+            program="fence_aws",
+            timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
+        ),
+        Suite(
+            "production",
+            "faults during switchovers on one kind of cluster",
+            15,
+            lambda seed: f"{run} tools.lab run switchover --variants {move_variants[seed % 3]}",
             program="fence_aws",
             timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
         ),

@@ -99,7 +99,8 @@ def test_only_the_promoted_role_moves(file: CibFile, resource: str, schema: str)
     )
     assert file.settle().resources.running_on["c"] == {"n1"}
     status = file.move("c", "n2").resources
-    assert (status.running_on["c"], list(status.move_bans)) == ({"n2"}, ["1.a"])
+    assert status.running_on["c"] == {"n2"}
+    assert list(status.move_bans) == ["1.a"]
     assert len(find_unpromoted(ET.fromstring(file.read_status()))) == 2  # noqa: S314
 
 

@@ -11,12 +11,21 @@ import re
 import statistics
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.production.context import ProductionContext
+from tools.lab.production.moves import (
+    expect_refused_promotion,
+    expect_replica_check,
+    finish_demotion,
+    move_manually,
+    move_to_stalled_replica_without_aws,
+    stall_replica,
+    wait_for_demotion,
+)
 from tools.lab.production.postgres import Postgres
 from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER, start_cluster
 from tools.lab.scenarios.results import ExpectedFailure, Result
@@ -26,12 +35,6 @@ from tools.lab.solutions import RESOURCE
 _VARIANTS_WITH_DATABASE = ["postgres", "postgres-control"]
 _VARIANTS_WITHOUT_FENCING = ["web", "overlay"]
 
-_MIN_MISSING_ROWS = 20
-# A demotion with a stalled replica lasts longer than the agents' report interval of 10 s, so any
-# periodic CIB write would abort the transition.
-_DEMOTION_SECONDS = 12.0
-# An agent notices within this time that it has lost AWS, and then wants to update the CIB.
-_AWS_LOSS_SECONDS = 30.0
 # The outage includes a monitor operation of `aws-vpc-move-ip`, which runs once a minute.
 _AWS_OUTAGE_SECONDS = 70.0
 # A partition lasts this long after the cluster has reacted to it.
@@ -69,27 +72,11 @@ def _expect_one_move(ctx: ProductionContext) -> None:
     ctx.expect_unless_control(ctx.count_restarts() == 1, "the service starts once")
     ctx.expect(not ctx.fencing.fenced, "no node is fenced")
     if isinstance(ctx.service, Postgres):
-        _expect_replica_check(ctx)
-
-
-def _expect_replica_check(ctx: ProductionContext) -> None:
-    """Expect PAF's check, which runs only if the demotion and the promotion share a transition."""
-    has_checked = ctx.pacemaker.search_logs("Switchover in progress")
-    ctx.expect(has_checked, "PAF checks that the replica has received all WAL")
-
-
-@contextlib.contextmanager
-def _move_manually(ctx: ProductionContext) -> Iterator[None]:
-    """Keep an administrator's move in effect until the block has ended and Pacemaker is idle."""
-    ctx.log(f"The administrator moves {ctx.service.top_resource} to {ctx.standby}")
-    ctx.pacemaker.begin_move(ctx.service, ctx.standby)
-    yield
-    ctx.wait_until_idle()
-    ctx.pacemaker.end_move(ctx.service)
+        expect_replica_check(ctx)
 
 
 def _move(ctx: ProductionContext) -> None:
-    with _move_manually(ctx):
+    with move_manually(ctx):
         ctx.wait_until_served(ctx.standby)
     _expect_one_move(ctx)
 
@@ -121,84 +108,35 @@ def _evacuate(ctx: ProductionContext) -> None:
 # Planned moves to a stalled replica
 
 
-def _stall_replica(ctx: ProductionContext) -> None:
-    """Stall replication, and wait until a promotion of the replica would lose rows."""
-    ctx.announce_fault(f"Replication to {ctx.standby} stalls")
-    ctx.get_service(Postgres).stall_replication(ctx.standby)
-    ctx.wait(
-        lambda: len(ctx.find_missing_writes(ctx.standby) or ()) >= _MIN_MISSING_ROWS,
-        "the replica lacks acknowledged rows",
-    )
-
-
-def _wait_for_demotion(ctx: ProductionContext) -> None:
-    ctx.wait_for_log("Requesting local execution of demote")
-    ctx.wait(lambda: not ctx.service.is_active(ctx.active), "the primary is shutting down")
-
-
-def _finish_demotion(ctx: ProductionContext, seconds: float = _DEMOTION_SECONDS) -> None:
-    """Let the primary wait for its stalled replica for some time, and then end the wait."""
-    time.sleep(seconds)
-    missing_rows = len(ctx.find_missing_writes(ctx.standby) or ())
-    ctx.record(unreplicated_writes=missing_rows)
-    ctx.expect(missing_rows >= _MIN_MISSING_ROWS, "the replica is behind during the demotion")
-    ctx.log(f"{ctx.active} stops waiting for the replica, which lacks {missing_rows} rows")
-    ctx.get_service(Postgres).disconnect_replicas(ctx.active)
-
-
-def _expect_refused_promotion(ctx: ProductionContext) -> None:
-    ctx.wait(ctx.count_restarts, "a node is promoted")
-    # While the constraint of a move exists, Pacemaker can demote the old primary again.
-    ctx.wait_for_constraint_removal()
-    ctx.wait_until_idle()
-    ctx.wait_until_served()
-    _expect_replica_check(ctx)
-    ctx.expect(ctx.list_service_nodes() == [ctx.active], "the old primary is promoted again")
-    ctx.expect(not ctx.fencing.fenced, "no node is fenced")
-
-
 def _switch_over_to_stalled_replica(ctx: ProductionContext) -> None:
-    _stall_replica(ctx)
+    stall_replica(ctx)
     if ctx.is_control:
-        with _move_manually(ctx):
-            _wait_for_demotion(ctx)
-            _finish_demotion(ctx)
-            _expect_refused_promotion(ctx)
+        with move_manually(ctx):
+            wait_for_demotion(ctx)
+            finish_demotion(ctx)
+            expect_refused_promotion(ctx)
         return
     with ThreadPoolExecutor(1) as pool:
         cli = pool.submit(_request_move, ctx, "switchover")
-        _wait_for_demotion(ctx)
-        _finish_demotion(ctx)
+        wait_for_demotion(ctx)
+        finish_demotion(ctx)
         process = cli.result()
     ctx.expect(process.returncode == 1, "the CLI reports that the request did not complete")
     names_resource = re.search(
         rf"\b{ctx.service.resource}\b.*fail", process.stdout + process.stderr
     )
     ctx.expect(names_resource, "the CLI names the resource that failed")
-    _expect_refused_promotion(ctx)
+    expect_refused_promotion(ctx)
 
 
 def _cancel_switchover_to_stalled_replica(ctx: ProductionContext) -> None:
-    _stall_replica(ctx)
+    stall_replica(ctx)
     _request_move(ctx, "switchover", "--no-wait")
-    _wait_for_demotion(ctx)
+    wait_for_demotion(ctx)
     ctx.expect(ctx.call_api("cancel").get("outcome") == "canceled", "the request is canceled")
     ctx.log("The operator has canceled the request")
-    _finish_demotion(ctx)
-    _expect_refused_promotion(ctx)
-
-
-def _move_to_stalled_replica_without_aws(ctx: ProductionContext) -> None:
-    _stall_replica(ctx)
-    with _move_manually(ctx):
-        _wait_for_demotion(ctx)
-        # If the stop of `awseip` failed, the node would be fenced, which is a different scenario.
-        ctx.wait_for_log(f"Result of stop operation for {RESOURCE} ")
-        ctx.announce_fault(f"{ctx.active} loses access to AWS")
-        ctx.cluster.block_aws(ctx.active, "refuse")
-        _finish_demotion(ctx, _AWS_LOSS_SECONDS)
-        ctx.restore_aws()
-        _expect_refused_promotion(ctx)
+    finish_demotion(ctx)
+    expect_refused_promotion(ctx)
 
 
 # Faults
@@ -278,7 +216,7 @@ def _partition_and_merge_without_dynamodb(ctx: ProductionContext) -> None:
 def _activate_first_node(ctx: ProductionContext) -> None:
     """Move the service to n1, which Pacemaker prefers if a resource is active on multiple nodes."""
     if ctx.active != ctx.cluster.nodes[0]:
-        with _move_manually(ctx):
+        with move_manually(ctx):
             ctx.wait_until_served(ctx.standby)
         ctx.prepare()
 
@@ -396,7 +334,7 @@ SUITE = Suite(
         Scenario(
             "stalled-manual-move",
             "Move with crm_resource to a stalled replica while the primary loses AWS",
-            _move_to_stalled_replica_without_aws,
+            move_to_stalled_replica_without_aws,
             variants=_VARIANTS_WITH_DATABASE,
         ),
         Scenario("power-loss", "Power loss on the active node", _power_off_active_node),

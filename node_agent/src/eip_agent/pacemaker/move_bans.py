@@ -168,7 +168,7 @@ def find_failed_start(snapshot: NodeState, node: str, resources: Collection[str]
 
     `resources` are the top-level resources that the service's move bans.
     """
-    parts = set()
+    parts: set[str] = set()
     for name, placement in snapshot.readiness.placements.items():
         if snapshot.resources.top_level.get(name, name) in resources:
             parts.update((name, *placement.enabled_parts))

@@ -77,6 +77,12 @@ def _clean_up_during_manual_move(ctx: ProductionContext) -> None:
 
 
 def _switch_over_while_busy(ctx: ProductionContext) -> None:
+    # Each failed start aborts the transition. Pacemaker never reaches the demotion, even in its own
+    # move, unless a notification is shorter than the interval between those failures.
+    set_delay = "crm_resource --resource db --set-parameter notify_delay --parameter-value"
+    ctx.pacemaker.run(f"{set_delay} 2")
+    ctx.prepare()
+    ctx.is_reusable = False
     with steps.keep_pacemaker_busy(ctx):
         steps.request_switchover(ctx)
         ctx.wait_until_served(ctx.standby, seconds=220)

@@ -10,26 +10,14 @@ from functools import partial
 
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.production.context import ProductionContext
-from tools.lab.scenarios.production import (
-    _expect_refused_promotion as expect_refused_promotion,
-)
-from tools.lab.scenarios.production import (
-    _expect_replica_check as expect_replica_check,
-)
-from tools.lab.scenarios.production import (
-    _finish_demotion as finish_demotion,
-)
-from tools.lab.scenarios.production import (
-    _move_manually as move_manually,
-)
-from tools.lab.scenarios.production import (
-    _move_to_stalled_replica_without_aws as move_manually_without_aws,
-)
-from tools.lab.scenarios.production import (
-    _stall_replica as stall_replica,
-)
-from tools.lab.scenarios.production import (
-    _wait_for_demotion as wait_for_demotion,
+from tools.lab.production.moves import (
+    expect_refused_promotion,
+    expect_replica_check,
+    finish_demotion,
+    move_manually,
+    move_to_stalled_replica_without_aws,
+    stall_replica,
+    wait_for_demotion,
 )
 from tools.lab.scenarios.runner import Scenario
 from tools.lab.scenarios.switchover import steps
@@ -121,8 +109,9 @@ def _warn_about_missing_order(ctx: ProductionContext) -> None:
         cli = ctx.run_cli("switchover", CLUSTER_ID, "--to", ctx.standby, "--dry-run")
         ctx.expect("Warning: " in cli.stdout + cli.stderr, "the CLI warns")
         doctor = ctx.cluster.run(ctx.active, ["eip-agent", "doctor"], check=False, seconds=180)
-        ctx.log(doctor.stdout)
-        ctx.expect("promot" in doctor.stdout and doctor.returncode, "the doctor warns")
+        ctx.expect(
+            "before db-clone is promoted" in doctor.stdout and doctor.returncode, "the doctor warns"
+        )
 
 
 def _restart_agents(ctx: ProductionContext) -> None:
@@ -175,7 +164,9 @@ SCENARIOS = [
         "paf-target-loses-aws", "The database returns to the IP", _block_aws_on_healthy_target
     ),
     Scenario("paf-target-dies", "The database returns after fencing", _power_off_target),
-    Scenario("paf-admin-aws-lost", "The instance attribute waits", move_manually_without_aws),
+    Scenario(
+        "paf-admin-aws-lost", "The instance attribute waits", move_to_stalled_replica_without_aws
+    ),
     Scenario(
         "paf-admin-health", "The health attribute waits", _fail_health_check_during_manual_move
     ),
