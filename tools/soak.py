@@ -131,25 +131,6 @@ def build_suites() -> list[Suite]:
         ),
         Suite(
             "production",
-            "all scenarios on one production cluster and its control",
-            25,
-            lambda seed: (
-                f"{run} tools.lab run production "
-                f"--variants {services[seed % 3]} {services[seed % 3]}-control"
-            ),
-            program="fence_aws",
-            timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
-        ),
-        Suite(
-            "production",
-            "faults during switchovers on one kind of cluster",
-            15,
-            lambda seed: f"{run} tools.lab run switchover --variants {move_variants[seed % 3]}",
-            program="fence_aws",
-            timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
-        ),
-        Suite(
-            "production",
             "10 random faults on production clusters",
             8,
             lambda seed: (
@@ -197,6 +178,26 @@ def build_suites() -> list[Suite]:
             lambda seed: f"{run} tools.lab.distributions --releases {releases[seed % 3]}",
             program="debootstrap",
             max_batches=len(releases),
+        ),
+        # These batches take up to half an hour, so all other suites get their first turn earlier.
+        Suite(
+            "production",
+            "all scenarios on one production cluster and its control",
+            25,
+            lambda seed: (
+                f"{run} tools.lab run production "
+                f"--variants {services[seed % 3]} {services[seed % 3]}-control"
+            ),
+            program="fence_aws",
+            timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
+        ),
+        Suite(
+            "production",
+            "faults during switchovers on one kind of cluster",
+            15,
+            lambda seed: f"{run} tools.lab run switchover --variants {move_variants[seed % 3]}",
+            program="fence_aws",
+            timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
         ),
     ]
 

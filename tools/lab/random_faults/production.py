@@ -50,7 +50,7 @@ def evaluate_plan(ctx: ProductionContext, plan: Plan) -> Outcome:
         plan=str(plan),
         categories=[fault.kind for fault in plan.faults],
         violations=result.failures,
-        details=[*timeline, *(f"{name}: {value}" for name, value in result.values.items())],
+        details=timeline,
         moves=sum(bool(move.to_instance) for move in ctx.world.moves(RESOURCE, ctx.started_at)),
         recovery_seconds=result.values.get("downtime_seconds"),
     )

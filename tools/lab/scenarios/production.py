@@ -35,7 +35,7 @@ from tools.lab.solutions import RESOURCE
 _VARIANTS_WITH_DATABASE = ["postgres", "postgres-control"]
 _VARIANTS_WITHOUT_FENCING = ["web", "overlay"]
 
-# The outage includes a monitor operation of `aws-vpc-move-ip`, which runs once a minute.
+# The outage outlasts the longest monitor interval of any IP resource, which is 60 s.
 _AWS_OUTAGE_SECONDS = 70.0
 # A partition lasts this long after the cluster has reacted to it.
 _PARTITION_SECONDS, _SHORT_PARTITION_SECONDS = 20.0, 5.0
