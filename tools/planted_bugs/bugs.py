@@ -220,8 +220,8 @@ BUGS = (
         id="N6",
         name="A cancel removes the ban between a demotion and its promotion",
         file=f"{_AGENT}/pacemaker/move_bans.py",
-        original="self._remove(request_id, reason)",
-        faulty="self._remove(request_id, reason, urgent=True)",
+        original="urgent=tracked.has_start_failed",
+        faulty="urgent=True",
         test=f"{_ACTIONS}/test_move_bans.py"
         "::test_cancel_with_a_promotable_clone_waits_for_a_limited_time",
     ),

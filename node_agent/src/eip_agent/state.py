@@ -116,7 +116,7 @@ class ResourceStatus:
         bundle_nodes: The node names of the bundles' containers that run on this node.
         stopping: The resources, watched or not, that are being stopped or demoted here.
         failed_starts: A (resource, node) pair for each resource, watched or not, whose last start
-            or promotion on that node failed. A failure in a bundle also counts for the bundle.
+            or promotion on that node failed. A failure also counts for the top-level resource.
         exit_reasons: By resource, its resource agent's explanation of a failure on this node.
         move_bans: The bans of failover requests that are in effect, by request ID.
     """

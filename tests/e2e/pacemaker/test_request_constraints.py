@@ -17,7 +17,7 @@ from eip_agent.state import ClusterView, MoveBan
 from eip_agent.system import REAL_SYSTEM
 
 from tests.support.agent.builders import build_node_state
-from tests.support.agent.cibs import cib, clone, primitive
+from tests.support.agent.cibs import cib, clone, group, op_history, primitive
 from tests.support.agent.fake_commands import FakeCommands
 
 NODES = dict.fromkeys(("n1", "n2", "n3"), "")
@@ -110,3 +110,20 @@ def test_old_node_can_take_over_despite_the_ban(file: CibFile, commands: FakeCom
     file.move("eip", "n2")
     settings = Settings(node_name="n1", socket=str(file.path.with_name("agent.sock")))
     assert copy_cib(settings).forecast({"eip": "n2"})["eip"].could_run
+
+
+@pytest.mark.parametrize(
+    ("meta", "names"), [("", {"app", "web"}), ("target-role=Stopped", {"app"})]
+)
+def test_failed_start_counts_for_the_group_unless_the_member_is_disabled(
+    file: CibFile, meta: str, names: set[str]
+) -> None:
+    file.path.write_text(
+        cib(
+            group(STICKY_IP, primitive("app", meta)),
+            nodes={"n1": op_history("eip"), "n2": op_history("app", rc=1)},
+            transient={"n2": "fail-count-app#start_0=INFINITY"},
+        )
+    )
+    status = parse_crm_mon(file.read_status(), "n1", ("eip",)).resources
+    assert status.failed_starts == {(name, "n2") for name in names}

@@ -107,7 +107,10 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
                 r for r, local in peer.resources.items() if local.role == "Stopping"
             ),
             failed_starts=frozenset(
-                key for key, action in partition.cib.failures.items() if action == "start"
+                (name, node)
+                for (resource, node), action in partition.cib.failures.items()
+                if action == "start"
+                for name in (resource, top_level[resource])
             ),
             move_bans={
                 ban.request_id: MoveBan(frozenset([parent]), frozenset(names) - {ban.target})

@@ -334,7 +334,7 @@ def _parse_resources(
         is_operation_pending=root.find(pending_path) is not None,
         bundle_nodes=_find_bundle_nodes(root, local_name),
         stopping=_find_stopping(root, local_name),
-        failed_starts=_find_failed_starts_with_bundles(root),
+        failed_starts=_find_failed_starts_with_parents(root),
         exit_reasons=_find_exit_reasons(root, local_name),
         move_bans=_find_move_bans(root),
     )
@@ -402,15 +402,23 @@ def _has_last_attempt_failed(history: ET.Element, task: str) -> bool:
     return last is not None and last.get("rc", "0") not in ("0", str(_RC_PENDING))
 
 
-def _find_failed_starts_with_bundles(root: ET.Element) -> frozenset[tuple[str, str]]:
-    """Return `find_failed_starts`, and a (bundle, host) pair for each failure in a bundle."""
+def _find_failed_starts_with_parents(root: ET.Element) -> frozenset[tuple[str, str]]:
+    """Return `find_failed_starts`, and a pair for each failed resource's top-level resource.
+
+    A disabled member does not count for its parent. A bundle's container counts as its host.
+    """
     failures = find_failed_starts(root)
     return failures.union(
-        (bundle.get("id", ""), replica.hosts.get(node, node))
+        (top_level.get("id", ""), instances.hosts.get(node, node))
         for name, node in failures
-        for bundle in root.iterfind("resources/bundle")
-        for replica in find_instance_sets_in(bundle, name)
+        for top_level in root.iterfind("resources/*")
+        for instances in find_instance_sets_in(top_level, name)
+        if not any(map(_is_disabled, instances.members.get(name, ())))
     )
+
+
+def _is_disabled(instance: ET.Element) -> bool:
+    return instance.get("target_role", "").lower() == "stopped"
 
 
 def _find_exit_reasons(root: ET.Element, node: str) -> dict[str, str]:
@@ -481,7 +489,7 @@ def _get_set_state(node: str, instance_set: InstanceSet, root: ET.Element) -> st
     # that member and the later ones.
     enabled_states = all_states
     for index, instances in enumerate(members):
-        if any(instance.get("target_role", "").lower() == "stopped" for instance in instances):
+        if any(map(_is_disabled, instances)):
             enabled_states = all_states[:index]
             break
     # If the first member is disabled, `enabled_states` is empty. The resource may not have stopped

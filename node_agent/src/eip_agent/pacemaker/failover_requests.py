@@ -18,7 +18,7 @@ from __future__ import annotations
 import logging
 import math
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from eip_contract.report import RequestProgress
 from eip_contract.state import AddressStatus
@@ -36,6 +36,9 @@ logger = Logger(__name__)
 # A move is done when its transition has ended, which includes the service's first monitor. If other
 # resources keep Pacemaker busy, it is enough that the service has run for this long.
 _MAX_CONFIRMATION_SECONDS = 10.0
+# After a failed monitor, how long Pacemaker gets to begin a local restart, and to complete one.
+_RESTART_DELAY_SECONDS = 2.0
+_MAX_RESTART_SECONDS = 60.0
 # A failover request fails after this much time without any activity in Pacemaker.
 _IDLE_TIMEOUT_SECONDS = 15.0
 # How long a failover request may wait for Pacemaker's scheduler before the idle timeout starts. A
@@ -65,7 +68,8 @@ class _Request:
         last_activity_at: When Pacemaker last made progress. The idle timeout counts from then.
         force_commands: The commands for `--force` that have yet to run. None until they are known.
         has_begun: Whether the move's ban has been created.
-        earlier_failures: The resources that had already failed here when the move began.
+        initial_status: The resources' status when the move began, including earlier failures.
+        crashed_at: When a monitor of the service first failed here during the move.
         settled_at: The request is done if a poll after this time shows the service running here.
     """
 
@@ -74,7 +78,8 @@ class _Request:
     last_activity_at: float
     force_commands: list[list[str]] | None = None
     has_begun: bool = False
-    earlier_failures: frozenset[str] = frozenset()
+    initial_status: ResourceStatus = field(default_factory=ResourceStatus)
+    crashed_at: float = math.inf
     settled_at: float = math.inf
 
 
@@ -215,27 +220,35 @@ class FailoverRequests:
 
     def _record_beginning(self, snapshot: NodeState, request: _Request) -> None:
         request.has_begun, request.last_activity_at = True, snapshot.now
-        request.earlier_failures = snapshot.resources.failed_here
+        request.initial_status = snapshot.resources
         self._set_progress(request, "moving", _MOVING_MESSAGE)
 
     def _follow(self, snapshot: NodeState, service: _Service, request: _Request) -> str:
         """Check a move whose service is not running here yet. Return why it has failed, or ""."""
         self._set_progress(request, "moving", _MOVING_MESSAGE)
-        node = snapshot.node_name
-        new_failures = snapshot.resources.failed_here - request.earlier_failures
-        failed = find_failed_start(snapshot, node, service.to_move)
-        if failed := failed or min(new_failures.intersection(service.parts), default=""):
-            reason = snapshot.resources.exit_reasons.get(failed)
-            return f"{failed} failed on {node}" + (f": {reason}" if reason else "")
-        if request.last_activity_at < snapshot.now and self._writer.query_dc() is DcState.BUSY:
-            request.last_activity_at = snapshot.now
+        now, node, status = snapshot.now, snapshot.node_name, snapshot.resources
+        failed_starts = status.failed_starts - request.initial_status.failed_starts
+        if failed := [part for part in service.parts if (part, node) in failed_starts]:
+            self._bans.release(request.progress.id, has_start_failed=True)
+            return _describe_failure(snapshot, failed[0])
+        is_busy = request.last_activity_at == now or self._writer.query_dc() is DcState.BUSY
+        if is_busy:
+            request.last_activity_at = now
+        # After a failed monitor, Pacemaker may still restart the resource here.
+        failures = status.failed_here - request.initial_status.failed_here
+        if crashed := [part for part in service.missing if part in failures]:
+            request.crashed_at = min(request.crashed_at, now)
+            idle_seconds = snapshot.poll.read_at - max(request.last_activity_at, request.crashed_at)
+            is_overdue = now - request.crashed_at >= _MAX_RESTART_SECONDS
+            if idle_seconds >= _RESTART_DELAY_SECONDS or is_overdue:
+                return _describe_failure(snapshot, crashed[0])
         if not _has_timed_out(snapshot, request):
             return ""
         suffix = "" if snapshot.membership.quorate else ", which has no quorum"
         missing = ", ".join(service.missing or service.to_move)
         return (
             _find_connection_blocker(snapshot, request.ready_at)
-            or f"Pacemaker did not move {missing} to {node}{suffix}"
+            or f"Pacemaker does not run {missing} on {node}{suffix}"
         )
 
     def _confirm(self, snapshot: NodeState, request: _Request) -> None:
@@ -298,6 +311,11 @@ def _build_force_commands(snapshot: NodeState, service: _Service) -> list[list[s
         end_standby = ["crm_attribute", "--delete", "--name", "standby", "--lifetime"]
         commands += [[*end_standby, "forever"], [*end_standby, "reboot"]]
     return [[*command, "--node", snapshot.node_name] for command in commands]
+
+
+def _describe_failure(snapshot: NodeState, resource: str) -> str:
+    reason = snapshot.resources.exit_reasons.get(resource)
+    return f"{resource} failed on {snapshot.node_name}" + (f": {reason}" if reason else "")
 
 
 def _has_timed_out(snapshot: NodeState, request: _Request) -> bool:

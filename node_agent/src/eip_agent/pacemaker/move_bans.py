@@ -70,10 +70,12 @@ class _TrackedBan:
     Attributes:
         seen_at: When the agent created the ban or first saw it, in monotonic seconds.
         has_request_ended: Whether the ban's request is known to have ended.
+        has_start_failed: Whether it ended because a start or promotion failed on this node.
     """
 
     seen_at: float
     has_request_ended: bool = False
+    has_start_failed: bool = False
 
 
 class MoveBans:
@@ -106,10 +108,15 @@ class MoveBans:
             self._tracked[move.request_id] = _TrackedBan(self._written_at)
         return result
 
-    def release(self, request_id: str) -> None:
-        """Record that a request has ended, so that its ban is removed as soon as that is safe."""
+    def release(self, request_id: str, *, has_start_failed: bool = False) -> None:
+        """Record that a request has ended, so that its ban is removed as soon as that is safe.
+
+        `has_start_failed` covers the resources that only depend on the banned ones. Other agents
+        ignore those, because they cannot tell a new failure from one that preceded the move.
+        """
         if tracked := self._tracked.get(request_id):
             tracked.has_request_ended = True
+            tracked.has_start_failed |= has_start_failed
 
     def step(self, snapshot: NodeState) -> None:
         """Remove the ban of each move that is over, regardless of which node created it."""
@@ -132,7 +139,7 @@ class MoveBans:
                 # The failure has already aborted the transition, and the service has no node now.
                 self._remove(request_id, reason, urgent=True)
             elif reason := self._explain_end(snapshot, ban, tracked):
-                self._remove(request_id, reason)
+                self._remove(request_id, reason, urgent=tracked.has_start_failed)
 
     def _explain_end(self, snapshot: NodeState, ban: MoveBan, tracked: _TrackedBan) -> str:
         """Return why a ban is no longer needed, or "" if its move is still in progress."""
@@ -164,15 +171,8 @@ class MoveBans:
 
 
 def find_failed_start(snapshot: NodeState, node: str, resources: Collection[str]) -> str:
-    """Return a part of a service whose last start or promotion failed on a node, or "".
-
-    `resources` are the top-level resources that the service's move bans.
-    """
-    parts: set[str] = set()
-    for name, placement in snapshot.readiness.placements.items():
-        if snapshot.resources.top_level.get(name, name) in resources:
-            parts.update((name, *placement.enabled_parts))
-    failed = (part for part in parts if (part, node) in snapshot.resources.failed_starts)
+    """Return one of the resources whose last start or promotion failed on a node, or ""."""
+    failed = (name for name in resources if (name, node) in snapshot.resources.failed_starts)
     return min(failed, default="")
 
 

@@ -28,7 +28,12 @@ STARTED: dict[str, Any] = {
     "history__last_roles": {"eip": "started"},
     "pacemaker__resources__roles": {"eip": "started", "app": "started"},
 }
-START_FAILED: dict[str, Any] = {"pacemaker__resources__failed_starts": frozenset({("app", "n1")})}
+START_FAILED: dict[str, Any] = {
+    "pacemaker__resources__failed_starts": frozenset({("app", "n1"), ("web", "n1")})
+}
+DEPENDENT_FAILED: dict[str, Any] = {
+    "pacemaker__resources__failed_starts": frozenset({("app", "n1")})
+}
 MONITOR_FAILED: dict[str, Any] = {"pacemaker__resources__failed_here": frozenset({"app"})}
 
 
@@ -103,7 +108,7 @@ def test_move_begins_only_after_the_ban_of_a_replaced_request_is_removed() -> No
     [
         ({"readiness__placements": BANNED}, "a ban"),
         ({"readiness__placements": UNKNOWN}, "the move may fail and needs --force: too slow"),
-        (START_FAILED, "app failed on n1 earlier and needs a cleanup"),
+        (START_FAILED, "web failed on n1 earlier and needs a cleanup"),
         ({"poll__read_at": -1.0}, "cannot read the Pacemaker status"),
         ({"errors__cluster_poll": "timed out"}, "cannot read the Pacemaker status"),
         ({"arbiter__read_at": -6.0}, "cannot reach AWS"),
@@ -144,10 +149,10 @@ def test_request_fails_after_a_minute_without_scheduler_response() -> None:
     [
         (state_with_ban(1, **START_FAILED), "app failed on n1"),
         (
-            state_with_ban(1, pacemaker__resources__exit_reasons={"app": "why"}, **MONITOR_FAILED),
+            state_with_ban(1, pacemaker__resources__exit_reasons={"app": "why"}, **START_FAILED),
             "app failed on n1: why",
         ),
-        (state_with_ban(15), "Pacemaker did not move eip, app to n1"),
+        (state_with_ban(15), "Pacemaker does not run eip, app on n1"),
     ],
 )
 def test_failed_move_is_cleared_and_not_retried(next_state: NodeState, reason: str) -> None:
@@ -157,8 +162,34 @@ def test_failed_move_is_cleared_and_not_retried(next_state: NodeState, reason: s
     )
 
 
+@pytest.mark.parametrize(("dc_state", "fails_at"), [("S_IDLE", 3), (BUSY, 61)])
+def test_monitor_failure_fails_the_request_unless_a_restart_succeeds(
+    dc_state: str, fails_at: int
+) -> None:
+    driver = RequestDriver()
+    crashed = (state_with_ban(now, **MONITOR_FAILED) for now in range(1, fails_at))
+    driver.run(state_with_request(), *crashed, dc_state=dc_state)
+    assert driver.progress.startswith("moving")
+    driver.run(state_with_ban(fails_at, **MONITOR_FAILED), dc_state=dc_state)
+    assert driver.progress == "failed: app failed on n1"
+
+
+@pytest.mark.parametrize(("before", "commands"), [({}, [UNBAN]), (DEPENDENT_FAILED, [])])
+def test_only_a_new_failure_of_a_dependent_resource_ends_the_move(
+    before: dict[str, Any], commands: list[str]
+) -> None:
+    driver = RequestDriver()
+    assert driver.run(state_with_request(**PROMOTABLE, **before)) == [BAN]
+    assert (
+        driver.run(state_with_ban(1, **PROMOTABLE, **DEPENDENT_FAILED), dc_state=BUSY) == commands
+    )
+
+
 def test_monitor_failure_from_before_the_move_does_not_fail_the_request() -> None:
-    states = state_with_request(**MONITOR_FAILED), state_with_ban(1, **MONITOR_FAILED)
+    states = (
+        state_with_request(**MONITOR_FAILED),
+        *(state_with_ban(now, **MONITOR_FAILED) for now in (1, 5)),
+    )
     assert run_steps(*states)[1].startswith("moving")
 
 
@@ -216,7 +247,7 @@ def test_concurrent_requests_both_run_and_the_failure_is_reported() -> None:
     driver = RequestDriver()
     assert driver.run(first) == [BAN], "the second move must first see the ban of the first"
     assert driver.run(with_fields(second, pacemaker__resources__move_bans=BANS_PEER)) == [BAN]
-    driver.run(with_fields(second, pacemaker__resources__failed_here=frozenset({"vip"})))
+    driver.run(with_fields(second, pacemaker__resources__failed_starts=frozenset({("vip", "n1")})))
     assert driver.progress == "failed: vip failed on n1"
 
 

@@ -34,7 +34,7 @@ def old_node_state(now: float, **changes: Any) -> NodeState:
     "failure",
     [
         {"pacemaker__membership__online": frozenset({"n1"})},
-        {"pacemaker__resources__failed_starts": frozenset({("app", "n2")})},
+        {"pacemaker__resources__failed_starts": frozenset({("web", "n2")})},
     ],
     ids=["target is offline", "start failed on the target"],
 )
@@ -45,7 +45,7 @@ def test_failure_of_the_target_removes_the_ban_during_a_transition(failure: dict
 @pytest.mark.parametrize(
     "changes",
     [
-        {"pacemaker__resources__failed_starts": frozenset({("app", "n1"), ("other", "n2")})},
+        {"pacemaker__resources__failed_starts": frozenset({("web", "n1"), ("other", "n2")})},
         {"arbiter__read_at": -1.0, **ENDED},
         {"arbiter__read_at": 0.5, **ENDED},
         {"arbiter__status": None},
