@@ -223,7 +223,7 @@ BUGS = (
         original="urgent=tracked.has_start_failed",
         faulty="urgent=True",
         test=f"{_ACTIONS}/test_move_bans.py"
-        "::test_cancel_with_a_promotable_clone_waits_for_a_limited_time",
+        "::test_cancel_with_a_promotable_clone_waits_for_a_limited_time[120-S_IDLE]",
     ),
     Bug(
         id="N7",

@@ -91,7 +91,7 @@ def failover_requested(cluster: Cluster, local: LocalArbiter) -> Step:
 def failover_completed(cluster: Cluster, local: LocalArbiter) -> Step:
     failover_requested(cluster, local)()
     local.deliver(cluster.claims("n2", lost=()))
-    claim = cluster.runs("n2")
+    claim = cluster.completes("n2")
     return lambda: local.deliver(claim)
 
 
@@ -127,12 +127,12 @@ def pacemaker_follows_request(cluster: Cluster) -> Iterator[TimedReport]:
     if cluster.address.request:
         yield 1, cluster.stands_by("n1")
         yield 0.1, cluster.claims("n2", lost=())
-        yield 0.1, cluster.runs("n2")
+        yield 0.1, cluster.completes("n2")
 
 
 def n2_stays_active(cluster: Cluster) -> Iterator[TimedReport]:
     yield 9, cluster.stands_by("n1")
-    yield 1, cluster.runs("n2")
+    yield 1, cluster.completes("n2")
 
 
 DESCRIBE_CALLS = ("UpdateItem", "DescribeInstances", "DescribeAddresses")

@@ -49,7 +49,9 @@ class CibFile:
 
     def move(self, resource: str, target: str, request_id: str = "1.a") -> ClusterView:
         status = self.settle().resources
-        move = Move(request_id, target, [resource], status.promotable, (), status.bundle_nodes)
+        move = Move(
+            request_id, target, [resource], status.promotable, {"db": "c"}, status.bundle_nodes
+        )
         assert self.bans.create("test", move).error == ""
         return self.settle()
 
@@ -102,6 +104,17 @@ def test_only_the_promoted_role_moves(file: CibFile, resource: str, schema: str)
     assert status.running_on["c"] == {"n2"}
     assert list(status.move_bans) == ["1.a"]
     assert len(find_unpromoted(ET.fromstring(file.read_status()))) == 2  # noqa: S314
+
+
+@pytest.mark.parametrize(("failed_in_seconds", "promoted"), [(-300, {"n2"}), (300, set())])
+def test_ban_prevents_the_retry_of_a_promotion_that_failed_during_the_move(
+    file: CibFile, failed_in_seconds: int, promoted: set[str]
+) -> None:
+    scores = {"n1": "master-db=10", "n2": "master-db=5"}
+    failure = f"last-failure-db#promote_0={int(time.time()) + failed_in_seconds}"
+    file.path.write_text(cib(CLONE, nodes=NODES, attributes=scores, transient={"n2": failure}))
+    assert file.move("c", "n2").resources.running_on["c"] == promoted
+    assert file.end("1.a") == []
 
 
 def test_old_node_can_take_over_despite_the_ban(file: CibFile, commands: FakeCommands) -> None:

@@ -63,7 +63,8 @@ def finish_demotion(ctx: ProductionContext, seconds: float = _DEMOTION_SECONDS) 
 def expect_refused_promotion(ctx: ProductionContext) -> None:
     """Expect PAF to refuse the replica, and Pacemaker to promote the old primary again."""
     ctx.wait(ctx.count_restarts, "a node is promoted")
-    # While the constraint of a move exists, Pacemaker can demote the old primary again.
+    # While an administrator's preference exists, each new transition demotes the old primary again.
+    ctx.pacemaker.end_move(ctx.service)
     ctx.wait_for_constraint_removal()
     ctx.wait_until_idle()
     ctx.wait_until_served()

@@ -201,7 +201,7 @@ class FailoverRequests:
             target=snapshot.node_name,
             resources=service.to_move,
             promotable=service.status.promotable,
-            parts=(*service.parts, *service.status.top_level.values()),
+            parts={name: service.status.top_level.get(name, name) for name in service.parts},
             bundle_nodes=service.status.bundle_nodes,
         )
         result = self._bans.create(change, move)

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import time
 import xml.etree.ElementTree as ET
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from eip_agent.log import Logger
@@ -50,7 +50,7 @@ class Move:
         target: The name of the node to move to.
         resources: The top-level resources to ban from all other nodes.
         promotable: The resources of which only the promoted role moves.
-        parts: The other names under which an operator may have moved the service before.
+        parts: Maps each part of the service to its top-level resource.
         bundle_nodes: The containers on the target. Pacemaker treats each as a node of its own, so
             the ban must exempt them too.
     """
@@ -59,8 +59,24 @@ class Move:
     target: str
     resources: Collection[str]
     promotable: Collection[str]
-    parts: Collection[str]
+    parts: Mapping[str, str]
     bundle_nodes: Collection[str]
+
+
+@dataclass(frozen=True)
+class _Constraint:
+    """A location constraint that bans a resource from each node that meets all conditions.
+
+    Attributes:
+        id: The constraint's ID. It does not depend on the request, so a later request replaces the
+            constraint, and two requests can never ban a resource from all nodes together.
+        resource: The top-level resource.
+        conditions: The XML attributes of each `<expression>` element.
+    """
+
+    id: str
+    resource: str
+    conditions: list[dict[str, str]]
 
 
 @dataclass
@@ -97,9 +113,8 @@ class MoveBans:
 
     def create(self, change: str, move: Move) -> WriteResult:
         """Create the ban for a move. `change` identifies the write for `CibWriter`."""
-        expires_at = self._system.time() + BAN_LIFETIME_SECONDS
         for role in ("Promoted", "Master"):  # CIB schemas before 3.7 accept only the old name.
-            patch = _build_patch(move, role, expires_at)
+            patch = _build_patch(move, role, self._system.time())
             result = self._writer.write(change, ["cibadmin", "--patch", "--xml-text", patch])
             if result.status != _EXIT_INVALID_CONFIGURATION:
                 break
@@ -195,33 +210,46 @@ def _has_request_ended(snapshot: NodeState, request_id: str, ban_seen_at: float)
     )
 
 
-def _build_patch(move: Move, promoted_role: str, expires_at: float) -> str:
+def _build_patch(move: Move, promoted_role: str, now: float) -> str:
     """Return the input for `cibadmin --patch` that begins a move.
 
-    Each resource gets the constraint `eip-arbiter-move-<resource>`. The ID does not depend on the
-    request, so two requests can never ban a resource from all nodes together. The constraint's rule
-    has the ID `eip-arbiter-move-<resource>.<request ID>`, which `crm_mon` shows to all agents.
-
-    `expires_at` is in seconds since the epoch.
+    `now` is in seconds since the epoch.
     """
+    bans = list(_list_constraints(move, now))
     patch = ET.Element("diff", format="2")
     # The preference from an earlier manual move would return the service when the ban is removed.
-    obsolete = [f"cli-prefer-{name}" for name in sorted({*move.resources, *move.parts})]
-    for constraint_id in (*obsolete, *(MOVE_BAN_PREFIX + name for name in move.resources)):
+    names = sorted({*move.resources, *move.parts, *move.parts.values()})
+    for constraint_id in (*(f"cli-prefer-{name}" for name in names), *(ban.id for ban in bans)):
         path = f"{_CONSTRAINTS_PATH}/rsc_location[@id='{constraint_id}']"
         ET.SubElement(patch, "change", operation="delete", path=path)
-    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(expires_at))
-    for name in move.resources:
+    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(now + BAN_LIFETIME_SECONDS))
+    for ban in bans:
         change = ET.SubElement(
             patch, "change", operation="create", path=_CONSTRAINTS_PATH, position="0"
         )
-        location = ET.SubElement(change, "rsc_location", id=MOVE_BAN_PREFIX + name, rsc=name)
-        rule_id = f"{MOVE_BAN_PREFIX}{name}.{move.request_id}"
+        location = ET.SubElement(change, "rsc_location", id=ban.id, rsc=ban.resource)
+        rule_id = f"{ban.id}.{move.request_id}"  # `crm_mon` shows this ID to all agents.
         rule = ET.SubElement(location, "rule", id=rule_id, score="-INFINITY")
-        if name in move.promotable:  # Pacemaker ignores a role on a constraint that has a rule.
-            rule.set("role", promoted_role)
-        for index, node in enumerate((move.target, *move.bundle_nodes)):
-            is_other_node = {"attribute": "#uname", "operation": "ne", "value": node}
-            ET.SubElement(rule, "expression", is_other_node, id=f"{rule_id}-node-{index}")
+        if ban.resource in move.promotable:
+            rule.set("role", promoted_role)  # Pacemaker would ignore a role on the constraint.
+        for index, condition in enumerate(ban.conditions):
+            ET.SubElement(rule, "expression", condition, id=f"{rule_id}-{index}")
         ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
     return ET.tostring(patch, "unicode")
+
+
+def _list_constraints(move: Move, now: float) -> Iterator[_Constraint]:
+    """Yield the constraints of a move that begins at `now`, in seconds since the epoch."""
+    is_other_node = [
+        {"attribute": "#uname", "operation": "ne", "value": node}
+        for node in (move.target, *move.bundle_nodes)
+    ]
+    for resource in move.resources:
+        yield _Constraint(MOVE_BAN_PREFIX + resource, resource, is_other_node)
+    # If no agent removes the ban after a refused promotion, Pacemaker retries that promotion. The
+    # retry has no demotion in its transition, so the resource agent would not refuse it again.
+    is_new = {"operation": "gte", "type": "number", "value": str(int(now))}
+    for part, resource in move.parts.items():
+        if resource in move.promotable:
+            has_failed = {"attribute": f"last-failure-{part}#promote_0", **is_new}
+            yield _Constraint(f"{MOVE_BAN_PREFIX}{part}-no-retry", resource, [has_failed])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import shlex
 import signal
+import time
 from collections.abc import Iterator
 from functools import partial
 
@@ -123,6 +124,22 @@ def _restart_agents(ctx: ProductionContext) -> None:
     expect_refused_promotion(ctx)
 
 
+def _kill_agents(ctx: ProductionContext) -> None:
+    _begin_stalled_switchover(ctx)
+    for node in ctx.cluster.nodes:
+        ctx.kill_agent(node)
+    finish_demotion(ctx)
+    ctx.wait_for_log(f"Result of start operation for db on {ctx.standby}")
+    ctx.wait_until_idle()
+    # A new transition has no demotion, so PAF would not check a second promotion of the target.
+    ctx.pacemaker.run(f"attrd_updater --name other --update {time.time()}")
+    time.sleep(2)
+    ctx.wait_until_idle()
+    for node in ctx.cluster.nodes:
+        ctx.start_agent(node)
+    expect_refused_promotion(ctx)
+
+
 def _power_off_target(ctx: ProductionContext) -> None:
     _begin_stalled_switchover(ctx)
     ctx.cluster.power_off(ctx.standby)
@@ -158,6 +175,7 @@ SCENARIOS = [
     Scenario("paf-cancel", "PAF's check survives a cancel", _cancel_after_ip_has_moved),
     Scenario("paf-replaced", "PAF's check survives a new request", _replace_with_forced_request),
     Scenario("paf-agents-restart", "PAF's check survives agent restarts", _restart_agents),
+    Scenario("paf-agents-die", "A refusal is final even if the ban remains", _kill_agents),
     Scenario("paf-ip-fails-ordered", "PAF's check does not need AWS", _block_aws_on_target),
     Scenario("paf-ip-fails-unordered", "A missing order is reported", _warn_about_missing_order),
     Scenario(
