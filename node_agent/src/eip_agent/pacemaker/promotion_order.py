@@ -3,6 +3,7 @@
 Pacemaker starts such an IP on the new node while the old instance is still being demoted. If that
 start fails, Pacemaker aborts the transition. Resource agents such as PAF check that the replica has
 all data only if the demotion and the promotion share a transition, so the move can then lose data.
+The same applies to a read-only IP, which moves in the opposite direction in the same transition.
 
 The *promotion order* prevents this: "promote the clone, then start the IP". Its options make it
 change only the sequence of actions, and never which resources run:
@@ -75,7 +76,7 @@ def find_missing_orders(cib: ET.Element, ips: Iterable[str]) -> list[MissingOrde
     graph = _ActionGraph(cib)
     missing = []
     for resource in (name for ip in ips for name in (*expand(cib, ip), get_local_id(ip))):
-        for clone in graph.find_followed_clones(resource):
+        for clone in graph.find_deciding_clones(resource):
             if graph.is_started_after_promotion(resource, clone):
                 continue
             would_loop = graph.is_started_before_promotion(resource, clone)
@@ -107,7 +108,8 @@ class _ActionGraph:
     Attributes:
         _clones: Maps each clone, and each element inside a clone, to the clone's ID.
         _follows: Pairs (a, b) in which a runs with b, or with b's promoted instance.
-        _readers: Pairs (a, b) in which a prefers an unpromoted instance of b.
+        _moves_with: Pairs (a, b) in which a move of b, or of its promoted role, can move a. This
+            also covers a resource that avoids b, or that runs with an unpromoted instance.
         _orders: The orders that result from groups and constraints.
     """
 
@@ -120,7 +122,7 @@ class _ActionGraph:
             for element in (top, *top.iter("primitive"))
         }
         self._follows: set[tuple[str, str]] = set()
-        self._readers: set[tuple[str, str]] = set()
+        self._moves_with: set[tuple[str, str]] = set()
         self._orders: list[_Order] = []
         for group in cib.iterfind("configuration/resources/group"):
             self._read_group(group)
@@ -129,14 +131,13 @@ class _ActionGraph:
         for constraint in cib.iterfind("configuration/constraints/rsc_order"):
             self._read_order(constraint)
 
-    def find_followed_clones(self, resource: str) -> list[str]:
-        """Return the clones whose promoted instance an uncloned resource follows, nearest first."""
+    def find_deciding_clones(self, resource: str) -> list[str]:
+        """Return the clones whose roles decide where an uncloned resource runs, nearest first."""
         if resource in self._clones:
             return []
-        followed = find_reachable([resource], self._follows)
-        # A read-only IP prefers a replica, and uses the promoted instance only as a fallback.
-        read_only = {clone for name, clone in self._readers if name in followed}
-        return [name for name in followed if name in self._clones and name not in read_only]
+        return [
+            name for name in find_reachable([resource], self._moves_with) if name in self._clones
+        ]
 
     def is_started_after_promotion(self, resource: str, clone: str) -> bool:
         """Return True if a resource's start waits for the promotion when the promoted role moves.
@@ -145,6 +146,7 @@ class _ActionGraph:
         """
         followers = find_reachable([clone], [(b, a) for a, b in self._follows])
         moving = {(name, "promote" if name in self._clones else "start") for name in followers}
+        moving.add((resource, "start"))
         pairs = [
             (order.first, order.then)
             for order in self._orders
@@ -171,19 +173,20 @@ class _ActionGraph:
         is_ordered = all(pair.get("value", "").lower() not in FALSE_VALUES for pair in settings)
         for earlier, later in zip(members, members[1:]):
             self._follows |= {(later, earlier), (earlier, later)}
+            self._moves_with |= {(later, earlier), (earlier, later)}
             if is_ordered:
                 order = _Order((earlier, "start"), (later, "start"), causes_restart=True)
                 self._orders += [order, _reverse(order)]
 
     def _read_colocation(self, constraint: ET.Element) -> None:
-        """Record a colocation if its score is positive. A finite score also moves a resource."""
+        """Record a colocation. A finite or negative score can also move a resource."""
         for (dependent, _), (primary, role), score in self._list_pairs(constraint):
-            if score <= 0:
+            has_role = role in (*PROMOTED_ROLES, *UNPROMOTED_ROLES)
+            if score == 0 or (primary in self._clones and not has_role):
                 continue
-            if primary not in self._clones or role in PROMOTED_ROLES:
+            self._moves_with.add((dependent, primary))
+            if score > 0 and role not in UNPROMOTED_ROLES:
                 self._follows.add((dependent, primary))
-            elif role in UNPROMOTED_ROLES:
-                self._readers.add((dependent, primary))
 
     def _read_order(self, constraint: ET.Element) -> None:
         """Record an order of any kind, and its reverse if the order is symmetrical."""

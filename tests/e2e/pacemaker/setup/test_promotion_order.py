@@ -128,6 +128,8 @@ class Cluster:
 UNORDERED = {
     "direct": (DB + EIP, FOLLOWS),
     "finite score": (DB + EIP, FINITE),
+    "read-only IP": (DB + EIP, colocate("eip", role="Unpromoted")),
+    "avoids the primary": (DB + EIP, colocate("eip", score="-INFINITY")),
     "legacy names": (f"<master id='c'>{STATEFUL}</master>{EIP}", colocate("eip", role="Master")),
     "bundle": (BUNDLE + EIP, FOLLOWS),
     "group": (DB + group(EIP, APP), colocate("web")),
@@ -209,17 +211,14 @@ def test_opposite_order_causes_a_warning_instead_of_a_loop(tmp_path: Path, case:
 @pytest.mark.parametrize(
     "constraints",
     [
-        pytest.param(colocate("eip", role="Slave"), id="replica"),
-        pytest.param(colocate("eip", role="Unpromoted", score="4000") + FINITE, id="fallback"),
         pytest.param(colocate("eip", role="Started"), id="any instance"),
-        pytest.param(colocate("eip", score="-INFINITY"), id="negative score"),
         pytest.param(
             colocate("c", "eip", "Started").replace("/>", " rsc-role='Promoted'/>"),
             id="role follows the IP",
         ),
     ],
 )
-def test_ip_that_does_not_follow_the_promoted_role_needs_no_order(constraints: str) -> None:
+def test_ip_that_does_not_depend_on_a_role_needs_no_order(constraints: str) -> None:
     assert not find_missing_orders(ET.XML(cib(DB + EIP, constraints=constraints)), ["eip"])
 
 

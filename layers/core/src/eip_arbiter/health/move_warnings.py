@@ -44,7 +44,7 @@ def list_move_warnings(context: RuleContext) -> list[MoveWarning]:
         MoveWarning(
             STARTS_BEFORE_PROMOTION,
             name,
-            f"{name} can start before the instance that it follows is promoted, so a failed start "
+            f"{name} can start before the clone that it follows is promoted, so a failed start "
             "during a move can lose data. On a cluster node, run: sudo eip-agent setup",
         )
         for name in sorted(resources)
