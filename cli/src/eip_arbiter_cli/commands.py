@@ -397,24 +397,36 @@ def _run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
     context.print_result(response)
     if response["outcome"] == "moved" and was_healthy:
         deadline = min(time.monotonic() + _SETTLE_TIMEOUT_SECONDS, started_at + timeout)
-        _wait_until_healthy(context.control_plane, request["cluster"], deadline)
+        for address in _wait_until_healthy(context.control_plane, request["cluster"], deadline):
+            node = address["active_node"]
+            if address["resource"] == request["resource"] and node != response["to"]:
+                print_notice(
+                    f"The service has moved again, and is now on {node}. "
+                    "Check its failures, location constraints and stickiness."
+                )
+                return ExitCode.PROBLEMS
     return _EXIT_CODES[response["outcome"]]
 
 
-def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: float) -> None:
+def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: float) -> list[Json]:
     """Wait until the cluster is healthy and ready for another failover.
 
     Right after a failover, the cluster can briefly be reported as at risk. Without this wait, the
     next command in a script could see that state. The wait also ends if a poll fails, or at
     `deadline`, which is a `time.monotonic()` value.
+
+    Returns:
+        The addresses in the last status, or an empty list if no status was read.
     """
-    healthy_polls = 0
+    healthy_polls, addresses = 0, []
     with contextlib.suppress(CommandError):
         while time.monotonic() < deadline and healthy_polls < _REQUIRED_HEALTHY_POLLS:
             time.sleep(1.0)
             response = control_plane.send("status", cluster=cluster)
-            is_ready = all(address["failover"] == "yes" for address in response["addresses"])
+            addresses = response["addresses"]
+            is_ready = all(address["failover"] == "yes" for address in addresses)
             healthy_polls = (healthy_polls + 1) if is_ready and response["state"] == "ok" else 0
+    return addresses
 
 
 def _confirm_move(context: Context, action: str, arguments: Json) -> tuple[dict[str, Any], bool]:

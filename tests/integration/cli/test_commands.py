@@ -231,6 +231,24 @@ class TestActions:
         assert "n2 has not seen the request yet" in result.err
         assert run("status", web.id).status == 0, "the CLI must wait until the cluster is ok"
 
+    def test_switchover_fails_if_the_service_moves_back(self, run: Run, web: Cluster) -> None:
+        def simulate_move_and_failback() -> None:
+            while web.address.request is None:
+                time.sleep(0.1)
+            web.send(web.stands_by("n1", next_node=None))
+            web.send(web.keeps_claiming("n2", lost=()))
+            web.send(web.completes("n2", web.address.request.id, for_ms=0))
+            web.send(web.stands_by("n2"))
+            web.send(web.keeps_claiming("n1", lost=()))
+            web.send(web.runs("n1", for_ms=0))
+            web.send(web.stands_by("n2"))
+
+        nodes = threading.Thread(target=simulate_move_and_failback)
+        nodes.start()
+        result = run("switchover", web.id, "--to", "n2", "--yes")
+        nodes.join()
+        assert (result.status, "is now on n1" in result.err) == (1, True), result
+
     def test_request_stays_pending_when_the_wait_times_out(self, run: Run, web: Cluster) -> None:
         result = run("switchover", web.id, "--to", "n2", "--yes", "--timeout", "1")
         assert result.status == 6
