@@ -108,13 +108,13 @@ def run_all_operations(aws: AwsEmulator, cluster: Cluster) -> None:
         ("pause", {"minutes": 1}),
         ("silence", {"problem": f"{cluster.id}/pause", "minutes": 1}),
         ("resume", {}),
-        ("failover", {"target": "n2"}),
+        ("failover", {"target": "n2", "request_id": "ops-1"}),
     ):
         assert cluster.call_api(api_action, **request)[
             "outcome" if api_action != "status" else "cluster"
         ]
     cluster.send(cluster.keeps_claiming("n2", lost=()))
-    cluster.send(cluster.runs("n2"))
+    cluster.send(cluster.completes("n2"))
     # Stop the resource on n2, move the address manually, and start the resource on n1.
     cluster.send(cluster.report("n2", cause="release"))
     assert cluster.call_api("move-ip", target="n1")["outcome"] == "moved"
