@@ -108,7 +108,8 @@ class SimulatedCluster:
             state.stack_running, state.leaving, state.members = True, False, {node}
             state.reachable_since, state.unreachable_since, state.shut_down = {}, {}, set()
             state.stack_started_at = time.monotonic()
-            state.last_active_node, state.move_bans = None, {}
+            state.last_active_node = state.move_target = None
+            state.move_bans = {}
             state.failures.clear()  # The node receives the current failures when it joins a peer.
 
     def stop(self, node: str) -> None:
@@ -324,6 +325,10 @@ class SimulatedCluster:
                     member.failures.pop(target, None)
                 elif "--cleanup" in arguments:
                     member.failures.clear()
+                elif "--move" in arguments:
+                    member.move_target = target
+                elif "--clear" in arguments and target in (None, member.move_target):
+                    member.move_target = None
                 elif arguments[0] in ("--patch", "--delete-all"):
                     member.move_bans = apply_cibadmin(member.move_bans, arguments)
 
@@ -383,7 +388,8 @@ def _build_scheduler_input(
     banned = {n.name for n in nodes if n.name in n.failures or targets - {n.name}}
     members = [Member(n.name, n.role, n.role_since, n.name in banned, n.leaving) for n in nodes]
     last_active_node = next((n.last_active_node for n in nodes if n.last_active_node), None)
-    return members, last_active_node, None
+    move_target = next((n.move_target for n in nodes if n.move_target), None)
+    return members, last_active_node, move_target
 
 
 def _is_link_up(node: SimulatedNode, peer: str) -> bool:

@@ -87,6 +87,7 @@ class SimulatedNode:
         members: The nodes in this node's partition, including itself.
         shut_down: The peers that left the cluster cleanly.
         last_active_node: The node on which the resource last started.
+        move_target: The target of an operator's `crm_resource --move`, until it is cleared.
         move_bans: The bans of failover requests, by top-level resource.
         processes: The processes that were started since the node booted.
         prediction_inputs: The state from which the `after-NAMES.xml` files were last written.
@@ -108,6 +109,7 @@ class SimulatedNode:
     members: set[str] = field(default_factory=set)
     shut_down: set[str] = field(default_factory=set)
     last_active_node: str | None = None
+    move_target: str | None = None
     move_bans: dict[str, Ban] = field(default_factory=dict)
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     prediction_inputs: object = None
