@@ -545,7 +545,8 @@ class RuleContext:
             node
             for node in self.possible_locations
             if not has_reported_stopped(node, target_reported_at_ms)
-            and not liveness.shutdown_state(node)
+            # An instance that is only stopping can still be serving.
+            and liveness.shutdown_state(node) not in ("stopped", "terminated")
         ]
         # If a node's last report is fresh and says "stopped" (0 means sent at any time), the node
         # blocks the move only until its next report. So prefer any other node: False sorts first.
