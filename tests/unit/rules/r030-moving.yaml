@@ -68,6 +68,20 @@
   expect: {rule: R031, kind: update}
   message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
 
+- name: old-instance-is-stopping-before-the-move-finished
+  description: n1 can serve until its instance is off, so the move still waits.
+  extends: the-target-stopped-before-the-move-finished
+  changes: {nodes.n1.ec2.state: stopping}
+  expect: {rule: R031, kind: update}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+
+- name: old-instance-is-off-before-the-move-finished
+  description: n1 cannot be serving, so the move does no harm.
+  extends: the-target-stopped-before-the-move-finished
+  changes: {nodes.n1.ec2.state: stopped}
+  expect: {rule: R031, kind: resume}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
+
 - name: both-nodes-stopped-before-the-move-finished
   description: >-
     n1 has just reported that it does not run the service either, so the move does no harm.
