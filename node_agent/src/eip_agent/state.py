@@ -119,6 +119,12 @@ class ResourceStatus:
             or promotion on that node failed. A failure also counts for the top-level resource.
         exit_reasons: By resource, its resource agent's explanation of a failure on this node.
         move_bans: The bans of failover requests that are in effect, by request ID.
+        ip_resources: The resources whose resource agent is `ocf:eip-arbiter:eip`.
+        duplicates: For each primitive, watched or not, that is active on multiple nodes, its state
+            on each of those nodes: `started`, `starting` or `failed`.
+        blocked: The primitives that Pacemaker neither starts nor stops, because of
+            `multiple-active=block` or a failed stop.
+        merge_bans: A (resource, node) pair for each ban of `merge_bans` that is in effect.
     """
 
     roles: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -139,6 +145,10 @@ class ResourceStatus:
     failed_starts: frozenset[tuple[str, str]] = frozenset()
     exit_reasons: Mapping[str, str] = dataclasses.field(default_factory=dict)
     move_bans: Mapping[str, MoveBan] = dataclasses.field(default_factory=dict)
+    ip_resources: frozenset[str] = frozenset()
+    duplicates: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
+    blocked: frozenset[str] = frozenset()
+    merge_bans: frozenset[tuple[str, str]] = frozenset()
 
 
 @dataclass(frozen=True)

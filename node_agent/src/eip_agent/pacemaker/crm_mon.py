@@ -36,6 +36,8 @@ OUTVOTED_CONSTRAINT = "eip-arbiter-outvoted"
 """The ID of the location constraint that bans all resources from an outvoted node."""
 MOVE_BAN_PREFIX = "eip-arbiter-move-"
 """The prefix of the IDs of the location constraints that move a service for a failover request."""
+MERGE_BAN_PREFIX = "eip-arbiter-merge-"
+"""The prefix of the IDs of the location constraints that keep an IP in place after a merge."""
 
 _RC_NOT_INSTALLED = 5
 """The `rc` of an operation whose resource agent is missing."""
@@ -337,7 +339,37 @@ def _parse_resources(
         failed_starts=_find_failed_starts_with_parents(root),
         exit_reasons=_find_exit_reasons(root, local_name),
         move_bans=_find_move_bans(root),
+        ip_resources=_find_ip_resources(root),
+        duplicates=find_duplicates(root),
+        blocked=frozenset(
+            map(get_base_name, root.iterfind("resources//resource[@blocked='true']"))
+        ),
+        merge_bans=frozenset(
+            (ban.get("resource", ""), ban.get("node", ""))
+            for ban in root.iterfind("bans/ban")
+            if ban.get("id", "").startswith(MERGE_BAN_PREFIX)
+        ),
     )
+
+
+def _find_ip_resources(root: ET.Element) -> frozenset[str]:
+    """Return the resources whose resource agent is `ocf:eip-arbiter:eip`."""
+    return frozenset(
+        get_base_name(instance)
+        for instance in root.iterfind("resources//resource")
+        if instance.get("resource_agent", "").endswith(":eip-arbiter:eip")
+    )
+
+
+def find_duplicates(root: ET.Element) -> dict[str, dict[str, str]]:
+    """Return each primitive that is active on multiple nodes, with its state on each of them."""
+    duplicates = {}
+    for instance in root.iterfind("resources//resource"):
+        name = instance.get("id", "")
+        nodes = [node.get("name", "") for node in instance.iterfind("node")]
+        if len(nodes) > 1:
+            duplicates[name] = {node: _get_state_from_history(node, name, root) for node in nodes}
+    return duplicates
 
 
 def find_not_installed(root: ET.Element, node: str) -> frozenset[str]:
@@ -347,13 +379,8 @@ def find_not_installed(root: ET.Element, node: str) -> frozenset[str]:
     2.1.5 shows it only in the operation history, without a failure or a fail count.
     """
     probe = f"operation_history[@task='probe'][@rc='{_RC_NOT_INSTALLED}']"
-    return frozenset(
-        get_base_name(history)
-        for history in root.iterfind(f"node_history/node[@name='{node}']/*/{probe}/..")
-        for instance in root.iterfind("resources//resource")
-        if get_base_name(instance) == get_base_name(history)
-        and instance.get("resource_agent", "").endswith(":eip-arbiter:eip")
-    )
+    histories = root.iterfind(f"node_history/node[@name='{node}']/*/{probe}/..")
+    return _find_ip_resources(root).intersection(map(get_base_name, histories))
 
 
 def _find_unrecorded_failures(root: ET.Element, node: str) -> frozenset[str]:
@@ -537,15 +564,18 @@ def _get_state_from_history(node: str, instance_id: str, root: ET.Element) -> st
     `crm_mon` then shows a single role and `failed` flag for all nodes, so a pending or failed start
     on another node would appear to be on `node`.
     """
-    for failure in root.iterfind("failures/failure"):
+    history = f"node_history/node[@name='{node}']/resource_history[@id='{instance_id}']"
+    start = f"{history}/operation_history[@task='start']"
+    if root.find(f"{start}[@rc='{_RC_PENDING}']") is not None:
+        return "starting"
+    name = instance_id.partition(":")[0]
+    # A failure remains listed after the resource has recovered. Each node numbers its calls.
+    start_calls = [int(each.get("call", "0")) for each in root.iterfind(f"{start}[@rc='0']")]
+    for failure in root.iterfind(f"failures/failure[@node='{node}']"):
         operation = _OPERATION_KEY.match(failure.get("op_key", ""))
-        failed_resource = operation["resource"] if operation else ""
-        if failure.get("node") == node and failed_resource == instance_id.partition(":")[0]:
+        has_recovered = any(call > int(failure.get("call", "0")) for call in start_calls)
+        if operation and operation["resource"] == name and not has_recovered:
             return "failed"
-    for history in root.iterfind(f"node_history/node[@name='{node}']/resource_history"):
-        pending_start = history.find(f"operation_history[@task='start'][@rc='{_RC_PENDING}']")
-        if history.get("id") == instance_id and pending_start is not None:
-            return "starting"
     return "started"
 
 
