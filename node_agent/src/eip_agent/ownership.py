@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from eip_contract.reply import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED, UNDECIDED, Reply
 from eip_contract.state import SETTLED, AddressStatus
 
-from eip_agent.state import NEVER, ImdsObservation, NodeState
+from eip_agent.state import NEVER, ClusterView, Grant, ImdsObservation, NodeState
 
 # How long Pacemaker's view may lag behind the resource agent's last action.
 SETTLING_SECONDS = 15.0
@@ -43,6 +43,8 @@ TRUSTED_STATUS_SECONDS = 15.0
 # How long a start waits for a reply before it assumes that the arbiter is down. A claim normally
 # appears in the status within two seconds.
 REPLY_TIMEOUT_SECONDS = 10.0
+# How long a start on the last known holder waits for a reply before it reuses the last grant.
+RESTART_TIMEOUT_SECONDS = 3.0
 # How long a start waits without contact with the arbiter before it fails so that a peer can try.
 # Moving an IP here can interrupt this node's access to AWS for 20 s, plus the time to reconnect.
 YIELD_AFTER_SECONDS = 23.0
@@ -85,10 +87,21 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
         return Decision(
             "granted", reason, address.term, address.elastic_ip, table_id, unconfirmed=True
         )
+    if address and reply is None and _can_reuse_grant(snapshot, resource, address):
+        reason = f"{address.ip} was last granted to this node, and the arbiter is not responding"
+        return Decision("granted", reason, address.term, address.elastic_ip, table_id)
     is_yielding = should_yield(snapshot, resource)
     if is_yielding or address is None or reply is None:
         outcome = "yielded" if is_yielding else "waiting"
         return Decision(outcome, explain_missing_reply(snapshot, resource))
+    return _decide_start_from_reply(snapshot, address, reply, table_id)
+
+
+def _decide_start_from_reply(
+    snapshot: NodeState, address: AddressStatus, reply: Reply, table_id: str
+) -> Decision:
+    """Decide a start to which the arbiter has replied."""
+    resource = address.resource
     reason = snapshot.format_reply(address, reply)
     # This node is the holder, and EC2 has finished moving the IP here.
     if reply.reason == ASSOCIATED:
@@ -140,6 +153,72 @@ def find_imds_evidence(
     return ""
 
 
+def _can_reuse_grant(snapshot: NodeState, resource: str, address: AddressStatus) -> bool:
+    """Return True if a start that has no reply may rely on this node's last known grant.
+
+    Pacemaker can restart the resource on the node that has the IP, for example when partitions
+    merge. Such a restart must not need AWS. It cannot create a duplicate, because it requires that
+    all nodes are in this partition.
+    """
+    grant = get_settled_grant(snapshot, resource)
+    waited_seconds = snapshot.poll.read_at - snapshot.last_actions[resource].recorded_at
+    if (
+        grant is None
+        or waited_seconds < RESTART_TIMEOUT_SECONDS
+        or not is_view_current(snapshot)
+        or find_lost_peers(snapshot)
+        or _may_peer_claim(snapshot.pacemaker, resource, snapshot.node_name)
+        or _list_peers_with_newer_grant(snapshot, resource, grant)
+    ):
+        return False
+    if address.elastic_ip:
+        observation = snapshot.imds.observations.get(resource, ImdsObservation())
+        return observation.is_present and address.elastic_ip in (snapshot.imds.public_ips or ())
+    # IMDS never lists an overlay IP, but the arbiter moves an IP only to a node that claims it.
+    return resource in snapshot.history.uncontested
+
+
+def find_uncontested(previous: NodeState, view: ClusterView) -> frozenset[str]:
+    """Return the value of `ClusterHistory.uncontested` after the poll that returned `view`."""
+    # A peer may have started any resource while this node could not poll Pacemaker.
+    candidates = previous.history.uncontested if is_view_current(previous) else frozenset()
+    return frozenset(
+        name
+        for name, action in previous.last_actions.items()
+        if action.state == "started"
+        or (name in candidates and not _may_peer_claim(view, name, previous.node_name))
+    )
+
+
+def _may_peer_claim(view: ClusterView, resource: str, local_name: str) -> bool:
+    """Return True unless Pacemaker shows that no peer runs or starts the resource."""
+    nodes = {
+        *view.resources.running_on.get(resource, ()),
+        *view.resources.starting_on.get(resource, ()),
+        # Even a node that shut down cleanly can start again in a partition of its own.
+        *view.membership.node_ids.keys() - view.membership.members,
+    }
+    return bool(nodes - {local_name})
+
+
+def get_settled_grant(snapshot: NodeState, resource: str) -> Grant | None:
+    """Return the IP's grant if the last known status shows a completed move to this node."""
+    status, address = snapshot.arbiter.status, snapshot.get_address(resource)
+    if status and address and (address.holder, address.phase) == (snapshot.instance_id, SETTLED):
+        return Grant(status.table_id, address.term)
+    return None
+
+
+def _list_peers_with_newer_grant(snapshot: NodeState, resource: str, grant: Grant) -> list[str]:
+    """Return the peers that have published a later grant of the resource's IP."""
+    return [
+        node
+        for (name, node), published in snapshot.membership.grants.items()
+        if name == resource and node != snapshot.node_name
+        if published.table_id == grant.table_id and published.term > grant.term
+    ]
+
+
 def should_yield(snapshot: NodeState, resource: str) -> bool:
     """Return True if a start should fail early so that Pacemaker tries another node.
 
@@ -187,13 +266,16 @@ def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> De
     The outcome is one of:
 
     - `holds`: A recent status from the arbiter names this node as the holder.
-    - `lost`: Another node has a newer grant, or EC2 refuses to move the IP here. If no recent
-      status is available, two IMDS reads without the IP also count as a loss.
+    - `lost`: The status or a peer's node attribute shows that the IP has moved under a newer grant,
+      or EC2 refuses to move the IP here. If no recent status is available, two IMDS reads without
+      the IP also count as a loss.
     - `unknown`: There is no evidence either way. Evidence from before the start does not count.
 
     `lag_seconds` is the longest time that IMDS may take to show a move of the IP.
     """
     action, address = snapshot.last_actions[resource], snapshot.get_address(resource)
+    if peer := _find_successor(snapshot, resource):
+        return Decision("lost", f"{peer} runs the resource with a newer grant", action.term)
     # A recent status remains valid even if a later read has failed.
     is_status_trusted = snapshot.now - snapshot.arbiter.read_at < TRUSTED_STATUS_SECONDS
     if (
@@ -218,6 +300,21 @@ def decide_monitor(snapshot: NodeState, resource: str, lag_seconds: float) -> De
     return Decision(
         "unknown", snapshot.errors.status_read or "no evidence that the IP has moved", action.term
     )
+
+
+def _find_successor(snapshot: NodeState, resource: str) -> str:
+    """Return a peer that runs the resource and has received the IP after this node, or "".
+
+    An operator's move has no term. Terms therefore decide nothing if the local start relied on such
+    a move, or unless IMDS confirms that an Elastic IP is not here.
+    """
+    action, ips = snapshot.last_actions[resource], snapshot.imds.public_ips
+    may_be_here = action.public_ip and (ips is None or action.public_ip in ips)
+    if action.term is None or action.unconfirmed or may_be_here or not is_view_current(snapshot):
+        return ""
+    peers = _list_peers_with_newer_grant(snapshot, resource, Grant(action.table_id, action.term))
+    # Do not require a duplicate, because a probe request erases the record of the local instance.
+    return min(set(peers).intersection(snapshot.resources.running_on.get(resource, ())), default="")
 
 
 def _decide_monitor_on_holder(
@@ -453,17 +550,6 @@ def is_running_on_holder(snapshot: NodeState, resource: str, address: AddressSta
     )
 
 
-def is_multiple_active(snapshot: NodeState, resource: str) -> bool:
-    """Return True if the resource is active both here and on a reachable peer that holds the IP.
-
-    A resource that has failed here counts as active. With `multiple-active=block`, Pacemaker then
-    does not stop the resource on either node.
-    """
-    address, local_role = snapshot.get_address(resource), snapshot.resources.roles.get(resource)
-    runs_on_holder = address is not None and is_running_on_holder(snapshot, resource, address)
-    return runs_on_holder and local_role in ("started", "failed")
-
-
 def is_holder_unreachable(snapshot: NodeState, resource: str) -> bool:
     """Return True if the IP's holder is unknown, is outside this partition or cannot be reached."""
     address = snapshot.get_address(resource)
@@ -481,9 +567,6 @@ def can_retry_start(snapshot: NodeState, resource: str) -> bool:
     reply = snapshot.get_reply(resource)
     # Either the reason for the refusal is gone (`UNBLOCKED`), or this node now has the IP.
     is_unblocked = reply is not None and reply.reason in (UNBLOCKED, ASSOCIATED)
-    # Pacemaker blocks a resource that it considers active on multiple nodes, and the failed start
-    # counts as active. In that case, clean up even if the arbiter still refuses this node.
-    is_unblocked = is_unblocked or is_multiple_active(snapshot, resource)
     is_arbiter_reachable = (
         snapshot.now - snapshot.arbiter.read_at < TRUSTED_STATUS_SECONDS
         and not snapshot.errors.publish
@@ -493,6 +576,7 @@ def can_retry_start(snapshot: NodeState, resource: str) -> bool:
         and is_arbiter_reachable
         and is_view_current(snapshot)
         and snapshot.pacemaker.state != "maintenance"
+        and resource not in snapshot.resources.duplicates  # See `pacemaker.duplicates`.
     )
 
 

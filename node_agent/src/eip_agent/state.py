@@ -24,7 +24,7 @@ import os
 import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from eip_contract.reply import Reply
 from eip_contract.report import MissingService, ReasonCode
@@ -43,6 +43,18 @@ VOTE_PENDING = "open"
 """The `QuorumVote.state` while Corosync has to wait for the arbiter's decision."""
 
 
+class Grant(NamedTuple):
+    """Identifies one of the arbiter's grants of a floating IP.
+
+    Attributes:
+        table_id: The ID of the DynamoDB table. Terms start over in a new table.
+        term: The sequence number of the grant.
+    """
+
+    table_id: str
+    term: int
+
+
 @dataclass(frozen=True)
 class Membership:
     """Cluster membership as seen from this node. Nodes are identified by their Pacemaker names.
@@ -58,6 +70,7 @@ class Membership:
         invalid_names: The nodes whose names are not valid in a report. The other fields omit them.
         instance_ids: The EC2 instance IDs that the members' agents published in a node attribute.
         reporting: The members whose reports reach the arbiter, according to a node attribute.
+        grants: By (resource, member), the completed grant that the member's agent has published.
     """
 
     dc: str | None = None
@@ -70,6 +83,7 @@ class Membership:
     invalid_names: tuple[str, ...] = ()
     instance_ids: tuple[str, ...] = ()
     reporting: frozenset[str] = frozenset()
+    grants: Mapping[tuple[str, str], Grant] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -119,6 +133,7 @@ class ResourceStatus:
             or promotion on that node failed. A failure also counts for the top-level resource.
         exit_reasons: By resource, its resource agent's explanation of a failure on this node.
         move_bans: The bans of failover requests that are in effect, by request ID.
+        starting_on: For each watched resource, the nodes on which its start is in progress.
         ip_resources: The resources whose resource agent is `ocf:eip-arbiter:eip`.
         duplicates: For each primitive, watched or not, that is active on multiple nodes, its state
             on each of those nodes: `started`, `starting` or `failed`.
@@ -145,6 +160,7 @@ class ResourceStatus:
     failed_starts: frozenset[tuple[str, str]] = frozenset()
     exit_reasons: Mapping[str, str] = dataclasses.field(default_factory=dict)
     move_bans: Mapping[str, MoveBan] = dataclasses.field(default_factory=dict)
+    starting_on: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
     ip_resources: frozenset[str] = frozenset()
     duplicates: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
     blocked: frozenset[str] = frozenset()
@@ -213,6 +229,8 @@ class ClusterHistory:
         partially_started_since: By resource, when it began to run only in part on this node. An
             example is a group with a stopped member.
         fully_started_at: By resource, when it was last seen running here with its entire group.
+        uncontested: The resources that run here, or that no peer can have tried to start since
+            they stopped here.
     """
 
     seen_nodes: frozenset[str] = frozenset()
@@ -221,6 +239,7 @@ class ClusterHistory:
     shown_stopped_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     partially_started_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     fully_started_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    uncontested: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)

@@ -30,7 +30,7 @@ def test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node(node: Fa
     node.region.grants_claims = False
     node.region.grant(PEER)
     wait_until(node.calls, "the agent runs crm_resource")
-    assert node.calls()[0] == "--refresh --resource eip --node n1"
+    assert node.calls()[0] == "--refresh --force --resource eip --node n1"
 
 
 def hide_ip_from_the_active_node(node: FakeNode, lag_seconds: int) -> None:

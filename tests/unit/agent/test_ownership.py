@@ -89,8 +89,9 @@ def test_start_without_status_is_granted_when_the_ip_arrives() -> None:
 
 
 def test_start_without_status_is_granted_if_the_ip_stayed() -> None:
-    """The holder reboots or restarts its service while the arbiter is unreachable."""
+    """The holder reboots or restarts its service while the arbiter and its peer are unreachable."""
     stayed = build_starting_state(
+        corosync__links={2: False},
         arbiter__read_at=NEVER,
         errors__status_read="connect: x",
         now=92.0 + LAG_SECONDS,
@@ -255,19 +256,6 @@ def test_granted_start_records_the_table_id() -> None:
     )
 
 
-def test_multiple_active_resource_is_cleaned_up_despite_a_refusal() -> None:
-    refused = status(PEER, replies={ME: Reply("ec2", 1, 9)})
-    banned = build_starting_state(
-        last_actions={"eip": LastAction("stopped", 90.0, claim=(1, 9))}, arbiter__status=refused
-    )
-    for role in ("failed", "stopped"):
-        view = with_view(
-            resources__roles={"eip": role}, resources__running_on={"eip": frozenset({"n2"})}
-        )
-        is_cleared = can_retry_start(dataclasses.replace(banned, pacemaker=view), "eip")
-        assert is_cleared == (role == "failed")
-
-
 def test_refused_start_is_retried_only_when_the_arbiter_unblocks_it() -> None:
     banned = build_starting_state(last_actions={"eip": LastAction("stopped", 90.0, claim=(1, 9))})
     free = with_fields(banned, arbiter__status=status(PEER, replies={ME: Reply("free", 1, 9)}))
@@ -280,6 +268,7 @@ def test_refused_start_is_retried_only_when_the_arbiter_unblocks_it() -> None:
         {"errors__publish": "dns: x"},
         {"pacemaker": with_view(state="maintenance")},
         {"pacemaker": with_view(state="pending")},
+        {"pacemaker__resources__duplicates": {"eip": {"n1": "failed", "n2": "started"}}},
     ]
     for change in insufficient_evidence:
         assert not can_retry_start(with_fields(free, **change), "eip"), change
@@ -326,6 +315,7 @@ def test_unconfirmed_start_survives_a_higher_term_until_the_ip_leaves() -> None:
 def test_start_falls_back_on_imds_if_the_status_is_not_updated() -> None:
     """Lambda is down but DynamoDB is readable, so the claim never appears in the status."""
     waiting = build_starting_state(
+        corosync__links={2: False},  # Otherwise, the start would reuse the last grant.
         last_actions={"eip": LastAction("starting", 80.0, claim=(2, 0))},
         imds__public_ips=("203.0.113.7",),
         imds__observations={"eip": ImdsObservation(True, 81.0, 81.0)},

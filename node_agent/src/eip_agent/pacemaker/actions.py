@@ -3,7 +3,7 @@
 - `FailureCleanup` cleans up starts that failed because this node did not get the floating IP.
 - `Reprobe` makes Pacemaker notice that a local resource has lost its floating IP.
 - `StaleProbeCleanup` clears a probe result from before the resource agent was installed.
-- `NodeAttribute` shares this node's EC2 instance ID and status with the other nodes.
+- `NodeAttribute` shares this node's EC2 instance ID, status and grants with the other nodes.
 - `HealthAttribute` publishes the result of this node's health checks.
 
 The daemon calls each `step` method periodically with a snapshot of the node's state. All changes
@@ -21,6 +21,7 @@ refused, and fails in Pacemaker, if the arbiter does not grant the IP to this no
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from eip_contract.vote import RECALLED, REFUSED
@@ -31,11 +32,11 @@ from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import (
     can_retry_start,
     get_resource_state,
+    get_settled_grant,
     has_lost_grant,
     has_stale_failure,
     is_failure_cleared,
     is_holder_unreachable,
-    is_multiple_active,
     is_running_on_holder,
     is_view_current,
 )
@@ -46,7 +47,7 @@ from eip_agent.pacemaker.crm_mon import (
     UNREACHABLE_SUFFIX,
 )
 from eip_agent.report import is_arbiter_receiving
-from eip_agent.state import NEVER, NodeState, RuntimeFiles
+from eip_agent.state import NEVER, Grant, NodeState, RuntimeFiles
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System
 
 logger = Logger(__name__)
@@ -231,12 +232,9 @@ class FailureCleanup:
 class Reprobe:
     """Requests a probe of a local resource that has lost its floating IP to another node.
 
-    The probe reports the resource as stopped. A recurring monitor normally does that, except in
-    these cases:
-
-    - After a partition ends, Pacemaker finds the resource active on two nodes. It may keep the
-      instance that lacks the IP. With `multiple-active=block`, it leaves both running unmonitored.
-    - After Pacemaker restarts, it may not monitor a resource that it found running.
+    The probe reports the resource as stopped. A recurring monitor normally does that, but after
+    Pacemaker restarts, it may not monitor a resource that it found running. If the new holder is in
+    this partition, `duplicates.DuplicateCleanup` requests the probe instead.
 
     `crm_resource --fail` would be faster, but Pacemaker accepts it only from root and hacluster.
     """
@@ -257,14 +255,12 @@ class Reprobe:
                 continue
             # This duration is 0 at first, and grows only when the arbiter's status is read again.
             lost_seconds = status_read_at - self._lost_since.setdefault(resource, status_read_at)
-            # Require a second status read, because the IP may already be moving back to this node.
-            is_confirmed = lost_seconds > 0.0
             # If the node that now has the IP is unreachable, Pacemaker sees no conflict. Give the
             # recurring monitor time to detect the loss first.
             is_monitor_overdue = (
                 is_holder_unreachable(snapshot, resource) and lost_seconds >= _MONITOR_GRACE_SECONDS
             )
-            if (is_confirmed and is_multiple_active(snapshot, resource)) or is_monitor_overdue:
+            if is_monitor_overdue:
                 self._request_probe(snapshot, resource)
 
     def _request_probe(self, snapshot: NodeState, resource: str) -> None:
@@ -324,7 +320,9 @@ class NodeAttribute:
     The attribute is transient, so only current Corosync members see it, and it is never copied
     into a machine image. Its value is one of the following:
 
-    - `<instance ID>@<time>` while the arbiter receives this node's reports.
+    - `<instance ID>@<time>` while the arbiter receives this node's reports. For each IP that the
+      arbiter has moved here, `,<resource>:<table ID>:<term>` follows. After a merge, that shows a
+      former active node that it has lost the IP, even if it cannot reach the arbiter.
     - The same text followed by `UNREACHABLE_SUFFIX` while the arbiter does not receive them.
     - `OUTVOTED_VALUE` while the arbiter, as the quorum device, votes for the other partition.
       A location constraint then stops this node's resources, which `no-quorum-policy=freeze`
@@ -339,9 +337,10 @@ class NodeAttribute:
         # said so.
         self._outvoted_at = NEVER
         # The last write attempt: its time, whether the arbiter was receiving this node's reports
-        # then, and its error message (empty on success).
+        # then, the grants, and its error message (empty on success).
         self._attempted_at = NEVER
         self._was_reporting = False
+        self._attempted_grants: Mapping[str, Grant] = {}
         self._last_error = ""
         # The phase at the last successful write: "outvoted", "rejoining" or "normal".
         self._written_phase = "normal"
@@ -375,16 +374,31 @@ class NodeAttribute:
                 self._attempted_at = NEVER  # The repair may have deleted the last write.
 
         should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
-        is_correct = shows_id == should_show_id and shows_reporting == is_reporting
+        grants = self._get_grants(snapshot) if should_show_id else {}
+        is_correct = (
+            shows_id == should_show_id
+            and shows_reporting == is_reporting
+            and not _list_unpublished(snapshot, grants)  # An outdated grant does no harm.
+        )
         if not is_view_current(snapshot) or (is_correct and phase == self._written_phase):
             self._attempted_at = NEVER  # The next write does not have to wait.
         elif (
             phase != self._written_phase
             or is_reporting != self._was_reporting
+            or grants != self._attempted_grants
             or snapshot.now - self._attempted_at >= _ATTRIBUTE_RETRY_SECONDS
         ):
             # A new value is written immediately. The same value is retried only after a delay.
-            self._write(snapshot, phase, is_reporting=is_reporting)
+            self._write(snapshot, phase, grants, is_reporting=is_reporting)
+
+    def _get_grants(self, snapshot: NodeState) -> dict[str, Grant]:
+        """Return the grants to publish, by resource."""
+        return {
+            name: grant
+            for name in self._settings.resources
+            if name in snapshot.resources.ip_resources
+            and (grant := get_settled_grant(snapshot, name))
+        }
 
     def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
         """Return this node's phase in losing and regaining the quorum device's vote.
@@ -403,26 +417,41 @@ class NodeAttribute:
             return "outvoted"
         return "rejoining" if now - self._outvoted_at < _REJOIN_SECONDS else "normal"
 
-    def _write(self, snapshot: NodeState, phase: str, *, is_reporting: bool) -> None:
+    def _write(
+        self, snapshot: NodeState, phase: str, grants: Mapping[str, Grant], *, is_reporting: bool
+    ) -> None:
         if phase == "outvoted":
             value = OUTVOTED_VALUE
         else:
             # The time makes each value unique. Pacemaker does not write an unchanged value to the
             # CIB, even if the CIB lost that value during a join.
             suffix = "" if is_reporting else UNREACHABLE_SUFFIX
-            value = f"{snapshot.instance_id}@{snapshot.now:.0f}{suffix}"
+            terms = "".join(f",{name}:{table}:{term}" for name, (table, term) in grants.items())
+            value = f"{snapshot.instance_id}@{snapshot.now:.0f}{terms}{suffix}"
         command = ["attrd_updater", "--name", INSTANCE_ATTRIBUTE, "--update", value]
         # The quorum vote decides whether this node may run resources at all, so it never waits.
         is_vote = "outvoted" in (phase, self._written_phase)
-        result = self._writer.write("instance attribute", command, urgent=is_vote)
+        is_awaited = bool(
+            snapshot.resources.duplicates.keys() & _list_unpublished(snapshot, grants)
+        )
+        result = self._writer.write(
+            "instance attribute", command, urgent=is_vote, ends_duplicate=is_awaited
+        )
         if result.is_postponed:
             return
         self._attempted_at, self._was_reporting = snapshot.now, is_reporting
+        self._attempted_grants = grants
         if not result.error:
             self._written_phase = phase
         elif not self._last_error:  # Log only the first of consecutive failures.
             logger.warning("Cannot set the instance ID node attribute", reason=result.error)
         self._last_error = result.error
+
+
+def _list_unpublished(snapshot: NodeState, grants: Mapping[str, Grant]) -> list[str]:
+    """Return the resources whose grant this node's attribute does not show."""
+    shown, node = snapshot.membership.grants, snapshot.node_name
+    return [name for name, grant in grants.items() if shown.get((name, node)) != grant]
 
 
 class HealthAttribute:

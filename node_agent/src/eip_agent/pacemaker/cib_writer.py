@@ -6,8 +6,11 @@ dangerous for a promotable clone: a resource agent such as PostgreSQL Automatic 
 checks that the replica has all data only if the demotion and the promotion share one transition.
 
 In a cluster with a promotable clone, a change therefore waits until the Designated Controller (DC)
-is idle. Other clusters never wait. Waiting does not block a thread: the change is *postponed*, and
-the caller requests it again in its next step if it is still needed.
+is idle. Other clusters wait only while a resource is active on multiple nodes: if the duplicate of
+a group has stopped only in part, a new transition restarts the rest on the node that has the IP.
+
+Waiting does not block a thread: the change is *postponed*, and the caller requests it again in its
+next step if it is still needed.
 """
 
 from __future__ import annotations
@@ -84,7 +87,14 @@ class CibWriter:
         self._waits: dict[str, _Wait] = {}
         self._dc_state, self._dc_queried_at = DcState.UNKNOWN, NEVER
 
-    def write(self, change: str, command: Sequence[str], *, urgent: bool = False) -> WriteResult:
+    def write(
+        self,
+        change: str,
+        command: Sequence[str],
+        *,
+        urgent: bool = False,
+        ends_duplicate: bool = False,
+    ) -> WriteResult:
         """Run a command that changes the CIB, unless the change must wait.
 
         Args:
@@ -93,8 +103,10 @@ class CibWriter:
             command: The program and its arguments.
             urgent: Do not wait. Use this only if the transition has already been aborted, or if
                 waiting could leave a service running on a node that must stop it.
+            ends_duplicate: The change helps Pacemaker stop the right instance of a resource that
+                is active on multiple nodes, so such a resource is no reason to wait.
         """
-        if not urgent and self.must_wait(change):
+        if not urgent and self.must_wait(change, ends_duplicate=ends_duplicate):
             return WriteResult(is_postponed=True)
         if not urgent and change in self._waits:
             logger.warning("Changing the CIB although Pacemaker is not idle", change=change)
@@ -102,11 +114,15 @@ class CibWriter:
         error = "" if result.status == 0 else result.describe_error(result.combined_output)
         return WriteResult(status=result.status, error=error)
 
-    def must_wait(self, change: str) -> bool:
+    def must_wait(self, change: str, *, ends_duplicate: bool = False) -> bool:
         """Return True if `write` would postpone the change now, and start its time limit."""
         snapshot = self._get_snapshot()
         # Without a current view, the cluster may have a promotable clone.
-        is_harmless = is_view_current(snapshot) and not snapshot.resources.promotable
+        is_harmless = (
+            is_view_current(snapshot)
+            and not snapshot.resources.promotable
+            and (ends_duplicate or not snapshot.resources.duplicates)
+        )
         if is_harmless or self.query_dc() is DcState.IDLE:
             with self._lock:
                 self._waits.clear()

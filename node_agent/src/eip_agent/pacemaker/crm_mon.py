@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
-from eip_agent.state import ClusterView, Membership, MoveBan, ResourceStatus
+from eip_agent.state import ClusterView, Grant, Membership, MoveBan, ResourceStatus
 
 RC_DISCONNECTED = 102
 """The exit status and `<status code>` of `crm_mon` if Pacemaker is not running on this node."""
@@ -27,7 +27,7 @@ REMOTE_AGENT = "ocf:pacemaker:remote"
 """The resource agent that manages the connection to a remote, guest or bundle node."""
 
 INSTANCE_ATTRIBUTE = "eip-arbiter-instance"
-"""The node attribute in which each agent publishes `<EC2 instance ID>@<timestamp>`."""
+"""The node attribute in which each agent publishes its EC2 instance ID and its grants."""
 UNREACHABLE_SUFFIX = "-unheard"
 """Appended to the attribute's value while the node's reports do not reach the arbiter on AWS."""
 OUTVOTED_VALUE = "outvoted"
@@ -48,6 +48,8 @@ _OPERATION_KEY = re.compile(
 )
 """Matches keys such as `eip_monitor_10000`, or `eip:0_start_0` for a clone instance. Resource names
 can contain underscores: `eip_metrics_monitor_0` belongs to `eip_metrics`, not to `eip`."""
+_GRANT = re.compile(r",(?P<resource>[^,:]+):(?P<table_id>[^,:]*):(?P<term>[0-9]{1,18})")
+"""Matches one grant in the value of `INSTANCE_ATTRIBUTE`."""
 _BANNING_TASKS = ("start", "monitor", "asyncmon", "promote")
 """Operations whose failure can ban a resource from a node. A failed stop blocks it instead."""
 _OTHER_IP_AGENTS = (":awseip", ":aws-vpc-move-ip", "heartbeat:eip")
@@ -222,6 +224,11 @@ def _parse_membership(
             for name, value in attribute_values.items()
             if not value.endswith(UNREACHABLE_SUFFIX)
         ),
+        grants={
+            (grant["resource"], name): Grant(grant["table_id"], int(grant["term"]))
+            for name, value in attribute_values.items()
+            for grant in _GRANT.finditer(value)
+        },
     )
 
 
@@ -275,6 +282,7 @@ def _parse_resources(
     roles: dict[str, str] = {}
     # The nodes on which each watched resource is started.
     running_on: dict[str, frozenset[str]] = {}
+    starting_on: dict[str, frozenset[str]] = {}
     # The outermost group, clone or bundle around each watched resource, or the resource itself.
     top_level: dict[str, str] = {}
     # If only some members of a resource run on this node, `roles` shows "starting". This maps the
@@ -299,6 +307,7 @@ def _parse_resources(
             externally_managed.add(name)
         states = {node: get_state_on_node(node, instance_sets, root) for node in nodes}
         running_on[name] = frozenset(node for node, state in states.items() if state == "started")
+        starting_on[name] = frozenset(node for node, state in states.items() if state == "starting")
         roles[name] = states.get(local_name, "stopped")
         if final_state := _FINAL_STATE_BY_PARTIAL_STATE.get(roles[name]):
             roles[name] = "starting"
@@ -339,6 +348,7 @@ def _parse_resources(
         failed_starts=_find_failed_starts_with_parents(root),
         exit_reasons=_find_exit_reasons(root, local_name),
         move_bans=_find_move_bans(root),
+        starting_on=starting_on,
         ip_resources=_find_ip_resources(root),
         duplicates=find_duplicates(root),
         blocked=frozenset(

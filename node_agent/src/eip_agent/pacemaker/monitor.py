@@ -35,6 +35,7 @@ from eip_agent.ownership import (
     SETTLED_STATES,
     SETTLING_SECONDS,
     find_lost_peers,
+    find_uncontested,
     get_resource_state,
     is_any_resource_starting,
 )
@@ -204,18 +205,16 @@ class ClusterMonitor:
         is_moving = snapshot.failover_requests or snapshot.resources.move_bans
         if is_any_resource_starting(snapshot) or is_moving:
             return _STARTING_POLL_SECONDS
-        needs_attention = view.state not in ("online", "standby") or find_lost_peers(snapshot)
-        # A node that joins publishes its EC2 instance ID in a node attribute. Pacemaker sends no
-        # alert for that change, so briefly poll faster until every member has an ID.
-        is_awaiting_instance_id = (
-            len(view.membership.instance_ids) < len(view.membership.members)
-            and polled_at - self._membership_changed_at < SETTLING_SECONDS
+        # Pacemaker sends no alert when a node that has joined publishes its attribute, or when a
+        # resource turns out to be active on that node too.
+        needs_attention = (
+            view.state not in ("online", "standby")
+            or find_lost_peers(snapshot)
+            or polled_at - self._membership_changed_at < SETTLING_SECONDS
+            or view.resources.duplicates
+            or view.resources.merge_bans
         )
-        return (
-            _FAST_POLL_SECONDS
-            if needs_attention or is_awaiting_instance_id
-            else self._settings.report_seconds
-        )
+        return _FAST_POLL_SECONDS if needs_attention else self._settings.report_seconds
 
     def _record_poll_outcome(self, view: ClusterView, *, is_corosync_stopped: bool) -> None:
         """Record the Pacemaker poll as a success or a failure.
@@ -324,6 +323,7 @@ class ClusterMonitor:
                 for name, role in {**view.resources.roles, **settled_roles}.items()
             },
             partially_started_since=partially_started_since,
+            uncontested=find_uncontested(previous, view),
             peer_instance_ids=peer_ids[:MAX_NODES],
             seen_nodes=previous.history.seen_nodes | set(view.membership.members),
             # Track the resources that our resource agent started but Pacemaker shows as stopped.

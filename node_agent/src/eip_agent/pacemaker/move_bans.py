@@ -14,13 +14,12 @@ each rule.
 
 from __future__ import annotations
 
-import time
-import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from eip_agent.log import Logger
 from eip_agent.ownership import is_view_current
+from eip_agent.pacemaker.ban_xml import build_ban, build_patch_command
 from eip_agent.pacemaker.cib_writer import CibWriter, DcState, WriteResult
 from eip_agent.pacemaker.crm_mon import MOVE_BAN_PREFIX
 from eip_agent.state import NEVER, MoveBan, NodeState
@@ -28,8 +27,6 @@ from eip_agent.system import System
 
 logger = Logger(__name__)
 
-# A ban expires in case no agent is left to remove it. The expiry does not abort a transition.
-BAN_LIFETIME_SECONDS = 600
 # Pacemaker can still be idle just after a ban is created, for example with `transition-delay`.
 _MIN_BAN_AGE_SECONDS = 10.0
 # A target that has had no contact with AWS for this long probably cannot get the IP.
@@ -38,7 +35,6 @@ _AWS_TIMEOUT_SECONDS = 10.0
 _STATUS_LAG_SECONDS = 2.0
 # The exit status of `cibadmin` if a change does not conform to the CIB's schema.
 _EXIT_INVALID_CONFIGURATION = 78
-_CONSTRAINTS_PATH = "/cib/configuration/constraints"
 
 
 @dataclass(frozen=True)
@@ -114,8 +110,8 @@ class MoveBans:
     def create(self, change: str, move: Move) -> WriteResult:
         """Create the ban for a move. `change` identifies the write for `CibWriter`."""
         for role in ("Promoted", "Master"):  # CIB schemas before 3.7 accept only the old name.
-            patch = _build_patch(move, role, self._system.time())
-            result = self._writer.write(change, ["cibadmin", "--patch", "--xml-text", patch])
+            command = _build_command(move, role, self._system.time())
+            result = self._writer.write(change, command)
             if result.status != _EXIT_INVALID_CONFIGURATION:
                 break
         if not result.is_postponed:  # A command that timed out may have created the ban.
@@ -210,32 +206,22 @@ def _has_request_ended(snapshot: NodeState, request_id: str, ban_seen_at: float)
     )
 
 
-def _build_patch(move: Move, promoted_role: str, now: float) -> str:
-    """Return the input for `cibadmin --patch` that begins a move.
-
-    `now` is in seconds since the epoch.
-    """
-    bans = list(_list_constraints(move, now))
-    patch = ET.Element("diff", format="2")
+def _build_command(move: Move, promoted_role: str, now: float) -> list[str]:
+    """Return the command that begins a move. `now` is in seconds since the epoch."""
+    bans = [
+        build_ban(
+            ban.id,
+            ban.resource,
+            ban.conditions,
+            now=now,
+            label=move.request_id,
+            role=promoted_role if ban.resource in move.promotable else "",
+        )
+        for ban in _list_constraints(move, now)
+    ]
     # The preference from an earlier manual move would return the service when the ban is removed.
     names = sorted({*move.resources, *move.parts, *move.parts.values()})
-    for constraint_id in (*(f"cli-prefer-{name}" for name in names), *(ban.id for ban in bans)):
-        path = f"{_CONSTRAINTS_PATH}/rsc_location[@id='{constraint_id}']"
-        ET.SubElement(patch, "change", operation="delete", path=path)
-    end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(now + BAN_LIFETIME_SECONDS))
-    for ban in bans:
-        change = ET.SubElement(
-            patch, "change", operation="create", path=_CONSTRAINTS_PATH, position="0"
-        )
-        location = ET.SubElement(change, "rsc_location", id=ban.id, rsc=ban.resource)
-        rule_id = f"{ban.id}.{move.request_id}"  # `crm_mon` shows this ID to all agents.
-        rule = ET.SubElement(location, "rule", id=rule_id, score="-INFINITY")
-        if ban.resource in move.promotable:
-            rule.set("role", promoted_role)  # Pacemaker would ignore a role on the constraint.
-        for index, condition in enumerate(ban.conditions):
-            ET.SubElement(rule, "expression", condition, id=f"{rule_id}-{index}")
-        ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
-    return ET.tostring(patch, "unicode")
+    return build_patch_command(delete=[f"cli-prefer-{name}" for name in names], create=bans)
 
 
 def _list_constraints(move: Move, now: float) -> Iterator[_Constraint]:

@@ -35,7 +35,9 @@ from eip_agent.pacemaker.corosync import (
     find_unconfigured,
     read_qdevice_node_count,
 )
+from eip_agent.pacemaker.duplicates import DuplicateCleanup
 from eip_agent.pacemaker.failover_requests import FailoverRequests
+from eip_agent.pacemaker.merge_bans import MergeBans
 from eip_agent.pacemaker.monitor import (
     ClusterMonitor,
     Controller,
@@ -153,6 +155,8 @@ class PacemakerSource:
         self._cleanup = FailureCleanup(
             store.runtime_files, settings.resources, writer, system.monotonic()
         )
+        self._merge_bans = MergeBans(writer, system)
+        self._duplicates = DuplicateCleanup(writer, self._merge_bans, settings.metadata_lag_seconds)
         self._reprobe = Reprobe(writer)
         self._stale_probes = StaleProbeCleanup(writer)
         self._move_bans = MoveBans(writer, system)
@@ -223,7 +227,11 @@ class PacemakerSource:
         delay_seconds = self._monitor.poll_pacemaker()
         if self._store.cluster_polls.error:
             self._node_attribute.record_poll_error(self._store.system.monotonic())
-        if was_idle or self._store.peek().resources.move_bans:
+        resources = self._store.peek().resources
+        if resources.duplicates:
+            self._store.metadata_wake.set()  # Find out whether the local instance is stale.
+            self._store.status_wake.set()
+        if was_idle or resources.move_bans or resources.merge_bans or resources.duplicates:
             self._store.action_wake.set()
         return delay_seconds
 
@@ -275,6 +283,8 @@ class PacemakerSource:
             # thread since the snapshot was taken.
             if pending_cleanups != self._store.peek().pending_cleanups:
                 self._store.update(pending_cleanups=pending_cleanups)
+        self._duplicates.step(snapshot)
+        self._merge_bans.step(snapshot)
         self._reprobe.step(snapshot)
         self._stale_probes.step(snapshot)
         if self._failover_requests.step(snapshot, self._clock.now_ms()):

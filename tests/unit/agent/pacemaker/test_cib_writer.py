@@ -31,12 +31,13 @@ def find_write_time(
         pytest.param(BUSY, {}, 0, id="no promotable clone"),
         pytest.param("S_IDLE", PROMOTABLE, 0, id="idle"),
         pytest.param(BUSY, PROMOTABLE, 120, id="never idle"),
+        pytest.param(BUSY, {"pacemaker__resources__duplicates": {"app": {}}}, 120, id="duplicate"),
         pytest.param("", PROMOTABLE, 120, id="no response"),
         pytest.param("S_IDLE", {**PROMOTABLE, "corosync__links": {2: False}}, 120, id="DC is lost"),
         pytest.param(BUSY, {"errors__cluster_poll": "timed out"}, 120, id="unknown resources"),
     ],
 )
-def test_change_waits_only_if_it_could_interrupt_a_promotion(
+def test_change_waits_only_if_it_could_interrupt_a_promotion_or_a_merge(
     dc_state: str, changes: dict[str, Any], expected: int
 ) -> None:
     pacemaker = FakePacemaker()

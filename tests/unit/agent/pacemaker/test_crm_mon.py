@@ -123,6 +123,14 @@ def test_failed_start_on_peer_does_not_affect_holder_after_partition() -> None:
     )
 
 
+def test_duplicate_counts_as_failed_only_if_it_has_not_started_since() -> None:
+    text = (SAMPLES / "heal_after_refusal.n2.xml").read_text()
+    for call, state in ((5, "started"), (8, "failed")):  # The start on n1 is call 6.
+        failure = f'<failure op_key="eip_monitor_10000" node="n1" call="{call}"/>'
+        view = parse_crm_mon(text.replace("</failures>", f"{failure}</failures>"), "n1", ["eip"])
+        assert view.resources.duplicates == {"eip": {"n1": state, "n2": "failed"}}
+
+
 def test_failure_of_other_resource_is_ignored_after_partition() -> None:
     """The other resource's name starts with the name of the watched resource."""
     text = (SAMPLES / "heal_after_refusal.n2.xml").read_text()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from eip_agent.pacemaker.actions import Reprobe, StaleProbeCleanup
-from eip_agent.state import ClusterView, LastAction, NodeState
+from eip_agent.state import LastAction, NodeState
 
 from tests.support.agent.builders import (
     ME,
@@ -40,35 +40,6 @@ def test_probe_waits_for_the_recurring_monitor_during_a_partition() -> None:
         assert bool(pacemaker.calls) == (now > 40)
         reprobe.step(with_fields(lost_grant_state(), now=float(now), arbiter__read_at=float(now)))
     assert pacemaker.calls == ["--refresh --resource eip --node n1"] * 2
-
-
-MULTIPLE_ACTIVE = with_view(
-    resources__roles={"eip": "started"}, resources__running_on={"eip": frozenset({"n1", "n2"})}
-)
-FAILED = with_view(
-    resources__roles={"eip": "failed"}, resources__running_on={"eip": frozenset({"n2"})}
-)
-"""The start on n1 timed out but was granted, so Pacemaker finds two instances."""
-
-
-@pytest.mark.parametrize(
-    "view", [MULTIPLE_ACTIVE, FAILED], ids=["started locally", "failed locally"]
-)
-def test_probe_is_repeated_while_resource_is_active_on_multiple_nodes(
-    view: ClusterView,
-) -> None:
-    pacemaker, reprobe = build_reprobe()
-    snapshot = lost_grant_state(corosync__links={2: True}, pacemaker=view)
-    for now in range(20, 32):
-        assert bool(pacemaker.calls) == (now > 21), "one read of the state is not enough"
-        reprobe.step(with_fields(snapshot, now=float(now), arbiter__read_at=float(now)))
-    assert pacemaker.calls == ["--refresh --resource eip --node n1"] * 2
-    pacemaker.calls.clear()
-    for change in ({"arbiter__status": status(ME, term=3)}, {"pacemaker": with_view()}):
-        for now in range(40, 60):
-            resolved = with_fields(snapshot, now=float(now), arbiter__read_at=float(now), **change)
-            reprobe.step(resolved)
-    assert not pacemaker.calls
 
 
 @pytest.mark.parametrize(
