@@ -334,19 +334,22 @@ def _decide_monitor_on_holder(
 def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressStatus) -> bool:
     """Return True if the IP's current grant is newer than the grant that allowed the local start.
 
-    Normally, the newer grant is the one with the higher term (sequence number).
+    Normally, the newer grant is the one with the higher term (sequence number). It counts only
+    after the IP has moved. While EC2 fails to move the IP, this node still serves the clients.
     """
     action = snapshot.last_actions[resource]
     if action.unconfirmed:
         # The start relied on IMDS, so `action.term` may be outdated. A grant with a higher term
         # could still predate the start. Require other evidence: either the IP has left this
-        # instance, or it is moving to a node that has sent a report since the start.
+        # instance, or it is moving to a node that has sent a report since the start. The latter is
+        # needed only for an overlay IP, which IMDS does not list.
         holder_seen_at = snapshot.arbiter.report_seen_at.get(address.holder or "", NEVER)
         is_moving = address.phase != SETTLED and address.term > (action.term or 0)
         return has_ip_left(snapshot, resource) or (
-            is_moving and holder_seen_at > action.recorded_at
+            is_moving and holder_seen_at > action.recorded_at and not action.public_ip
         )
-    if snapshot.arbiter.status is None:
+    has_moved = address.phase == SETTLED or has_ip_left(snapshot, resource)
+    if snapshot.arbiter.status is None or not has_moved:
         return False
     if action.term is None:
         return True  # The resource runs without a known grant, so any grant takes precedence.

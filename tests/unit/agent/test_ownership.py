@@ -338,9 +338,22 @@ def test_start_falls_back_on_imds_if_the_status_is_not_updated() -> None:
     )
 
 
-def test_unconfirmed_start_loses_to_a_move_to_a_reporting_node() -> None:
-    """During an EC2 outage, IMDS still shows the IP although the other node runs the service."""
-    action = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", unconfirmed=True)
+@pytest.mark.parametrize("unconfirmed", [False, True])
+def test_service_keeps_running_until_ec2_has_moved_the_ip(unconfirmed: bool) -> None:
+    action = LastAction("started", 80.0, term=3, public_ip="203.0.113.7", unconfirmed=unconfirmed)
+    snapshot = build_started_state(
+        arbiter__status=status(PEER, term=4, phase="moving"),
+        arbiter__report_seen_at={PEER: 98.0},
+        last_actions={"eip": action},
+    )
+    assert decide_monitor(snapshot, "eip", LAG_SECONDS).outcome == "unknown"
+    assert not has_lost_grant(snapshot, "eip")
+    moved = with_fields(snapshot, imds__observations={"eip": ImdsObservation(False, 98.0, 99.0)})
+    assert decide_monitor(moved, "eip", LAG_SECONDS).outcome == "lost"
+
+
+def test_unconfirmed_overlay_start_loses_to_a_move_to_a_reporting_node() -> None:
+    action = LastAction("started", 80.0, term=3, unconfirmed=True)
     snapshot = build_started_state(
         arbiter__status=status(PEER, term=4, phase="moving"), last_actions={"eip": action}
     )
