@@ -9,8 +9,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster.helpers import AGENT_CONFIG
+from tests.e2e.cluster.helpers import AGENT_CONFIG, read_cib
 from tests.e2e.cluster.migration import SETUP_BLOCK, STEP_PAUSE_SECONDS, Migration
+from tests.e2e.docs.pages import read_blocks
 from tools.lab.deployment import ARBITRATION_FUNCTIONS
 from tools.lab.environment import install_agents, real_cluster, start_agent
 from tools.lab.solutions import Awseip
@@ -26,6 +27,16 @@ def migration() -> Iterator[Migration]:
         cluster.pcs("n1", "resource", "create", "other", "ocf:heartbeat:Dummy")
         install_agents(env)
         yield Migration(env)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def original_resources(migration: Migration) -> str:
+    return read_cib(migration.env.cluster, "resources", "n1")
+
+
+def query_multiple_active(migration: Migration, *resources: str) -> list[str]:
+    query = ["crm_resource", "--meta", "--get-parameter", "multiple-active", "--resource"]
+    return [migration.env.cluster.run("n1", [*query, name]).stdout.strip() for name in resources]
 
 
 def reenable_agents(migration: Migration, resources: str) -> None:
@@ -51,10 +62,31 @@ def test_setup_adds_the_ip_to_a_group_without_a_restart(migration: Migration) ->
     assert migration.fail_over("stop", "eip") <= set(ARBITRATION_FUNCTIONS)
 
 
-def test_leave_without_a_replacement_works_after_the_stack_is_deleted(migration: Migration) -> None:
+def test_setup_blocks_the_group_again_after_the_documented_rollback(migration: Migration) -> None:
+    assert query_multiple_active(migration, "web", "app") == ["block", "stop_unexpected"]
+    (block,) = [each for each in read_blocks("operations.md") if "eip-agent-merge-" in each.text]
+    migration.env.cluster.run("n1", ["sh", "-ec", block.text])
+    assert query_multiple_active(migration, "web", "app") == ["", "stop_unexpected"]
+    migration.run_documented_setup(SETUP_BLOCK)
+    assert query_multiple_active(migration, "web", "app") == ["block", "stop_unexpected"]
+
+
+def test_setup_gives_a_new_member_its_own_value_without_a_restart(migration: Migration) -> None:
+    cluster = migration.env.cluster
+    cluster.pcs("n1", "resource", "create", "late", "ocf:heartbeat:Dummy", "--group", "web")
+    assert query_multiple_active(migration, "late") == ["block"]
+    migration.run_documented_setup(SETUP_BLOCK)
+    assert query_multiple_active(migration, "late") == ["stop_unexpected"]
+    cluster.pcs("n1", "resource", "delete", "late")
+
+
+def test_leave_without_a_replacement_works_after_the_stack_is_deleted(
+    migration: Migration, original_resources: str
+) -> None:
     fault = migration.env.aws.faults.set("error", principal="n[12]", status=400)
     migration.leave("to nothing", interrupt=True)
     fault.clear()
+    assert read_cib(migration.env.cluster, "resources", "n1") == original_resources
     assert migration.env.world.holder() == migration.nodes[0]
 
 

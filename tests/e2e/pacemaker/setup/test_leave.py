@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from eip_agent.pacemaker.cib import parse_xml
+from eip_agent.system import check_command
 from eip_agent.tools.setup.plan import CommandBuilder, Planner
 
 OVERLAY_IP = {"address": "10.9.0.1", "allocation_id": "rtb-1,rtb-2:10.9.0.1/32", "active_node": ""}
@@ -73,14 +74,24 @@ class CibFile:
         command = [program, *options, *arguments]
         subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=120)
 
-    def run_setup(self, leave: str | None = None) -> None:
+    def query_multiple_active(self, resource: str) -> str:
+        """Return the effective value according to Pacemaker, or "" if it is not set."""
+        query = "crm_resource", "--resource", resource, "--meta", "-g", "multiple-active"
+        environment = {"CIB_file": str(self.path)}
+        return check_command(*query, environment=environment, timeout_seconds=120).output.strip()
+
+    def plan(self, leave: str | None = None) -> list[list[str]]:
         builder = CommandBuilder(self.read(), ["vip"], {"vip": OVERLAY_IP}, "pcs", "eth0")
         arguments = Namespace(service=None, leave=leave, yes=True)
         status: dict[str, Any] = {"node_names": {}}
         planner = Planner(builder, parse_xml(CRM_MON, "crm_mon"), status, "n1", 1, arguments)
-        for command in (planner.plan_join() if leave is None else planner.plan_leave([])).commands:
-            if command[0] != "crm_resource":  # Starting and probing need a running cluster.
-                self.run(*command)
+        plan = planner.plan_join() if leave is None else planner.plan_leave([])
+        # Starting and probing need a running cluster.
+        return [command for command in plan.commands if command[0] != "crm_resource"]
+
+    def run_setup(self, leave: str | None = None) -> None:
+        for command in self.plan(leave):
+            self.run(*command)
 
 
 @pytest.mark.parametrize(
@@ -98,6 +109,8 @@ def test_leave_restores_the_configuration(
     before = cib.read_configuration()
     cib.run_setup()
     assert cib.read().find(".//primitive[@provider='eip-arbiter']") is not None
+    ban = '<rsc_location id="eip-arbiter-merge-vip-on-n2" rsc="vip" node="n2" score="-INFINITY"/>'
+    cib.run("cibadmin", "--create", "--scope", "constraints", "--xml-text", ban)
     cib.run_setup(leave)
     assert cib.read_configuration() == before
 
@@ -124,3 +137,75 @@ def test_leave_keeps_the_changes_of_the_operator(tmp_path: Path) -> None:
         assert [pair.get("value") for pair in cib.read().iterfind(f".{xpath}//nvpair")] == [value]
         cib.run("cibadmin", "--delete", "--xpath", f"{xpath}/{element}")
     assert cib.read_configuration() == expected.read_configuration()
+
+
+def build_meta(set_id: str, value: str, rule: str = "") -> str:
+    nvpair = f'<nvpair id="{set_id}-value" name="multiple-active" value="{value}"/>'
+    return f'<meta_attributes id="{set_id}">{rule}{nvpair}</meta_attributes>'
+
+
+def build_app(content: str) -> str:
+    return f'<primitive id="app" {DUMMY}>{content}</primitive>'
+
+
+def add_default(value: str, rule: str = "") -> dict[str, str]:
+    defaults = f"<rsc_defaults>{build_meta('default', value, rule)}</rsc_defaults>"
+    return {"<constraints/>": f"<constraints/>{defaults}"}
+
+
+WEB = f'<group id="web"><primitive id="vip" {SUSE_AGENT}>{PARAMETERS}</primitive>{APP}</group>'
+EXPIRED = """<rule id="rule" score="0">
+<date_expression id="date" operation="lt" end="2000-01-01"/></rule>"""
+WITH_TEMPLATE = {
+    APP: '<primitive id="app" template="base"/>',
+    "<resources>": f'<resources><template id="base" {DUMMY}>{build_meta("m", "stop_only")}'
+    "</template>",
+}
+WITH_SHARED_SET = {
+    APP: build_app('<meta_attributes id-ref="shared"/>'),
+    "</group>": '<meta_attributes id="shared"/></group>',
+}
+# Each case has its replacements in the CIB's text, and the resulting values of `web` and `app`.
+BLOCKING_CASES = {
+    "no settings": ({}, "block", "stop_unexpected"),
+    "fencing": ({'value="false"': 'value="true"'}, "", "stop_unexpected"),
+    "old Pacemaker": ({"2.1.5": "2.1.2"}, "block", "stop_start"),
+    "default": (add_default("stop_only"), "block", "stop_only"),
+    "default with a rule": (add_default("stop_only", EXPIRED), "", ""),
+    "member with a rule": ({APP: build_app(build_meta("m", "stop_only", EXPIRED))}, "", ""),
+    "template": (WITH_TEMPLATE, "block", "stop_only"),
+    "shared set": (WITH_SHARED_SET, "block", "stop_unexpected"),
+    "group value": ({APP: APP + build_meta("m", "stop_only")}, "stop_only", "stop_unexpected"),
+    "cloned group": ({WEB: f'<clone id="all">{WEB}</clone>'}, "", "stop_unexpected"),
+}
+
+
+@pytest.mark.parametrize("case", BLOCKING_CASES)
+def test_setup_blocks_a_group_only_if_no_member_inherits_that(tmp_path: Path, case: str) -> None:
+    replacements, *expected = BLOCKING_CASES[case]
+    cib = CibFile(tmp_path / "cib.xml", WEB)
+    for old, new in replacements.items():
+        cib.path.write_text(cib.path.read_text().replace(old, new))
+    before = cib.read_configuration()
+    cib.run_setup()
+    assert [cib.query_multiple_active(name) for name in ("web", "app")] == expected
+    assert cib.query_multiple_active("vip-local") != "block"
+    assert cib.plan() == []
+    cib.run_setup("")
+    assert cib.read_configuration() == before
+
+
+def test_no_member_inherits_block_at_any_step_of_setup_or_leave(tmp_path: Path) -> None:
+    cib = CibFile(tmp_path / "cib.xml", WEB)
+    for leave in (None, ""):
+        for command in cib.plan(leave):
+            cib.run(*command)
+            assert cib.query_multiple_active("app") != "block", command
+
+
+def test_setup_unblocks_the_group_after_fencing_is_enabled(tmp_path: Path) -> None:
+    cib = CibFile(tmp_path / "cib.xml", WEB)
+    cib.run_setup()
+    cib.run("crm_attribute", "--name", "stonith-enabled", "--update", "true")
+    cib.run_setup()
+    assert cib.query_multiple_active("web") == ""

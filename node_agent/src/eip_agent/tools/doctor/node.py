@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from eip_agent import __version__, health, system
 from eip_agent.pacemaker.cib import Cib, parse_xml
+from eip_agent.pacemaker.multiple_active import STOP_UNEXPECTED_MIN_VERSION
 from eip_agent.state import ClusterView
 from eip_agent.tools.doctor.findings import (
     DYNAMODB,
@@ -30,7 +31,7 @@ from eip_agent.tools.doctor.findings import (
     ok,
     warning,
 )
-from eip_agent.tools.doctor.resources import STOP_UNEXPECTED_MIN_VERSION, TRUE_VALUES
+from eip_agent.tools.doctor.resources import TRUE_VALUES
 from eip_agent.tools.status import AgentUnavailableError, describe_problems, is_outdated
 
 # Each entry is (minimum version, level of the finding, limitation of older versions), oldest first.

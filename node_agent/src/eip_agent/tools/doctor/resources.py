@@ -33,6 +33,7 @@ from eip_agent.pacemaker.crm_mon import (
     get_base_name,
     get_cluster_options,
 )
+from eip_agent.pacemaker.multiple_active import STOP_UNEXPECTED_MIN_VERSION
 from eip_agent.pacemaker.promotion_order import LOOP_REMEDIATION, find_missing_orders
 from eip_agent.pacemaker.scheduler import ServiceGraph, build_unknown_placements, predict_placements
 from eip_agent.pacemaker.takeover import EventKind, Takeovers
@@ -55,9 +56,6 @@ START_TIMEOUT_SECONDS = 60.0
 MIN_START_TIMEOUT_SECONDS = 20.0
 """The shortest start timeout that satisfies the timing rule in docs/internals/architecture.md."""
 _MAX_MONITOR_INTERVAL_SECONDS = 60.0
-
-STOP_UNEXPECTED_MIN_VERSION = (2, 1, 3)
-"""The first Pacemaker version that supports `multiple-active=stop_unexpected`."""
 
 # The spellings of true that Pacemaker accepts.
 TRUE_VALUES = ("true", "yes", "on", "1", "y")

@@ -28,7 +28,6 @@ from __future__ import annotations
 import argparse
 import base64
 import copy
-import re
 import shlex
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator, Mapping, Sequence
@@ -38,7 +37,13 @@ from typing import Any, NamedTuple
 
 from eip_contract.validation import NAME_PATTERN
 
-from eip_agent.pacemaker.crm_mon import find_assigned_nodes, find_running_nodes, get_base_name
+from eip_agent.pacemaker import multiple_active
+from eip_agent.pacemaker.crm_mon import (
+    MERGE_BAN_PREFIX,
+    find_assigned_nodes,
+    find_running_nodes,
+    get_base_name,
+)
 from eip_agent.pacemaker.promotion_order import (
     LOOP_REMEDIATION,
     MissingOrder,
@@ -93,7 +98,6 @@ _ID_PREFIX = "eip-agent-"
 
 The prefix lets `--leave` distinguish them from identical settings that the operator made.
 """
-_STOP_UNEXPECTED_PREFIX = f"{_ID_PREFIX}multiple-active-"
 _PROMOTION_ORDER_PREFIX = f"{_ID_PREFIX}promote-"
 
 # Neither the arbiter's resource agent nor IPaddr2 supports live migration, which a resource could
@@ -236,9 +240,9 @@ class Planner:
         to_start = running + [get_local_id(n) for n in running if builder.needs_local_resource(n)]
         # `dataclasses.replace` returns a copy of the builder for only the selected resources.
         selection = replace(builder, resources=selected)
-        changes = list(selection.add_resources(service))
-        # An IP resource that needs no other change can get its promotion order from any node.
+        # An IP resource that needs no other change can get its missing settings from any node.
         complete = [name for name in builder.resources if name not in (*pending, *selected)]
+        changes = list(selection.add_resources(service, complete))
         other_orders = find_missing_orders(builder.cib, complete)
         changes += builder.create_promotion_orders(other_orders)
         notes = map(_describe_order, [*selection.predict_missing_orders(service), *other_orders])
@@ -315,7 +319,7 @@ class Planner:
         """
         builder = self.builder
         orders = find_missing_orders(builder.cib, builder.resources)
-        commands = list(builder.create_promotion_orders(orders))
+        commands = [*builder.create_promotion_orders(orders), *builder.update_group_blocking()]
         if commands:
             # A change to the CIB would abort a move that is in progress.
             commands.insert(0, _WAIT_UNTIL_IDLE)
@@ -657,12 +661,13 @@ class CommandBuilder:
                         f"--address {stock_ip} --resource {stock_id}{table_options}"
                     )
 
-    def add_resources(self, service: str) -> Iterator[Command]:
+    def add_resources(self, service: str, complete: Sequence[str] = ()) -> Iterator[Command]:
         """Yield the commands that give each floating IP an `ocf:eip-arbiter:eip` resource.
 
         An existing `awseip` or `aws-vpc-move-ip` resource is converted in place. A missing resource
         is created, and is grouped or colocated with `service`. An overlay IP also gets a "local"
-        `IPaddr2` resource, which adds the IP to the network interface.
+        `IPaddr2` resource, which adds the IP to the network interface. `complete` lists other IP
+        resources that are already set up, but whose groups may lack `multiple-active` settings.
 
         Raises:
             SetupError: An ID is taken, a resource cannot be converted, or a local resource lacks
@@ -688,7 +693,19 @@ class CommandBuilder:
         placement, groups = self._place_resources(service)
         yield from map(self._build_edit_command, placement)
         yield from self.create_promotion_orders(self.predict_missing_orders(service))
-        yield from self._set_stop_unexpected(groups)
+        draft = build_draft(self.cib, placement)
+        ip_resources = self._select_arbiter_resources([*self.resources, *complete])
+        blocking = multiple_active.plan_blocking(draft, ip_resources)
+        for setting in dict.fromkeys([*self._plan_stop_unexpected(groups), *blocking]):
+            yield self._set_multiple_active(setting)
+
+    def update_group_blocking(self) -> Iterator[Command]:
+        """Yield the commands that block the IP resources' groups, or unblock them with fencing."""
+        if multiple_active.is_fencing_enabled(self.cib):
+            yield from self._delete_multiple_active("group")
+        ip_resources = self._select_arbiter_resources(self.resources)
+        for setting in multiple_active.plan_blocking(self.cib, ip_resources):
+            yield self._set_multiple_active(setting)
 
     def predict_missing_orders(self, service: str) -> list[MissingOrder]:
         """Return the promotion orders that the resources need once they run with `service`."""
@@ -928,32 +945,44 @@ class CommandBuilder:
             self._check_id_unused(constraint_id)
             yield NewConstraint(action, constraint_id, first, second)
 
-    def _set_stop_unexpected(self, groups: Mapping[str, str]) -> Iterator[Command]:
-        """Yield the commands that set `multiple-active=stop_unexpected`.
+    def _select_arbiter_resources(self, names: Sequence[str]) -> list[str]:
+        """Return the IP resources that use `ocf:eip-arbiter:eip` once setup is complete."""
+        types = ("", _ARBITER_AGENT, *_STOCK_AGENTS)
+        return [name for name in names if self.get_type(name) in types]
 
-        The commands apply to setup's `IPaddr2` resources, and to each resource that shares a group
-        with a floating IP resource. They do not apply to the floating IP resources themselves.
+    def _plan_stop_unexpected(self, groups: Mapping[str, str]) -> list[multiple_active.Setting]:
+        """Return the missing `multiple-active=stop_unexpected` settings, regardless of fencing.
 
-        With `stop_unexpected`, Pacemaker stops only the extra instance after a split-brain. That
-        value requires Pacemaker 2.1.3. An existing setting or resource default is not overridden.
+        They apply to setup's `IPaddr2` resources, and to each resource that shares a group with a
+        floating IP resource. They do not apply to the floating IP resources themselves.
 
         Args:
             groups: The group of each IP resource ("" for no group).
         """
-        setting_xpath = ".//nvpair[@name='multiple-active']"
-        has_default = self.cib.find(f"configuration/rsc_defaults/{setting_xpath}") is not None
-        if has_default or _get_pacemaker_version(self.cib) < (2, 1, 3):
-            return
         members = [member for group in groups.values() for member in self._get_members(group)]
         names = [member for member in members if member not in self.resources]
         names += [get_local_id(name) for name in self.resources if self.needs_local_resource(name)]
-        for name in dict.fromkeys(names):
-            primitive = self.resolve(name)
-            # `primitive` is None for a local resource that this plan has yet to create.
-            if primitive is None:
-                yield self._build("set_stop_unexpected", id=name)
-            elif primitive.find(setting_xpath) is None:
-                yield _build_stop_unexpected_command(self.cib, name)
+        return multiple_active.plan_stop_unexpected(self.cib, names)
+
+    def _set_multiple_active(self, setting: multiple_active.Setting) -> Command:
+        """Return the command that sets `multiple-active`, with an ID that `--leave` recognizes."""
+        name, resource = setting.resource, self.find(setting.resource)
+        if resource is None:  # This plan has yet to create the local resource or the group.
+            if name in map(get_local_id, self.resources):
+                return self._build("set_multiple_active", id=name, value=setting.value)
+            resource = ET.Element("group")
+        # Prefer the resource's first set, because `pcs` edits only that set.
+        usable_ids = (
+            section.attrib["id"]
+            for section in resource.iterfind("meta_attributes[@id]")
+            if section.find("rule") is None and not _find_referenced_ids([section], self.cib)
+        )
+        set_id = next(usable_ids, f"{_ID_PREFIX}meta-{name}")
+        update = ET.Element(resource.tag, id=name)
+        section = ET.SubElement(update, "meta_attributes", id=set_id)
+        attributes = {"name": multiple_active.ATTRIBUTE, "value": setting.value}
+        ET.SubElement(section, "nvpair", attributes, id=setting.nvpair_id)
+        return ["cibadmin", "--modify", "--xml-text", ET.tostring(update, "unicode")]
 
     # Removing arbiter resources
 
@@ -987,15 +1016,22 @@ class CommandBuilder:
         """Yield the commands that delete setup's alert, promotion orders and resource settings.
 
         A setting whose value the operator has changed now belongs to the operator, and stays.
+        The commands also delete the bans that the agents created after partitions merged.
         """
         if self._find_alerts():
             yield _build_delete_command(f'//alert[@path="{ALERT_AGENT}"]')
-        for order in self.cib.iterfind("configuration/constraints/rsc_order"):
-            if (order_id := order.get("id", "")).startswith(_PROMOTION_ORDER_PREFIX):
-                yield _build_delete_command(f'//rsc_order[@id="{order_id}"]')
-        for nvpair in self.cib.iterfind(".//nvpair[@value='stop_unexpected']"):
-            if (nvpair_id := nvpair.get("id", "")).startswith(_STOP_UNEXPECTED_PREFIX):
-                yield _build_delete_command(f'//nvpair[@id="{nvpair_id}"]')
+        for constraint in self.cib.iterfind("configuration/constraints/*"):
+            constraint_id = constraint.get("id", "")
+            if constraint_id.startswith((_PROMOTION_ORDER_PREFIX, MERGE_BAN_PREFIX)):
+                yield _build_delete_command(f'//{constraint.tag}[@id="{constraint_id}"]')
+        # Groups come first, so that their members never inherit `block`.
+        yield from self._delete_multiple_active("group")
+        yield from self._delete_multiple_active("primitive")
+
+    def _delete_multiple_active(self, tag: str) -> Iterator[Command]:
+        """Yield the commands that delete setup's setting from each "group" or "primitive"."""
+        for setting in multiple_active.find_setup_settings(self.cib, tag):
+            yield _build_delete_command(f'//nvpair[@id="{setting.nvpair_id}"]')
 
     def build_replacement(self, name: str, target_agent: str) -> ET.Element | None:
         """Return the `awseip` or `aws-vpc-move-ip` definition that `--leave` gives a resource.
@@ -1218,13 +1254,6 @@ def _get_values(element: ET.Element | None, tag: str) -> dict[str, str]:
     return {nvpair.get("name", ""): nvpair.get("value", "") for nvpair in nvpairs}
 
 
-def _get_pacemaker_version(cib: ET.Element) -> tuple[int, ...]:
-    """Return the DC's version, such as (2, 1, 5) for "2.1.5-a3f44794f94", or () if unknown."""
-    nvpair = cib.find("configuration/crm_config//nvpair[@name='dc-version']")
-    release = "" if nvpair is None else nvpair.get("value", "").partition("-")[0]
-    return tuple(int(number) for number in re.findall("[0-9]+", release)[:3])
-
-
 def _is_promotable(resource: ET.Element) -> bool:
     """Return True for a promotable clone or bundle, including the legacy names of both."""
     if resource.tag == "bundle":
@@ -1381,7 +1410,7 @@ _SHELL_TEMPLATES = {
         "{parameters} op monitor interval=10s meta {meta}",
         # Without --force, both shells would stop the resource first.
         "delete_resource": "resource delete --force {id}",
-        "set_stop_unexpected": "resource meta {id} multiple-active=stop_unexpected",
+        "set_multiple_active": "resource meta {id} multiple-active={value}",
         "create_group": "resource group add {id} {members}",
         "add_to_group": "resource group add {group} {id} --{position}",
         "colocate": "constraint colocation add {first} with {second} id={id}",
@@ -1402,7 +1431,7 @@ _SHELL_TEMPLATES = {
         "create_local_resource": "configure primitive {id} ocf:heartbeat:IPaddr2 "
         "params {parameters} op monitor interval=10s meta {meta}",
         "delete_resource": "--force configure delete {id}",
-        "set_stop_unexpected": "resource meta {id} set multiple-active stop_unexpected",
+        "set_multiple_active": "resource meta {id} set multiple-active {value}",
         "create_group": "configure group {id} {members}",
         "add_to_group": "configure modgroup {group} add {id} {position}",
         "colocate": "configure colocation {id} inf: {first} {second}",
@@ -1455,17 +1484,3 @@ def _build_delete_command(xpath: str) -> Command:
     """
     container = f'parent::*[count(*)=1][self::alerts or starts-with(@id,"{_ID_PREFIX}")]'
     return ["cibadmin", "--delete-all", "--force", "--xpath", f"{xpath}|{xpath}/{container}"]
-
-
-def _build_stop_unexpected_command(cib: ET.Element, name: str) -> Command:
-    """Return the command that sets `multiple-active=stop_unexpected` with a recognizable ID.
-
-    The attribute goes into the resource's first set, because `pcs` edits only that set.
-    """
-    sets = cib.findall(f".//primitive[@id='{name}']/meta_attributes[@id]")
-    set_id = sets[0].attrib["id"] if sets else f"{_ID_PREFIX}meta-{name}"
-    update = ET.Element("primitive", id=name)
-    section = ET.SubElement(update, "meta_attributes", id=set_id)
-    setting = {"name": "multiple-active", "value": "stop_unexpected"}
-    ET.SubElement(section, "nvpair", setting, id=_STOP_UNEXPECTED_PREFIX + name)
-    return ["cibadmin", "--modify", "--xml-text", ET.tostring(update, "unicode")]
