@@ -28,6 +28,17 @@ VIOLATION = re.compile(r"^[Ss]eed \d+: |VIOLA|^FAILED |^The scenario failed")
 MAX_FAILURES = 5
 """A suite stops after this many failed batches."""
 BATCH_TIMEOUT_SECONDS = 1_800.0
+MERGE_BATCHES = (
+    "group group-overlay",
+    "web",
+    "overlay two-ips",
+    "promotable paf",
+    "ip-with-service service-with-ip ip-last ip-last-overlay",
+    "preference preference-overlay",
+    "three-ignore three-stop",
+    "quorum-freeze quorum-stop",
+)
+"""The variants of the lab's merge suite that run in each batch."""
 
 
 @dataclass
@@ -179,7 +190,7 @@ def build_suites() -> list[Suite]:
             program="debootstrap",
             max_batches=len(releases),
         ),
-        # These batches take up to half an hour, so all other suites get their first turn earlier.
+        # These batches take up to an hour, so all other suites get their first turn earlier.
         Suite(
             "production",
             "all scenarios on one production cluster and its control",
@@ -198,6 +209,16 @@ def build_suites() -> list[Suite]:
             lambda seed: f"{run} tools.lab run switchover --variants {move_variants[seed % 3]}",
             program="fence_aws",
             timeout_seconds=2 * BATCH_TIMEOUT_SECONDS,
+        ),
+        Suite(
+            "production",
+            "merges of partitions on some kinds of clusters",
+            40,
+            lambda seed: (
+                f"{run} tools.lab run merge --variants {MERGE_BATCHES[seed % len(MERGE_BATCHES)]}"
+            ),
+            program="fence_aws",
+            timeout_seconds=3 * BATCH_TIMEOUT_SECONDS,
         ),
     ]
 

@@ -18,6 +18,7 @@ from tools.lab.emulator.server import PortError
 from tools.lab.scenarios import (
     failover,
     layouts,
+    merge,
     on_call,
     outages,
     peers,
@@ -41,6 +42,7 @@ SUITES: dict[str, Suite[Any]] = {
     "failover": failover.SUITE,
     "production": production.SUITE,
     "switchover": switchover.SUITE,
+    "merge": merge.SUITE,
     "peers": peers.SUITE,
     "outages": outages.SUITE,
     "layouts": layouts.SUITE,

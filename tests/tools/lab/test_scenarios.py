@@ -17,7 +17,6 @@ from tools.lab.emulator.faults import FaultSwitch
 from tools.lab.scenarios import outages, peers
 from tools.lab.scenarios.context import Context
 from tools.lab.scenarios.results import (
-    ExpectedFailure,
     Result,
     format_measurements,
     format_verdict,
@@ -25,8 +24,6 @@ from tools.lab.scenarios.results import (
 )
 from tools.lab.scenarios.runner import Options, Scenario, Suite
 from tools.lab.solutions import EipArbiter, Solution
-
-EXPECTED_FAILURES = {"a": ExpectedFailure("a defect", "no gap")}
 
 
 class FakeContext(Context):
@@ -72,47 +69,6 @@ def test_runner_records_failures_and_replaces_the_cluster_afterward() -> None:
     ]
     assert results[1].overruns == ["seconds is 4, expected at most 3"]
     assert len(clusters) == 2
-
-
-@pytest.mark.parametrize(
-    ("variant", "unmet", "failures"),
-    [
-        ("a", ["no gap"], []),
-        ("a", [], ["passed despite an expected failure: a defect"]),
-        ("a", ["one move"], ["expected: one move"]),
-        ("a", ["no gap", "one move"], ["expected: one move"]),
-        ("b", ["no gap"], ["expected: no gap"]),
-        ("b", [], []),
-    ],
-)
-def test_expected_failure_requires_and_excuses_only_its_own_expectation(
-    variant: str, unmet: list[str], failures: list[str]
-) -> None:
-    def run(ctx: Context) -> None:
-        for description in unmet:
-            ctx.expect(False, description)
-
-    ctx, scenario = FakeContext(), Scenario("merge", "", run, expected_failures=EXPECTED_FAILURES)
-    assert scenario.execute(ctx, variant=variant).failures == failures
-    assert ctx.is_reusable == (not unmet)
-
-
-def test_expected_failure_does_not_excuse_a_setup_error() -> None:
-    prepare = MagicMock(side_effect=ClusterError("no gap"))
-    scenario = Scenario(
-        "merge", "", MagicMock(), expected_failures=EXPECTED_FAILURES, prepare=prepare
-    )
-    result = scenario.execute(FakeContext(), variant="a")
-    assert not result.ok
-    assert not result.expected_failure
-
-
-def test_verdict_does_not_count_an_expected_failure_as_passed() -> None:
-    results = [Result("stop", "a"), Result("merge", "a", expected_failure="a defect")]
-    assert format_verdict(results).splitlines() == [
-        "XFAIL merge (a, run 0): a defect",
-        "1 of 2 scenarios passed, and 1 failed as expected.",
-    ]
 
 
 def test_output_shows_measurements_and_failures(tmp_path: Path) -> None:

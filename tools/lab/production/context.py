@@ -165,8 +165,8 @@ class ProductionContext(RealContext):
         self.wait(self._is_steady, "the cluster is ready for a switchover")
         return str(self.world.holder())
 
-    def restore(self) -> None:
-        """Clear all faults, requests, added location constraints and failures. Repair replicas."""
+    def clear_faults(self) -> None:
+        """Clear all faults and requests, and start the nodes and the agents that are down."""
         self.aws.faults.clear()
         self.restore_aws()
         self.cluster.heal()
@@ -177,6 +177,10 @@ class ProductionContext(RealContext):
             self.call_api("cancel")
             for node in self.cluster.nodes:
                 self.start_agent(node)
+
+    def restore(self) -> None:
+        """Clear all faults, requests, added location constraints and failures. Repair replicas."""
+        self.clear_faults()
         for constraint in self.pacemaker.list_location_constraints():
             if constraint not in self.permanent_constraints:
                 self.pacemaker.delete_location_constraint(constraint)

@@ -1,4 +1,4 @@
-"""The steps and checks of planned moves, which the `production` and `switchover` suites share."""
+"""The steps and checks of planned moves, which several suites share."""
 
 from __future__ import annotations
 
@@ -32,6 +32,15 @@ def move_manually(ctx: ProductionContext) -> Iterator[None]:
     yield
     ctx.wait_until_idle()
     ctx.pacemaker.end_move(ctx.service)
+
+
+def activate(ctx: ProductionContext, node: str) -> None:
+    """Make a node the active node before a scenario begins."""
+    if ctx.active != node:
+        ctx.standby = node
+        with move_manually(ctx):
+            ctx.wait_until_served(node)
+        ctx.prepare()
 
 
 def stall_replica(ctx: ProductionContext) -> None:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
+import time
 from pathlib import Path
 
 from tools.lab.cluster.protocol import ClusterError
@@ -11,6 +14,10 @@ from tools.lab.production.service import Service
 
 REQUEST_CONSTRAINT_PREFIX = "eip-arbiter-move"
 """The start of the ID of each constraint that an agent creates for a failover request."""
+
+# The lead must exceed the CPU time that another controller uses until the election.
+_ELECTION_LEAD_SECONDS = 0.3
+_ELECTION_LEAD_TIMEOUT_SECONDS = 120.0
 
 
 class Pacemaker:
@@ -49,6 +56,22 @@ class Pacemaker:
         """Return True if there is a DC, and it has no transition in progress."""
         return "S_IDLE" in self.run('crmadmin --status "$(crmadmin -qD)" 2>&1 || true')
 
+    def favor_in_elections(self, node: str) -> None:
+        """Make a node win the next DC election, without restarting anything.
+
+        Pacemaker elects the controller that has used the most CPU time in user mode. This method
+        keeps the controller busy with SIGUSR2, which disables a debug log that is already disabled.
+        """
+        # Linux truncates the process name pacemaker-controld to 15 characters.
+        pids = {n: min(self._cluster.node(n).pids("pacemaker-contr")) for n in self._cluster.nodes}
+        pid, deadline = pids.pop(node), time.monotonic() + _ELECTION_LEAD_TIMEOUT_SECONDS
+        target_seconds = max(map(_read_user_seconds, pids.values())) + _ELECTION_LEAD_SECONDS
+        while _read_user_seconds(pid) < target_seconds:
+            if time.monotonic() > deadline:
+                raise ClusterError(f"Cannot make {node} win the next DC election")
+            os.kill(pid, signal.SIGUSR2)
+            os.sched_yield()
+
     def list_location_constraints(self, prefix: str = "") -> list[str]:
         """Return the IDs of the location constraints that start with a prefix."""
         xml = self.run("cibadmin --query --scope constraints")
@@ -70,3 +93,8 @@ class Pacemaker:
 
     def _get_log_path(self, node: str) -> Path:
         return self._cluster.node(node).disk / "var/log/pacemaker/pacemaker.log"
+
+
+def _read_user_seconds(pid: int) -> float:
+    """Return the CPU time that a process has used in user mode. See proc_pid_stat(5)."""
+    return int(Path(f"/proc/{pid}/stat").read_text().split()[13]) / os.sysconf("SC_CLK_TCK")

@@ -19,6 +19,7 @@ from tools.lab.production.fencing import FENCE_AGENT, Fencing
 from tools.lab.production.postgres import BIN_DIR, Postgres
 from tools.lab.production.service import Service
 from tools.lab.production.web import Nginx, SlowService
+from tools.lab.quorum_device import build_device_config, set_quorum_policy, wait_for_new_table
 from tools.lab.solutions import RESOURCE, Awseip, AwsVpcMoveIp
 
 _FILE_BY_PACKAGE = {
@@ -39,12 +40,15 @@ class Variant:
         create_service: Returns the service, which is not installed yet.
         size: The number of nodes.
         token_ms: Corosync's token timeout. The default is Corosync's own.
-        quorum: The votequorum options, if they differ from the defaults.
+        quorum_policy: The `no-quorum-policy` if the arbiter is the quorum device, or else "".
         properties: The cluster properties that differ from those of `tools.lab.environment`.
         defaults: The resource defaults that differ from those of `tools.lab.environment`.
         has_fencing: True if the cluster uses `fence_aws`.
         has_overlay_ip: True for an overlay IP, and False for an Elastic IP.
+        extra_ips: The resource names of additional Elastic IPs, which the client does not use.
         is_control: True if `awseip` or `aws-vpc-move-ip` manages the IP.
+        placement: The `pcs` commands that place an `awseip` or `aws-vpc-move-ip` resource, which
+            setup then converts. By default, setup creates and places the IP's resource.
         before_setup: Shell commands to run on a node before the IP's resource is created.
         after_setup: Shell commands to run on a node afterward.
     """
@@ -52,12 +56,14 @@ class Variant:
     create_service: Callable[[Environment], Service]
     size: int = 2
     token_ms: int = 3000
-    quorum: str = ""
+    quorum_policy: str = ""
     properties: Mapping[str, str] = field(default_factory=dict)
     defaults: Mapping[str, str] = field(default_factory=dict)
     has_fencing: bool = False
     has_overlay_ip: bool = False
+    extra_ips: Sequence[str] = ()
     is_control: bool = False
+    placement: Sequence[str] = ()
     before_setup: Sequence[str] = ()
     after_setup: Sequence[str] = ()
 
@@ -104,10 +110,10 @@ def start_cluster(variant: Variant) -> Iterator[ProductionContext]:
         real_cluster(
             variant.size,
             token_ms=variant.token_ms,
-            quorum=variant.quorum,
+            quorum=build_device_config(variant.quorum_policy) if variant.quorum_policy else "",
             properties=variant.properties,
             defaults=variant.defaults,
-            resources=() if variant.has_overlay_ip else None,
+            resources=[*([] if variant.has_overlay_ip else [RESOURCE]), *variant.extra_ips],
             overlays={RESOURCE: OVERLAY_IP} if variant.has_overlay_ip else None,
             tables=variant.size,
         ) as environment,
@@ -130,35 +136,52 @@ def _configure(ctx: ProductionContext, variant: Variant) -> None:
     for command in variant.before_setup:
         ctx.pacemaker.run(command)
     if not variant.is_control:
-        install_agents(ctx.environment)
+        install_agents(ctx.environment, resources=" ".join(ctx.world.resources))
     ctx.wait(lambda: ctx.list_service_nodes() and ctx.pacemaker.is_idle(), "the service runs")
-    (node,) = ctx.list_service_nodes()
-    if variant.is_control:
-        _add_control_ip(ctx, AwsVpcMoveIp() if variant.has_overlay_ip else Awseip())
-    else:
-        # The lab's nodes have no default route, from which setup could determine the interface.
-        option = f"--option nic={AWS_INTERFACE}" if variant.has_overlay_ip else ""
-        ctx.cluster.shell(node, f"eip-agent setup --yes --with {ctx.service.top_resource} {option}")
+    if variant.is_control or variant.placement:
+        solution = AwsVpcMoveIp() if variant.has_overlay_ip else Awseip()
+        _add_stock_ip(ctx, solution, variant.placement or _build_default_placement(ctx.service))
+    if not variant.is_control:
+        _run_setup(ctx, variant)
     for command in variant.after_setup:
         ctx.pacemaker.run(command)
+    if variant.quorum_policy:
+        set_quorum_policy(ctx.cluster, variant.quorum_policy)
+        wait_for_new_table(ctx.aws)
     ctx.permanent_constraints = set(ctx.pacemaker.list_location_constraints())
 
 
-def _add_control_ip(ctx: ProductionContext, solution: Awseip | AwsVpcMoveIp) -> None:
-    """Create the IP's resource with default settings, and place it as `eip-agent setup` would."""
-    service, top = ctx.service, ctx.service.top_resource
+def _run_setup(ctx: ProductionContext, variant: Variant) -> None:
+    # The lab's nodes have no default route, from which setup could determine the interface.
+    options = f"--option nic={AWS_INTERFACE}" if variant.has_overlay_ip else ""
+    if variant.placement:
+        ctx.pacemaker.run("crm_resource --wait")
+    else:
+        options += f" --with {ctx.service.top_resource}"
+    (node,) = ctx.list_service_nodes()
+    ctx.cluster.shell(node, f"eip-agent setup --yes {options}")
+
+
+def _build_default_placement(service: Service) -> list[str]:
+    """Return the `pcs` commands that place the IP's resource as `eip-agent setup` would."""
+    top = service.top_resource
     if service.is_promotable:
-        commands = [
+        return [
             f"constraint colocation add {RESOURCE} with Promoted {top}",
             f"constraint order promote {top} then start {RESOURCE} symmetrical=false",
         ]
-    elif top != service.resource:
-        commands = [f"resource group add {top} {RESOURCE} --before {service.resource}"]
-    else:
-        commands = [
-            f"constraint colocation add {RESOURCE} with {top}",
-            f"constraint order {RESOURCE} then {top}",
-        ]
+    if top != service.resource:
+        return [f"resource group add {top} {RESOURCE} --before {service.resource}"]
+    return [
+        f"constraint colocation add {RESOURCE} with {top}",
+        f"constraint order {RESOURCE} then {top}",
+    ]
+
+
+def _add_stock_ip(
+    ctx: ProductionContext, solution: Awseip | AwsVpcMoveIp, commands: Sequence[str]
+) -> None:
+    """Create the IP's resource with default settings, and place it with `pcs` commands."""
     draft = "/run/draft.xml"
     ctx.pacemaker.run(f"cibadmin --query > {draft}")
     solution.create(ctx.environment, "-f", draft)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Literal
 
 from tools.lab.cluster.protocol import ClusterError
+from tools.lab.cluster.real import RealCluster
 from tools.lab.environment import Environment
 from tools.lab.production.service import Send, Service, open_socket
 
@@ -107,8 +108,7 @@ class SlowService(_WebService):
 
     def install(self) -> None:
         """Install the resource agent and create the resource."""
-        agent = Path(__file__).with_name("slow_service.sh")
-        self.cluster.install("/usr/lib/ocf/resource.d/lab/slow", agent, 0o755)
+        _install_agent(self.cluster, "slow")
         self.cluster.shell(
             "n1", f"pcs resource create {self.resource} {SLOW_AGENT} {self._options}"
         )
@@ -127,3 +127,24 @@ class SlowService(_WebService):
         """Undo `set_delay` and `break_start`."""
         for node in self.cluster.powered_nodes:
             self.cluster.shell(node, f"rm -rf {_SLOW_SETTINGS}")
+
+
+class PromotableService(_WebService):
+    """A promotable clone without data. Only a promoted instance responds to requests."""
+
+    resource = "app"
+    top_resource = "app-clone"
+    is_promotable = True
+
+    def install(self) -> None:
+        """Install the resource agents and create the clone."""
+        _install_agent(self.cluster, "slow")
+        _install_agent(self.cluster, "promotable")
+        self.cluster.shell(
+            "n1", f"pcs resource create {self.resource} ocf:lab:promotable port={_PORT} promotable"
+        )
+
+
+def _install_agent(cluster: RealCluster, name: str) -> None:
+    script = Path(__file__).with_name(f"{name}_service.sh")
+    cluster.install(f"/usr/lib/ocf/resource.d/lab/{name}", script, 0o755)

@@ -14,7 +14,7 @@ from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.cluster.real import RealCluster
 from tools.lab.deployment import Deployment
 from tools.lab.environment import Environment, as_deployment
-from tools.lab.scenarios.results import Result, format_unmet_expectation
+from tools.lab.scenarios.results import Result
 from tools.lab.timeline import Event, Timeline
 
 Condition = Callable[[], object]
@@ -99,7 +99,7 @@ class Context(abc.ABC):
     def expect(self, is_met: object, description: str) -> None:
         """Record a failure if an expectation is not met. The scenario continues."""
         if not is_met:
-            self.result.failures.append(format_unmet_expectation(description))
+            self.result.failures.append(f"expected: {description}")
 
     def expect_eventually(
         self, condition: Condition, description: str, seconds: float | None = None

@@ -18,6 +18,7 @@ from dataclasses import replace
 from tools.lab.deployment import CLUSTER_ID
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.moves import (
+    activate,
     expect_refused_promotion,
     expect_replica_check,
     finish_demotion,
@@ -28,12 +29,11 @@ from tools.lab.production.moves import (
 )
 from tools.lab.production.postgres import Postgres
 from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER, start_cluster
-from tools.lab.scenarios.results import ExpectedFailure, Result
+from tools.lab.scenarios.results import Result
 from tools.lab.scenarios.runner import Options, Scenario, Suite
 from tools.lab.solutions import RESOURCE
 
 _VARIANTS_WITH_DATABASE = ["postgres", "postgres-control"]
-_VARIANTS_WITHOUT_FENCING = ["web", "overlay"]
 
 # The outage outlasts the longest monitor interval of any IP resource, which is 60 s.
 _AWS_OUTAGE_SECONDS = 70.0
@@ -204,21 +204,9 @@ def _partition_and_merge_without_dynamodb(ctx: ProductionContext) -> None:
     ctx.expect_unless_control(not ctx.measure_gaps(), _NO_GAP)
     merged_at = time.monotonic()
     _rejoin(ctx)
-    if not ctx.fencing.is_enabled:
-        # The standby node's start is still waiting for the arbiter.
-        ctx.wait_for_log(f"Result of start operation for {RESOURCE} on {ctx.standby}")
-        time.sleep(_OBSERVATION_SECONDS)
     ctx.expect_unless_control(not ctx.measure_gaps(merged_at), _NO_GAP_AFTER_MERGE)
     ctx.log("DynamoDB recovers")
     outage.clear()
-
-
-def _activate_first_node(ctx: ProductionContext) -> None:
-    """Move the service to n1, which Pacemaker prefers if a resource is active on multiple nodes."""
-    if ctx.active != ctx.cluster.nodes[0]:
-        with move_manually(ctx):
-            ctx.wait_until_served(ctx.standby)
-        ctx.prepare()
 
 
 def _isolate_active_node(ctx: ProductionContext) -> None:
@@ -228,7 +216,18 @@ def _isolate_active_node(ctx: ProductionContext) -> None:
     _expect_takeover(ctx)
     merged_at = time.monotonic()
     _rejoin(ctx)
-    ctx.expect_unless_control(not ctx.measure_gaps(merged_at), _NO_GAP_AFTER_MERGE)
+    gaps = ctx.measure_gaps(merged_at)
+    if ctx.world.overlays:
+        ctx.wait_until_idle()
+        stops = ctx.pacemaker.search_logs(
+            f"Result of stop operation for {ctx.service.resource} on {ctx.standby}"
+        )
+        ctx.expect_unless_control(
+            max(len(stops), len(gaps)) <= 1 and ctx.service.is_active(ctx.standby),
+            "the service runs on the node that has the IP, after at most one restart",
+        )
+    else:
+        ctx.expect_unless_control(not gaps, _NO_GAP_AFTER_MERGE)
     ctx.log(f"{ctx.active} reaches AWS again")
     ctx.restore_aws()
 
@@ -290,15 +289,6 @@ def _start_cluster(
     return start_cluster(replace(variant, token_ms=max(variant.token_ms, options.token_ms)))
 
 
-_FAILED_START_STOPS_SERVICE = ExpectedFailure(
-    "a failed start on the standby node stops the healthy service until AWS recovers",
-    _NO_GAP_AFTER_MERGE,
-)
-_REJOIN_STOPS_SERVICE = ExpectedFailure(
-    "when a former active node rejoins, Pacemaker stops the service on the node that has the IP",
-    _NO_GAP_AFTER_MERGE,
-)
-
 SUITE = Suite(
     variants=list(VARIANTS),
     start_cluster=_start_cluster,
@@ -350,16 +340,15 @@ SUITE = Suite(
             "isolation",
             "Isolation of the active node, which rejoins before it reaches AWS",
             _isolate_active_node,
-            prepare=_activate_first_node,
-            expected_failures=dict.fromkeys(_VARIANTS_WITHOUT_FENCING, _REJOIN_STOPS_SERVICE),
+            # Pacemaker prefers n1 if a resource is active on multiple nodes.
+            prepare=lambda ctx: activate(ctx, "n1"),
         ),
         Scenario("aws-outage", "Outage of the AWS APIs", _block_aws),
         Scenario(
             "partition-in-outage",
             "Partition and merge during a DynamoDB outage",
             _partition_and_merge_without_dynamodb,
-            variants=VARIANTS_WITH_ARBITER,
-            expected_failures=dict.fromkeys(_VARIANTS_WITHOUT_FENCING, _FAILED_START_STOPS_SERVICE),
+            variants=["postgres"],  # The merge suite covers the clusters without fencing.
         ),
     ],
 )

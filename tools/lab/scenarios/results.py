@@ -25,7 +25,6 @@ class Result:
         failures: The expectations that were not met.
         overruns: The time limits that were exceeded. They are kept separate because a busy machine
             can cause them.
-        expected_failure: The known defect that the run reproduced, if any.
     """
 
     scenario: str
@@ -34,39 +33,11 @@ class Result:
     values: dict[str, Any] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
     overruns: list[str] = field(default_factory=list)
-    expected_failure: str = ""
 
     @property
     def ok(self) -> bool:
-        """True if the run met all expectations and time limits, except for an expected failure."""
+        """True if the run met all expectations and time limits."""
         return not self.failures and not self.overruns
-
-
-@dataclass(frozen=True)
-class ExpectedFailure:
-    """A known defect that a scenario must reproduce until the defect is fixed.
-
-    Attributes:
-        defect: A description of the defect.
-        expectation: The description of the `Context.expect` call that fails because of the defect.
-    """
-
-    defect: str
-    expectation: str
-
-    def apply(self, result: Result) -> None:
-        """Excuse the one expected failure, or fail a result that has no failures."""
-        failure = format_unmet_expectation(self.expectation)
-        if failure in result.failures:
-            result.failures.remove(failure)
-            result.expected_failure = self.defect
-        elif not result.failures:
-            result.failures.append(f"passed despite an expected failure: {self.defect}")
-
-
-def format_unmet_expectation(description: str) -> str:
-    """Return the entry in `Result.failures` for an expectation that was not met."""
-    return f"expected: {description}"
 
 
 def format_measurements(results: Sequence[Result]) -> str:
@@ -111,14 +82,8 @@ def format_verdict(results: Sequence[Result]) -> str:
         for result in results
         for failure in result.failures + result.overruns
     ]
-    excused = [result for result in results if result.ok and result.expected_failure]
-    lines += [
-        f"XFAIL {result.scenario} ({result.variant}, run {result.run}): {result.expected_failure}"
-        for result in excused
-    ]
-    passed = sum(result.ok for result in results) - len(excused)
-    suffix = f", and {len(excused)} failed as expected" if excused else ""
-    return "\n".join([*lines, f"{passed} of {len(results)} scenarios passed{suffix}."])
+    passed = sum(result.ok for result in results)
+    return "\n".join([*lines, f"{passed} of {len(results)} scenarios passed."])
 
 
 def write_json(path: Path, suite: str, results: Sequence[Result]) -> None:

@@ -8,7 +8,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Generic, TypeVar
 
@@ -17,7 +17,7 @@ from tools.lab.cluster.real import RealCluster
 from tools.lab.emulator.connectivity import LAYOUTS, Layout
 from tools.lab.quorum_device import SERVICE_LOG
 from tools.lab.scenarios.context import Context
-from tools.lab.scenarios.results import ExpectedFailure, Result
+from tools.lab.scenarios.results import Result
 from tools.lab.timeline import Verbosity
 
 ContextT = TypeVar("ContextT", bound=Context)
@@ -53,7 +53,6 @@ class Scenario(Generic[ContextT]):
         run: Injects the fault, records measurements and expectations, and repairs the fault.
         needs_settled_links: True if the timing depends on how fast Corosync detects the fault.
         variants: The variants that support the scenario. Empty means all of them.
-        expected_failures: The known defect that the scenario must reproduce, by variant.
         prepare: Changes the healthy cluster before the measurements begin.
     """
 
@@ -62,7 +61,6 @@ class Scenario(Generic[ContextT]):
     run: Callable[[ContextT], None]
     needs_settled_links: bool = False
     variants: Sequence[str] = ()
-    expected_failures: Mapping[str, ExpectedFailure] = field(default_factory=dict)
     prepare: Callable[[ContextT], None] = lambda _context: None
 
     def execute(
@@ -83,8 +81,6 @@ class Scenario(Generic[ContextT]):
             result.failures.append(str(error))
         if result.failures:
             context.is_reusable = False
-        if expected_failure := self.expected_failures.get(variant):
-            expected_failure.apply(result)
         for failure in result.failures:
             context.log(f"Failure: {failure}")
         context.timeline.flush()
