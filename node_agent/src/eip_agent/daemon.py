@@ -232,9 +232,7 @@ class Agent:
             settings,
             reporter=self._reporter,
             publisher=self._publisher,
-            resources=ResourceStateMachine(
-                store, settings, self._reporter, self._source.on_failure
-            ),
+            resources=ResourceStateMachine(store, settings, self._reporter, self._source),
             source=self._source,
         )
         self._server = environment.listen(handler.handle)

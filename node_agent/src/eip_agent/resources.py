@@ -37,6 +37,7 @@ from eip_agent.ownership import (
     is_any_resource_starting,
     update_imds_observation,
 )
+from eip_agent.source import RoleSource
 from eip_agent.state import (
     NEVER,
     ImdsObservation,
@@ -65,7 +66,7 @@ _SUPERSEDED = Decision("refused", "a later action superseded this start")
 class ResourceStateMachine:
     """Runs the resource agent's actions. Every method may be called from any thread.
 
-    `on_failure` receives the name of a resource whose start is refused or whose IP is lost.
+    `source` is notified of each resource whose start is refused or whose IP is lost.
     """
 
     def __init__(
@@ -73,11 +74,11 @@ class ResourceStateMachine:
         store: StateStore,
         settings: Settings,
         reporter: Reporter,
-        on_failure: Callable[[str], None],
+        source: RoleSource,
     ) -> None:
         self._store, self._settings = store, settings
         self._system = store.system
-        self._reporter, self._on_failure = reporter, on_failure
+        self._reporter, self._source = reporter, source
         # If the arbiter is unreachable, a start fails early ("yields") so that a peer can try. Each
         # resource yields only once per outage, so this maps it to the outage of its last yield. An
         # outage is identified by when the arbiter last acknowledged a report from this node.
@@ -123,7 +124,7 @@ class ResourceStateMachine:
             else:
                 # A start that a later action superseded is a failure too. Pacemaker sends another
                 # action only after the start has timed out, and it records that timeout.
-                self._on_failure(resource)
+                self._source.on_failure(resource)
                 if decision is not _SUPERSEDED:
                     self._store.set_last_action(resource, LastAction("stopped", now))
             self._reporter.tick()
@@ -279,11 +280,12 @@ class ResourceStateMachine:
             logger.warning(
                 "This node lost the floating IP", resource=resource, reason=decision.reason
             )
-            self._on_failure(resource)
+            self._source.on_failure(resource)
             self._store.set_last_action(
                 resource,
                 LastAction("stopped", self._system.monotonic(), loss_reason=decision.reason),
             )
+            self._source.on_loss(resource)
         return decision
 
     def _evaluate_monitor(self, snapshot: NodeState, resource: str) -> Decision:
@@ -301,6 +303,13 @@ class ResourceStateMachine:
         started_at = self._system.monotonic()
         self._store.status_wake.set()
         with self._store.changed:
+            if not self._store.peek().resources.duplicates:
+                # This node may have just joined. `on_loss` must know what the peers run.
+                self._store.cluster_wake.set()
+                self._store.changed.wait_for(
+                    lambda: self._store.peek().poll.read_at >= started_at,
+                    _STATUS_REFRESH_TIMEOUT_SECONDS,
+                )
             while self._store.snapshot().arbiter.read_at < started_at:
                 remaining_seconds = (
                     started_at + _STATUS_REFRESH_TIMEOUT_SECONDS - self._system.monotonic()

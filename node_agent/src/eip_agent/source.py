@@ -49,6 +49,12 @@ class RoleSource(Protocol):
         later. The caller may hold the `StateStore` lock, so this method must not run a command.
         """
 
+    def on_loss(self, resource: str) -> None:
+        """Prepare the cluster manager for a monitor result that reports the floating IP as lost.
+
+        The monitor action waits for this method. The caller does not hold the `StateStore` lock.
+        """
+
     def list_pending_cleanups(self) -> list[str]:
         """Return the resources that were passed to `on_failure` and still need a cleanup."""
 

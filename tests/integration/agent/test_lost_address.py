@@ -33,6 +33,18 @@ def test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node(node: Fa
     assert node.calls()[0] == "--refresh --force --resource eip --node n1"
 
 
+def test_node_is_banned_before_its_first_probe_reports_the_loss(node: FakeNode) -> None:
+    """After a restart of Corosync, Pacemaker has no record of the instance that survived here."""
+    start_agent_and_resource(node)
+    node.region.grants_claims = False
+    node.region.grant(PEER)
+    node.write_cluster(resource_state="Stopped", peer_runs=True)
+    wait_until(
+        lambda: node.run_action("monitor").returncode == OCF_NOT_RUNNING, "the probe finds the loss"
+    )
+    assert any('id="eip-arbiter-merge-eip-on-n1"' in call for call in node.calls("cibadmin"))
+
+
 def hide_ip_from_the_active_node(node: FakeNode, lag_seconds: int) -> None:
     """Leave the metadata service as the only evidence, and have it show no IP.
 

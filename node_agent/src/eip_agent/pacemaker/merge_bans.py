@@ -47,7 +47,11 @@ class _TrackedBan:
 
 
 class MergeBans:
-    """Creates, renews and removes the bans. There is one constraint per resource and node."""
+    """Creates, renews and removes the bans. There is one constraint per resource and node.
+
+    Only one thread may call `step`. Other threads may call `restrict`, which only adds entries to
+    the tracked bans.
+    """
 
     def __init__(self, writer: CibWriter, system: System) -> None:
         self._writer, self._system = writer, system
@@ -85,7 +89,7 @@ class MergeBans:
             return
         for key in snapshot.resources.merge_bans:
             self._tracked.setdefault(key, _TrackedBan(snapshot.now, snapshot.now))
-        for (resource, node), ban in sorted(self._tracked.items()):
+        for (resource, node), ban in sorted(self._tracked.copy().items()):
             if reason := self._explain_end(snapshot, resource, node):
                 self._remove(resource, node, reason)
             elif snapshot.now - ban.renewed_at >= _RENEWAL_SECONDS:

@@ -20,6 +20,7 @@ from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import Logger
+from eip_agent.ownership import is_view_current
 from eip_agent.pacemaker.actions import (
     FailureCleanup,
     HealthAttribute,
@@ -212,6 +213,19 @@ class PacemakerSource:
         with self._store.changed:
             self._cleanup.record_failure(resource, self._system.monotonic())
             self._store.update(pending_cleanups=frozenset(self._cleanup.resources))
+
+    def on_loss(self, resource: str) -> None:
+        """Keep the resource on the peer that runs it, before Pacemaker learns of the local loss.
+
+        If Corosync has crashed here, the first probe after the restart finds the IP lost but the
+        service still running. Pacemaker could then move the IP's resource to that service, without
+        ever showing the resource as active on multiple nodes.
+        """
+        snapshot = self._store.snapshot()
+        peers = snapshot.resources.running_on.get(resource, frozenset()) - {snapshot.node_name}
+        if peers and is_view_current(snapshot):
+            self._merge_bans.restrict(snapshot, resource, peers)
+            self._store.cluster_wake.set()
 
     def list_pending_cleanups(self) -> list[str]:
         """Return the resources whose failure, recorded by `on_failure`, is not cleared yet."""
