@@ -143,7 +143,7 @@ def build_suites() -> list[Suite]:
         Suite(
             "production",
             "10 random faults on production clusters",
-            8,
+            10,
             lambda seed: (
                 f"{run} tools.lab.random_faults --runs 10 --seed {seed} "
                 f"--production {services[seed % 3]}"

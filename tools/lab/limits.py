@@ -71,6 +71,7 @@ class Limit(Enum):
     # Availability.
     START = 5, TIMING, "one report interval plus {} s for a stop, a start and the move"
     SERVICE_DURING_FAULTS = 30, TIMING, "a node serves within {} s of the most recent fault"
+    SERVICE_AFTER_MERGE = 30, TIMING, "runs on the node that has the IP within {} s"
     TAKEOVER = 14, TIMING, "the IP moves within {} s of the failure"
     FAILOVER_REQUEST = 15, TIMING, "The target serves within {} s"
     PAUSED_START = 15, TIMING, "a start on a standby node fails within {} s"

@@ -10,8 +10,9 @@ from tools.lab.cluster.protocol import ClusterError
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.history import Attempt, find_lost_writes, measure_gaps
 from tools.lab.production.pacemaker import Pacemaker
+from tools.lab.production.variants import VARIANTS
 from tools.lab.random_faults.__main__ import assign_batches, parse_arguments
-from tools.lab.random_faults.plan import draw_plan
+from tools.lab.random_faults.production_plan import draw_production_plan
 from tools.lab.scenarios.production import SUITE
 from tools.lab.scenarios.results import Result
 
@@ -114,7 +115,8 @@ def test_suite_fails_if_median_write_gap_exceeds_the_control(
 def test_random_runs_freeze_a_node_only_without_fencing(variant: str, can_freeze: bool) -> None:
     args = parse_arguments(["--production", variant, "--runs", "100", "--jobs", "1"])
     ((numbers,),) = assign_batches(args)
-    kinds = {fault.kind for number in numbers for fault in draw_plan(args.seed, number).faults}
+    plans = [draw_production_plan(args.seed, number, VARIANTS[variant]) for number in numbers]
+    kinds = {fault.kind for plan in plans for fault in plan.faults}
     assert {"partition", "permanent_power_loss"} <= kinds
     assert ("freeze" in kinds) is can_freeze
 

@@ -23,10 +23,11 @@ from tools.lab.cluster.workers import WorkerError, run_workers
 from tools.lab.emulator.connectivity import LAYOUTS
 from tools.lab.limits import Suite
 from tools.lab.production.variants import VARIANTS, VARIANTS_WITH_ARBITER
-from tools.lab.random_faults import production, report
+from tools.lab.random_faults import report
 from tools.lab.random_faults.outcome import Outcome
 from tools.lab.random_faults.plan import KINDS, draw_plan, get_cluster_size
 from tools.lab.random_faults.predictions.plan import get_cluster_index
+from tools.lab.random_faults.production_plan import draw_production_plan, is_supported
 from tools.lab.random_faults.worker import Options
 from tools.spec.spin import find_missing_tools
 
@@ -83,7 +84,7 @@ def _check_production_arguments(parser: argparse.ArgumentParser, args: argparse.
     for name in ("predictions", "nodes", "layout", "overlay", "quorum_device"):
         if getattr(args, name) != parser.get_default(name):
             parser.error(f"--production cannot be combined with --{name.replace('_', '-')}")
-    if args.kind and not production.is_supported(args.kind, VARIANTS[args.production]):
+    if args.kind and not is_supported(args.kind, VARIANTS[args.production]):
         parser.error(f"--production {args.production} does not support --kind {args.kind}")
 
 
@@ -112,10 +113,12 @@ def format_repeat_command(options: Options, number: int) -> str:
 
 def _select_runs(args: argparse.Namespace) -> Iterator[int]:
     for number in itertools.count(args.first):
-        plan = draw_plan(args.seed, number, overlay=args.overlay)
+        if variant := VARIANTS.get(args.production):
+            plan = draw_production_plan(args.seed, number, variant)
+        else:
+            plan = draw_plan(args.seed, number, overlay=args.overlay)
         kinds = [fault.kind for fault in plan.faults]
-        variant = VARIANTS.get(args.production)
-        if variant and not all(production.is_supported(kind, variant) for kind in kinds):
+        if variant and not all(is_supported(kind, variant) for kind in kinds):
             continue
         if args.nodes in (None, plan.size) and args.kind in (None, *kinds):
             yield number

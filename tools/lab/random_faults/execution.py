@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from tools.lab.cluster.node import Node
@@ -17,7 +17,7 @@ from tools.lab.environment import start_agent
 from tools.lab.faults import INJECTORS
 from tools.lab.faults.base import Lab
 from tools.lab.random_faults.health import HealthMonitor, UnhealthyClusterError
-from tools.lab.random_faults.plan import Fault, Plan
+from tools.lab.random_faults.plan import UNTIL_SETTLED, Fault, Plan
 from tools.lab.random_faults.quorum_device import read_quorum_record
 from tools.lab.random_faults.record import InjectedFault, RunRecord
 from tools.lab.random_faults.recorder import Recorder
@@ -89,21 +89,36 @@ class FaultScheduler:
         self._nodes_by_role = [holder, *(node for node in lab.cluster.nodes if node != holder)]
         self._active_faults = Counter[str]()
         self._injected: list[InjectedFault] = []
+        self._settled = threading.Event()
         self._done = threading.Event()
         self.errors: list[str] = []
         self.crashed_agents: list[str] = []
 
-    def inject_all(self, faults: Sequence[Fault]) -> tuple[InjectedFault, ...]:
-        """Inject each fault at its planned time, and return when all of them are cleared."""
+    def inject_all(
+        self, faults: Sequence[Fault], wait_until_settled: Callable[[], None] = lambda: None
+    ) -> tuple[InjectedFault, ...]:
+        """Inject each fault at its planned time, and return when all of them are cleared.
+
+        Args:
+            faults: The planned faults.
+            wait_until_settled: Called when only the faults that last `UNTIL_SETTLED` remain.
+        """
         timers = [threading.Timer(fault.at, self._inject, [fault]) for fault in faults]
         supervisor = threading.Thread(target=self._restart_crashed_agents)
         for thread in (*timers, supervisor):
             thread.daemon = True
             thread.start()
-        for timer in timers:
-            timer.join()
-        self._done.set()
-        supervisor.join()
+        for timer, fault in zip(timers, faults, strict=True):
+            if fault.seconds != UNTIL_SETTLED:
+                timer.join()
+        try:
+            wait_until_settled()
+        finally:
+            self._settled.set()
+            for timer in timers:
+                timer.join()
+            self._done.set()
+            supervisor.join()
         return tuple(sorted(self._injected, key=lambda fault: fault.started_at))
 
     def _inject(self, fault: Fault) -> None:
@@ -113,7 +128,10 @@ class FaultScheduler:
         try:
             with INJECTORS[fault.kind](self._lab, node) as verify:
                 effective_at = time.monotonic()
-                time.sleep(fault.seconds)
+                if fault.seconds == UNTIL_SETTLED:
+                    self._settled.wait()
+                else:
+                    time.sleep(fault.seconds)
                 verification_error = verify()
                 clearing_at = time.monotonic()
         except (ClusterError, OSError, subprocess.SubprocessError) as error:

@@ -10,9 +10,13 @@ import random
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 
 HOLDER = 0
 """The role of the node that has the IP at the start of the run. The standby nodes are 1 and 2."""
+
+UNTIL_SETTLED = inf
+"""The duration of a fault that lasts until the cluster has settled after the other faults."""
 
 _SECOND_FAULT_PROBABILITY = 0.45
 _MAX_DRAWS = 100
@@ -106,7 +110,7 @@ class Fault:
         kind: A key of `KINDS`.
         role: The target node: `HOLDER`, or the number of a standby node.
         at: When the fault begins, in seconds after the start of the run.
-        seconds: How long the fault lasts.
+        seconds: How long the fault lasts, or `UNTIL_SETTLED`.
     """
 
     kind: str
@@ -126,7 +130,8 @@ class Fault:
     def __str__(self) -> str:
         node = "the active node" if self.role == HOLDER else f"standby node {self.role}"
         target = "" if KINDS[self.kind].all_nodes else f" on {node}"
-        return f"{self.kind}{target} at {self.at:.1f} s for {self.seconds:.1f} s"
+        duration = "until settled" if self.seconds == UNTIL_SETTLED else f"for {self.seconds:.1f} s"
+        return f"{self.kind}{target} at {self.at:.1f} s {duration}"
 
 
 @dataclass(frozen=True)

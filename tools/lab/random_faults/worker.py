@@ -35,8 +35,10 @@ from tools.lab.random_faults.plan import draw_plan, get_cluster_size
 from tools.lab.random_faults.predictions.cluster import start_prediction_lab
 from tools.lab.random_faults.predictions.execution import SlowMachineError, evaluate_prediction
 from tools.lab.random_faults.predictions.plan import draw_prediction_plan
-from tools.lab.random_faults.production import evaluate_plan
+from tools.lab.random_faults.production import ProductionRun
+from tools.lab.random_faults.production_plan import draw_production_plan
 from tools.lab.random_faults.recorder import Recorder
+from tools.lab.random_faults.stalls import StallDetector
 
 DEFAULT_LAYOUT = "dual-stack"
 _MAX_CLUSTERS_PER_FAULT_BATCH = 4
@@ -140,14 +142,30 @@ def _run_faults(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
 
 
 def _run_on_production_clusters(options: Options, numbers: Sequence[int]) -> Iterator[Outcome]:
-    """Execute fault runs with a client, and replace the cluster after each violation."""
-    pending = list(numbers)
+    """Execute fault runs with a client, and replace the cluster after each violation.
+
+    A cluster that fails to start is replaced once, because an error here ends all workers.
+    """
+    pending, variant, stalls = list(numbers), VARIANTS[options.production], StallDetector()
+    replays: list[dict[str, str]] = []
     while pending:
-        with start_cluster(VARIANTS[options.production]) as ctx:
+        with contextlib.ExitStack() as stack:
+            try:
+                ctx = stack.enter_context(start_cluster(variant))
+            except _LAB_ERRORS as error:
+                if replays:
+                    raise
+                replays = [{"cause": "lab_failure", "error": f"{type(error).__name__}: {error}"}]
+                continue
             while pending and ctx.is_reusable:
-                outcome = evaluate_plan(ctx, draw_plan(options.seed, pending.pop(0)))
+                plan = draw_production_plan(options.seed, pending.pop(0), variant)
+                outcome = ProductionRun(ctx, variant, plan, stalls).evaluate()
+                outcome.replays, replays = replays, []
                 if options.logs and outcome.violations:
-                    ctx.cluster.save_logs(Path(options.logs, f"run-{outcome.number}"))
+                    folder = Path(options.logs, f"run-{outcome.number}")
+                    ctx.cluster.save_logs(folder)
+                    lines = [outcome.plan, *outcome.violations, *outcome.details, ""]
+                    (folder / "timeline.txt").write_text("\n".join(lines))
                 yield outcome
 
 
