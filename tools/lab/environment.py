@@ -172,6 +172,8 @@ def install(environment: Environment, **settings: str) -> Deployment:
             local = (f"ip={world.overlays[name].ip}", "cidr_netmask=32", f"nic={AWS_INTERFACE}")
             create = ("resource", "create", local_ip_resource(name), "ocf:heartbeat:IPaddr2")
             cluster.pcs(first, *create, *local, "meta", "multiple-active=stop_unexpected", *group)
+    if group:
+        cluster.pcs(first, "resource", "meta", "service", "multiple-active=block")
     return as_deployment(environment)
 
 

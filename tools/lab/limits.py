@@ -342,11 +342,6 @@ class Allowance(Enum):
         "a start gave up while the move to its node was still in progress",
         "A normal move takes up to {} s",
     )
-    START_DURING_REJOIN = Terms(
-        _LAB, 1,
-        "Pacemaker mistakes a refused start for a second instance and restarts the group",
-        "less than {} s before a partition ends",
-    )
 
     # A start or a monitor that disagrees with the table.
     GRANT_JUST_LOST = Terms(

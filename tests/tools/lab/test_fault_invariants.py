@@ -185,8 +185,6 @@ CORRECT_RUNS = {
         POWER_LOSS, fault("table_throttled"), moves=(move(9),), route_mismatches=((4.1, 9),)
     ),
     "routes differ briefly": fail_over_two_ips(POWER_LOSS, route_mismatches=((18.28, 18.3),)),
-    "start begins as the nodes rejoin": restart_second_ip(refused_at=4),
-    "start cannot reach AWS until the rejoin": restart_second_ip(1, fault("aws_refused", "n2", 4)),
     # Clusters with the quorum device.
     "vote is too late for a failover": add_quorum(
         build_run_without_move(LONG_POWER_LOSS), 0.1, quorate_at=13
@@ -276,6 +274,8 @@ FAULTY_RUNS = {
         "stop when the nodes rejoin": build_run_without_move(
             STANDBY_PARTITION, operations=stop("n1", 9)
         ),
+        "start begins as the nodes rejoin": restart_second_ip(refused_at=4),
+        "start has no AWS until the rejoin": restart_second_ip(1, fault("aws_refused", "n2", 4)),
         "start was refused long before the rejoin": restart_second_ip(refused_at=1),
     },
     "one_move_per_fault": {
@@ -429,7 +429,6 @@ def test_partitioned_holder_may_lose_ip_only_while_it_cannot_reach_aws() -> None
         ("failover after a power loss", {}),
         ("failover after a freeze", {"node_unreachable": 1}),
         ("vote is too late for a failover", {"late_quorum": 1}),
-        ("start begins as the nodes rejoin", {"start_during_rejoin": 1}),
         ("function fails while AWS fails", {"aws_fault": 1}),
         ("start returns after a freeze", {"node_unreachable": 1, "frozen_start": 1}),
     ],

@@ -14,7 +14,7 @@ from functools import partial
 from tools.lab.limits import ROUNDING_SECONDS, Allowance, AllowanceLedger, Limit
 from tools.lab.random_faults import quorum_invariants
 from tools.lab.random_faults.analysis import API_FAULTS, RunAnalysis
-from tools.lab.random_faults.record import OCF_SUCCESS, Move, Operation, RunRecord
+from tools.lab.random_faults.record import OCF_SUCCESS, Move, RunRecord
 from tools.spec.history import HistoryFormatError, parse_history
 from tools.spec.spin import ModelError, find_missing_tools
 from tools.spec.validation import validate
@@ -269,52 +269,19 @@ def find_violations(record: RunRecord, ledger: AllowanceLedger | None = None) ->
         ledger: Counts the allowances that the checks needed.
     """
     ledger = ledger or AllowanceLedger()
-    violations = _evaluate(RunAnalysis(record, ledger), INVARIANTS)
-
-    def check_later_ip_not_interrupted(run: RunAnalysis) -> Iterator[str]:
-        if not run.ledger.allows(Allowance.START_DURING_REJOIN, _has_start_during_rejoin(record)):
-            yield from check_service_not_interrupted(run)
-
-    checks = {**INVARIANTS, "service_not_interrupted": check_later_ip_not_interrupted}
+    violations = _evaluate(RunAnalysis(record, ledger))
     for other in record.other_ips:
-        messages = _evaluate(RunAnalysis(other, ledger), checks)
+        messages = _evaluate(RunAnalysis(other, ledger))
         violations += [f"{text} ({other.resource})" for text in messages if text not in violations]
     return tuple(violations)
 
 
-def _evaluate(run: RunAnalysis, checks: Mapping[str, Check]) -> list[str]:
+def _evaluate(run: RunAnalysis) -> list[str]:
     return [
         f"{name}: {violation}"
-        for name, check in checks.items()
+        for name, check in INVARIANTS.items()
         for violation in run.ledger.evaluate(partial(check, run))
     ]
-
-
-def _has_start_during_rejoin(record: RunRecord) -> bool:
-    """Return True if a standby node's start could not be cleaned up before a partition ended.
-
-    Pacemaker then treats the refused start as a second instance of the IP, because a resource agent
-    cannot report that it never ran. It restarts the later members of the group on the holder. This
-    happens if the start begins just before the nodes rejoin, or if the node cannot reach AWS until
-    then and therefore learns too late that it was refused.
-    """
-    margin = Allowance.START_DURING_REJOIN.seconds
-    cutoffs = [fault.cleared_at - margin for fault in record.faults if fault.kind.partitions]
-    return any(
-        operation.at > cutoff or _is_blocked_until(record, operation, cutoff)
-        for operation in record.operations
-        if operation.action == "start" and operation.node != record.holder and operation.rc is None
-        for cutoff in cutoffs
-    )
-
-
-def _is_blocked_until(record: RunRecord, start: Operation, until: float) -> bool:
-    """Return True if a fault blocked the node's reports from before its start until this time."""
-    return any(
-        fault.started_at < start.at and fault.cleared_at > until
-        for fault in record.faults
-        if fault.kind.blocks_reports and fault.affects(start.node)
-    )
 
 
 def _describe(run: RunAnalysis, move: Move) -> str:
