@@ -35,6 +35,7 @@ from eip_agent.state import (
     ArbiterView,
     ClusterView,
     Files,
+    Grant,
     LastAction,
     MoveBan,
     NodeState,

@@ -27,6 +27,7 @@ from tests.simulation.faults.schedules import (
     Kinds,
     add_faults,
     schedule_lease_faults,
+    schedule_merge,
     schedule_outage,
     schedule_overlapping,
     schedule_serial,
@@ -47,6 +48,9 @@ TARGETED_SHARE, TARGETED_FAULT_COUNTS = 0.12, (2, 3)
 
 PERSISTENT_SHARE, PERSISTENT_SECONDS = 0.25, 120.0
 """The share of runs with persistent faults, and how long they last after the last one starts."""
+
+MERGE_SHARE = 0.08
+"""The share of runs in which partitions merge while AWS is unavailable."""
 
 UNVERIFIED_SHARE = 0.1
 """The share of runs with persistent faults in which unverified instances have the cluster's tag."""
@@ -172,6 +176,8 @@ def _with_lease_faults(setup: Setup, rng: random.Random) -> Setup:
 
 
 def _make_single_version_setup(seed: int) -> Setup:
+    if random.Random(f"{seed} merges").random() < MERGE_SHARE:
+        return make_merge_setup(seed)
     if random.Random(f"{seed} lasts").random() < PERSISTENT_SHARE:
         has_unverified = random.Random(f"{seed} has strangers").random() < UNVERIFIED_SHARE
         return make_unverified_setup(seed) if has_unverified else make_persistent_setup(seed)
@@ -318,6 +324,29 @@ def make_outage_setup(seed: int, kind: str, seconds: float) -> Setup:
         serial=False,
         faults_end_at=60.0 + seconds + 0.1,
         late_joiners=(False,),
+    )
+
+
+def make_merge_setup(seed: int) -> Setup:
+    """Return a setup with one group, and a partition that ends while AWS is unavailable."""
+    rng = random.Random(f"{seed} merge")
+    nodes = rng.choice((2, 2, 3))
+    faults = schedule_merge(rng, nodes, begin=60.0)
+    return Setup(
+        seed=seed,
+        sizes=(nodes,),
+        addresses=2,
+        token_seconds=rng.choice((1.0, 3.0)),
+        stops_without_quorum=False,
+        base_error_rates={},
+        faults=tuple(faults),
+        serial=False,
+        faults_end_at=max(fault.at + fault.seconds for fault in faults) + 1.0,
+        third_party=rng.random() < 0.7,
+        has_function_url=rng.random() < FUNCTION_URL_SHARE,
+        start_seconds=rng.choice(START_SECONDS),
+        overlay=Overlay((0,), tables=1, in_one_vpc=False) if rng.random() < 0.4 else None,
+        group=True,
     )
 
 

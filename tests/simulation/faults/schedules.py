@@ -45,6 +45,13 @@ Kinds = Mapping[str, tuple[tuple[float, float], basic_faults.Injector]]
 
 NO_OUTPUT_MODES = ("hangs", "fails")
 OUTAGES = ("ec2_outage", "function_outage", "dynamodb_outage", "pause")
+AWS_FAULTS_DURING_MERGE = (
+    *["aws_unreachable"] * 4, "aws_unreachable_for_all", "dynamodb_outage", "function_outage",
+    "ec2_outage",
+)  # fmt: skip
+NODE_FAULTS_DURING_MERGE = (
+    "standby", "ban", "restart_agent", "freeze_agent", "crash", "partition", "aws_unreachable",
+)  # fmt: skip
 BURST_PROBABILITY, BURST_SECONDS = 0.5, 4.0
 TARGETED_GAP_SECONDS = (50.0, 70.0)
 MAX_ADDED_FAULTS = 3
@@ -353,6 +360,21 @@ def schedule_lease_faults(rng: random.Random, *, begin: float, seconds: float) -
             node, amount = 1 - node, amount / 4
         faults.append(Fault(kind, at, end - at, 0, node, amount))
     return faults
+
+
+def schedule_merge(rng: random.Random, nodes: int, *, begin: float) -> list[Fault]:
+    """Return a partition, an AWS fault that outlasts it, and up to two faults near the merge."""
+    node = rng.choice((0, rng.randrange(nodes)))  # The first node is normally active.
+    seconds = rng.uniform(4.0, rng.choice((12.0, 40.0)))
+    aws_seconds = seconds + rng.uniform(20.0, 90.0)
+    faults = [
+        Fault(rng.choice(AWS_FAULTS_DURING_MERGE), begin, aws_seconds, 0, node, rng.random()),
+        Fault("partition", begin, seconds, 0, node, 0.0),
+    ]
+    for kind in rng.choices(NODE_FAULTS_DURING_MERGE, k=rng.randint(0, 2)):
+        at, length = begin + seconds + rng.uniform(-4.0, 15.0), rng.uniform(1.0, 30.0)
+        faults.append(Fault(kind, at, length, 0, rng.randrange(nodes), rng.random()))
+    return sorted(faults, key=lambda fault: fault.at)
 
 
 def schedule_outage(

@@ -45,6 +45,10 @@ class NodeObserver(Observer):
         """Record that Pacemaker has invoked the resource agent's start action."""
         self.starts[node.instance_id, resource] = self.now
 
+    def on_stop(self, node: Node, resource: str) -> None:
+        """Check Pacemaker's decision to stop a resource."""
+        self.check(service.check_healthy_service_keeps_running, node, resource)
+
     def on_action_finished(
         self, node: Node, resource: str, action: str, code: int, *, marked: bool
     ) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.invariants.queries import (
     get_address,
+    is_elsewhere,
     list_holders,
     list_locations,
     list_problems,
@@ -239,6 +240,47 @@ def check_monitor_succeeds_with_ip(observer: Observer, node: Node, resource: str
     if observer.allowances.covers(Allowance.METADATA_LAG, observer.now - change_times[-1]):
         return None
     return f"the monitor of {resource} failed on {node.key}, which has the grant and the IP"
+
+
+def check_healthy_service_keeps_running(
+    observer: Observer, node: Node, resource: str
+) -> str | None:
+    """Check that Pacemaker stops no resource on a healthy node that has the grant and the IP.
+
+    No allowance applies. An AWS fault can excuse a missing failover, but never this stop. The check
+    requires that the resource, or its group, has an IP resource with `multiple-active=block`.
+    """
+    configuration, cluster = node.cluster.configuration, observer.get_cluster(node)
+    members = configuration.group or (resource,)
+    ips = [name for name in members if not node.is_third_party(name)]
+    has_ips = all(
+        get_address(observer, node.cluster_id, name).holder == node.instance_id
+        and not is_elsewhere(observer, cluster, name, [node])
+        for name in ips
+    )
+    if not (configuration.blocks_multiple_active and ips and has_ips):
+        return None
+    if any(_must_leave_node(node, name) for name in members):
+        return None
+    return f"Pacemaker is stopping {resource} on {node.key}, which is healthy and has the IP"
+
+
+def _must_leave_node(node: Node, resource: str) -> bool:
+    """Return True if a local failure, an operator or a loss of quorum requires a stop."""
+    pacemaker, peer, partition = node.cluster, node.peer, node.peer.partition
+    move_ban = pacemaker.find_move_ban(partition, resource)
+    preferred, banned = pacemaker.get_move_constraint(partition, resource)
+    return (
+        peer.resources[resource].failed
+        or (resource, node.name) in partition.cib.failures
+        or peer.leaving
+        or pacemaker.configuration.forbids(resource, node.name)
+        or (move_ban is not None and move_ban.target != node.name)
+        or preferred not in (None, node.name)
+        or banned == node.name
+        or peer.is_outvoted
+        or (pacemaker.configuration.requires_quorum and not pacemaker.quorate(partition))
+    )
 
 
 def check_start_has_grant(observer: Observer, node: Node, resource: str) -> str | None:

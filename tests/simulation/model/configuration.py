@@ -23,6 +23,7 @@ class Configuration:
             for `stop_unexpected`.
         third_party: Resources that use a resource agent other than `eip`.
         group: Empty, or two resources. The second starts after the first, on the same node.
+        blocks_group: True if the group itself has `multiple-active=block`, as `setup` configures.
         device: True if the cluster has a quorum device.
         arbiter_votes: True if that device is the arbiter. Otherwise, it is an ideal `qnetd`. With
             the arbiter, `no-quorum-policy` is `freeze` unless `stops_without_quorum` is set.
@@ -38,6 +39,7 @@ class Configuration:
     blocks_multiple_active: bool
     third_party: frozenset[str] = frozenset()
     group: tuple[str, ...] = ()
+    blocks_group: bool = True
 
     device: bool = False
     arbiter_votes: bool = False

@@ -175,7 +175,7 @@ class FakeTools:
         node = self._node
         if _is_change("cibadmin", arguments):
             node.region.observer.record("cibadmin", node=node.key, action=arguments[0])
-            node.cluster.change_move_bans(node.peer, arguments)
+            node.cluster.change_bans(node.peer, arguments)
             return 0, ""
         if "--xpath" not in arguments:
             return 0, (

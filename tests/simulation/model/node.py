@@ -181,6 +181,8 @@ class Node:
         self, resource: str, action: str, seconds: float, done: Callable[[int], None]
     ) -> Callable[[], None] | None:
         """Run an action as Pacemaker's executor does; return a function that kills it, if any."""
+        if action == "stop":
+            self.region.observer.on_stop(self, resource)
         if self.is_third_party(resource):
             self._run_third_party(resource, action, done)
             return None
@@ -265,11 +267,14 @@ class Node:
         if resource not in self.peer.resources:
             return 105, f"Resource '{resource}' not found"
         node = arguments[arguments.index("--node") + 1]
+        # Without `--force`, a cleanup or refresh of a member applies to its whole group.
+        affected = group if group and "--force" not in arguments else (resource,)
         if "--cleanup" in arguments:
-            for each in group or [resource]:
+            for each in affected:
                 self.cluster.clean_up(self.peer, each, node)
         elif "--refresh" in arguments:
-            self.cluster.refresh(self.peer, resource, node)
+            for each in affected:
+                self.cluster.refresh(self.peer, each, node)
         elif "--clear" in arguments:
             self.cluster.clear(self.peer, resource, node)
         else:

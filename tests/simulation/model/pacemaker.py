@@ -6,7 +6,7 @@ fencing. With three or more nodes, a partition that loses quorum may stop its re
 
 If a resource is active on multiple nodes, Pacemaker either leaves it alone
 (`multiple-active=block`, the documented setting) or immediately stops all instances but one
-(`stop_unexpected`).
+(`stop_unexpected`). An instance that has failed counts as active until it is stopped or probed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.simulation.model.pacemaker_state import Cib, Partition, Peer, is_busy
 from tests.simulation.model.pacemaker_transitions import DC_DEADTIME_SECONDS, Transitions
 from tests.simulation.model.pacemaker_view import build_view
 from tests.simulation.product import ClusterView
-from tools.lab.simulated.constraints import apply_cibadmin
+from tools.lab.simulated.constraints import update_merge_bans, update_move_bans
 
 REJOIN_SECONDS = (0.5, 3.0)
 """The time that a restarted Pacemaker takes to rejoin the cluster if Corosync kept running."""
@@ -38,6 +38,7 @@ class PacemakerCluster(Transitions):
         cib = Cib(
             move_constraints=dict(saved_cib.move_constraints),
             move_bans=dict(saved_cib.move_bans),
+            merge_bans=dict(saved_cib.merge_bans),
             epoch=saved_cib.epoch,
         )
         # If Corosync kept running, the node rejoins before it would elect itself as the DC.
@@ -94,7 +95,8 @@ class PacemakerCluster(Transitions):
         peer.partition.cib.failures.pop((resource, node), None)
         target = self.peers[node]
         local = target.resources[resource]
-        if local.failed and not local.busy:
+        is_reachable = target.partition is peer.partition and target.stack == "up"
+        if is_reachable and local.failed and not local.busy:
             local.role, local.failed, local.busy = "Stopped", False, True
             self._cancel_monitor(local)
             self._probe(target, resource)
@@ -122,7 +124,7 @@ class PacemakerCluster(Transitions):
         banned = next(
             (
                 n
-                for n in (*active, self._get_move_constraint(peer.partition, resource)[1])
+                for n in (*active, self.get_move_constraint(peer.partition, resource)[1])
                 if n != node
             ),
             None,
@@ -133,15 +135,16 @@ class PacemakerCluster(Transitions):
         peer.partition.cib.epoch += 1
         self.schedule(peer.partition)
 
-    def change_move_bans(self, peer: Peer, arguments: list[str]) -> None:
-        """Run a `cibadmin` command that creates or deletes the bans of a failover request."""
+    def change_bans(self, peer: Peer, arguments: list[str]) -> None:
+        """Run a `cibadmin` command that creates or deletes move bans or merge bans."""
         cib = peer.partition.cib
-        bans = apply_cibadmin(cib.move_bans, arguments)
-        if bans == cib.move_bans:
+        move_bans = update_move_bans(cib.move_bans, arguments)
+        merge_bans = update_merge_bans(cib.merge_bans, arguments)
+        if (move_bans, merge_bans) == (cib.move_bans, cib.merge_bans):
             return
-        cib.move_bans, cib.epoch = bans, cib.epoch + 1
-        for ban in bans.values():
-            seconds = max(0.0, ban.expires_at - EPOCH_SECONDS - self.now)
+        cib.move_bans, cib.merge_bans, cib.epoch = move_bans, merge_bans, cib.epoch + 1
+        for expires_at in (*(ban.expires_at for ban in move_bans.values()), *merge_bans.values()):
+            seconds = max(0.0, expires_at - EPOCH_SECONDS - self.now)
             self._loop.at(seconds + 0.1, self._schedule_all)
         for name, (_, banned, until) in cib.move_constraints.items():
             if f"'cli-prefer-{name}'" in arguments[-1]:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from tests.simulation.model.clock import Process
-from tools.lab.simulated.constraints import Ban
+from tools.lab.simulated.constraints import Ban, MergeBans
 from tools.lab.simulated.plan import Role
 
 OUTVOTED = "outvoted"
@@ -23,9 +23,6 @@ class LocalResource:
     monitors: int = 0
     waiting: list[Callable[[], None]] = field(default_factory=list)
     """The queue of operations, starting with the one that is running."""
-
-    found_stopped: bool = False
-    """True if a monitor found the resource stopped, so it no longer counts as active here."""
 
     survived_crash: bool = False
     """True if the resource kept running when Pacemaker crashed, and has not been probed since."""
@@ -44,6 +41,7 @@ class Cib:
         move_constraints: For an administrator's move, the preferred node, banned node and
             expiration time, by resource.
         move_bans: The bans of failover requests, by top-level resource.
+        merge_bans: The bans that keep a resource in place after a merge.
         epoch: The version of the configuration on disk. The highest one wins in a merge.
         left: The nodes that shut down cleanly.
     """
@@ -55,6 +53,7 @@ class Cib:
 
     left: set[str] = field(default_factory=set)
     move_bans: dict[str, Ban] = field(default_factory=dict)
+    merge_bans: MergeBans = field(default_factory=dict)
 
 
 @dataclass
@@ -123,6 +122,7 @@ def merge_cibs(nodes: Sequence[Peer], sources: list[Partition], chosen: Partitio
         newest.epoch,
         set(chosen.cib.left),
         dict(newest.move_bans),
+        dict(newest.merge_bans),
     )
     for partition in sources:
         for (resource, name), action in partition.cib.failures.items():

@@ -30,7 +30,6 @@ LATE_QUORUM_SECONDS = 5.0
 """How long Pacemaker waits for more nodes after it gains quorum."""
 MONITOR_SECONDS = 10.0
 OPERATION_SECONDS = 20.0
-NOT_RUNNING = 7
 
 Run = Callable[[Peer, str, str, float, Callable[[int], None]], Callable[[], None] | None]
 """Runs a resource agent, given the peer, resource, action, timeout and an exit code callback.
@@ -158,7 +157,7 @@ class Transitions:
                 self._set_role(local, "Started")
                 peer.partition.cib.last_on.setdefault(resource, peer.name)
                 # Pacemaker schedules no recurring monitor for a blocked resource.
-                if not self._is_blocked(peer.partition, resource):
+                if not self.is_blocked(peer.partition, resource):
                     self._start_monitor(peer, resource)
             self.schedule(peer.partition)
 
@@ -254,8 +253,8 @@ class Transitions:
         )
 
     def _schedule_resource(self, partition: Partition, peers: list[Peer], resource: str) -> None:
-        preferred, _ = self._get_move_constraint(partition, resource)
-        if not self.configuration.manages(resource) or self._is_blocked(partition, resource):
+        preferred, _ = self.get_move_constraint(partition, resource)
+        if not self.configuration.manages(resource) or self.is_blocked(partition, resource):
             return
         lost_quorum = self.configuration.requires_quorum and not self.quorate(partition)
         members, allowed = [], self._list_allowed_nodes(partition, peers, resource)
@@ -269,8 +268,9 @@ class Transitions:
             members.append(
                 PlanMember(peer.name, local.role, since, banned or lost_quorum, peer.leaving)
             )
-            if local.busy and local.role == "Stopped":
-                return  # The probe is still running.
+            related = (peer.resources[name] for name in self.configuration.group or [resource])
+            if any(each.busy and each.role == "Stopped" for each in related):
+                return  # A probe is still running.
         # Each instance of a clone is scheduled independently.
         groups = [[m] for m in members] if self.configuration.clones[resource] > 0 else [members]
         for group in groups:
@@ -284,9 +284,10 @@ class Transitions:
         """Return the nodes that may run a resource, preferring those that may run its group."""
 
         def may_run(peer: Peer, name: str) -> bool:
-            banned = peer.name == self._get_move_constraint(partition, name)[1]
+            banned = peer.name == self.get_move_constraint(partition, name)[1]
             if move_ban := self.find_move_ban(partition, name):
                 banned |= peer.name != move_ban.target
+            banned |= (name, peer.name) in self.list_merge_bans(partition)
             failed = (name, peer.name) in partition.cib.failures
             return not (banned or failed or self.configuration.forbids(name, peer.name))
 
@@ -296,6 +297,9 @@ class Transitions:
         first, second = self.configuration.group
         if resource == first:
             return [peer for peer in allowed if may_run(peer, second)] or allowed
+        has_failed = any(each.failed for each in self.list_instances(partition, first).values())
+        if has_failed and self.is_blocked(partition, first):
+            return []  # One failed instance makes a blocked resource count as failed on all nodes.
         return [
             peer
             for peer in allowed
@@ -310,6 +314,8 @@ class Transitions:
         if group and step.operation == "stop" and peer.resources[group[-1]].role != "Stopped":
             resource = group[-1]
         local = peer.resources[resource]
+        if self.is_blocked(peer.partition, resource):
+            return  # A blocked member also keeps the earlier members of its group from stopping.
         if local.busy or peer.stack != "up" or not peer.process.alive:
             return
         if step.operation == "start" and not self._may_start(peer):
@@ -326,25 +332,35 @@ class Transitions:
         )
         self._alert(peer)
 
-    def _is_blocked(self, partition: Partition, resource: str) -> bool:
+    def is_blocked(self, partition: Partition, resource: str) -> bool:
         """Return True if `multiple-active=block` prevents all operations on a resource."""
-        if (
-            not self.configuration.blocks_multiple_active
-            or resource in self.configuration.third_party
-        ):
-            return False
-        members = [
-            p for p in map(self.peers.__getitem__, partition.members) if p.partition is partition
-        ]
-        instances = [peer.resources[resource] for peer in members if not peer.left_cleanly]
-        return sum(each.role != "Stopped" and not each.found_stopped for each in instances) > 1
+        configuration = self.configuration
+        is_in_blocked_group = configuration.blocks_group and resource in configuration.group
+        return configuration.blocks_multiple_active and any(
+            name not in configuration.third_party and len(self.list_instances(partition, name)) > 1
+            for name in (configuration.group if is_in_blocked_group else [resource])
+        )
+
+    def list_instances(self, partition: Partition, resource: str) -> dict[str, LocalResource]:
+        """Return the instances that Pacemaker counts as active, including failed ones, by node."""
+        return {
+            peer.name: local
+            for peer in map(self.peers.__getitem__, partition.members)
+            if (local := peer.resources[resource]).role != "Stopped"
+            if peer.partition is partition and not peer.left_cleanly
+        }
+
+    def list_merge_bans(self, partition: Partition) -> frozenset[tuple[str, str]]:
+        """Return the resource and the node of each merge ban that is in effect."""
+        bans = partition.cib.merge_bans
+        return frozenset(key for key, end in bans.items() if self.now + EPOCH_SECONDS < end)
 
     def find_move_ban(self, partition: Partition, resource: str) -> Ban | None:
         """Return the ban of a failover request that is in effect for a resource or its group."""
         ban = partition.cib.move_bans.get(GROUP if self.configuration.group else resource)
         return ban if ban and self.now + EPOCH_SECONDS < ban.expires_at else None
 
-    def _get_move_constraint(
+    def get_move_constraint(
         self, partition: Partition, resource: str
     ) -> tuple[str | None, str | None]:
         constraint = partition.cib.move_constraints.get(resource)
@@ -382,7 +398,7 @@ class Transitions:
             if local.monitors != number or local.role != "Started":
                 return
             if code and peer.stack == "up":
-                self._on_monitor_failed(peer, resource, is_stopped=code == NOT_RUNNING)
+                self._on_monitor_failed(peer, resource)
                 return
             self._loop.at(MONITOR_SECONDS, run_monitor, peer.process)
 
@@ -394,8 +410,8 @@ class Transitions:
 
         self._loop.at(MONITOR_SECONDS, run_monitor, peer.process)
 
-    def _on_monitor_failed(self, peer: Peer, resource: str, *, is_stopped: bool = False) -> None:
-        peer.resources[resource].failed, peer.resources[resource].found_stopped = True, is_stopped
+    def _on_monitor_failed(self, peer: Peer, resource: str) -> None:
+        peer.resources[resource].failed = True
         peer.partition.cib.failures[resource, peer.name] = "monitor"
         self._alert(peer)
         self.schedule(peer.partition)
@@ -411,7 +427,7 @@ class Transitions:
         self.lose_corosync(peer, "down")
 
     def _set_role(self, local: LocalResource, role: Role) -> None:
-        local.role, local.since, local.found_stopped = role, self._loop.now, False
+        local.role, local.since = role, self._loop.now
 
     @staticmethod
     def _cancel_monitor(local: LocalResource) -> None:

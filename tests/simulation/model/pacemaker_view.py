@@ -9,6 +9,7 @@ from tests.simulation.model.pacemaker_state import OUTVOTED, Peer, state_of
 from tests.simulation.product import (
     UNREACHABLE_SUFFIX,
     ClusterView,
+    Grant,
     MoveBan,
     NodeMembership,
     ResourceStatus,
@@ -57,7 +58,13 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
     top_level = {name: GROUP if cluster.configuration.group else name for name in peer.resources}
     online = [cluster.peers[name] for name in partition.members]
     attributes = {p.name: p.attribute[1] for p in online if p.attribute[0] == p.generation}
-    banned = [name for name in top_level if cluster.configuration.bans[name, peer.name]]
+    merge_bans = cluster.list_merge_bans(partition)
+    banned = [
+        name
+        for name in top_level
+        if cluster.configuration.bans[name, peer.name] or (name, peer.name) in merge_bans
+    ]
+    duplicates = _find_duplicates(cluster, peer)
     missing = [name for name in cluster.configuration.group if roles[name] != "started"]
     has_group_failed = any(roles[name] == "stopped" and name in failed_here for name in missing)
     return ClusterView(
@@ -87,6 +94,7 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
             online=frozenset(
                 n for n in partition.members if cluster.configuration.state_of(n) == "online"
             ),
+            grants=_parse_grants(attributes),
             lost=lost,
             shut_down=frozenset(partition.cib.left - set(partition.members)),
             node_ids={name: cluster.peers[name].number for name in names},
@@ -94,6 +102,20 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
         resources=ResourceStatus(
             roles=roles,
             running_on=running_on,
+            starting_on={
+                resource: frozenset(
+                    each.name
+                    for each in ([peer] if peer.pending else online)
+                    if each.resources[resource].role == "Starting"
+                )
+                for resource in peer.resources
+            },
+            ip_resources=frozenset(peer.resources) - cluster.configuration.third_party,
+            duplicates=duplicates,
+            blocked=frozenset(
+                r for r in peer.resources if duplicates and cluster.is_blocked(partition, r)
+            ),
+            merge_bans=merge_bans,
             top_level=top_level,
             incomplete_groups=frozenset([GROUP] if missing else []),
             failed_groups=frozenset([GROUP] if has_group_failed else []),
@@ -119,3 +141,27 @@ def build_view(cluster: Transitions, peer: Peer) -> ClusterView:
             },
         ),
     )
+
+
+def _find_duplicates(cluster: Transitions, peer: Peer) -> dict[str, dict[str, str]]:
+    """Return the state of each duplicate by node. Instances appear once their node has joined."""
+    duplicates = {}
+    for resource in peer.resources:
+        states = {
+            name: state_of(local)
+            for name, local in cluster.list_instances(peer.partition, resource).items()
+            if not cluster.peers[name].pending
+        }
+        if len(states) > 1 and not peer.pending and cluster.configuration.clones[resource] <= 0:
+            duplicates[resource] = states
+    return duplicates
+
+
+def _parse_grants(attributes: dict[str, str]) -> dict[tuple[str, str], Grant]:
+    """Return the grants in the instance attribute of each node, by resource and node."""
+    grants = {}
+    for node, value in attributes.items():
+        for text in value.removesuffix(UNREACHABLE_SUFFIX).split(",")[1:]:
+            resource, table_id, term = text.split(":")
+            grants[resource, node] = Grant(table_id, int(term))
+    return grants

@@ -19,7 +19,7 @@ from xml.etree import ElementTree as ET
 
 from tools.lab.cluster.protocol import AwsBlockMode, ClusterError
 from tools.lab.cluster.status import ClusterView, parse_crm_mon
-from tools.lab.simulated.constraints import Ban, apply_cibadmin
+from tools.lab.simulated.constraints import update_merge_bans, update_move_bans
 from tools.lab.simulated.node import SimulatedNode
 from tools.lab.simulated.output import format_crm_mon, format_quorumtool
 from tools.lab.simulated.plan import Member, Role, next_step, predict_roles
@@ -109,7 +109,8 @@ class SimulatedCluster:
             state.reachable_since, state.unreachable_since, state.shut_down = {}, {}, set()
             state.stack_started_at = time.monotonic()
             state.last_active_node = state.move_target = None
-            state.move_bans = {}
+            state.move_bans, state.merge_bans = {}, {}
+            state.attribute, state.needs_probe = "", False
             state.failures.clear()  # The node receives the current failures when it joins a peer.
 
     def stop(self, node: str) -> None:
@@ -221,6 +222,8 @@ class SimulatedCluster:
                         requests.append(request)
                     bans = node.move_bans.items()
                     node.move_bans = {name: b for name, b in bans if time.time() < b.expires_at}
+                    ends = node.merge_bans.items()
+                    node.merge_bans = {key: end for key, end in ends if time.time() < end}
                     if node.stack_running:
                         self._update_membership(node, now)
                 for partition in self._find_partitions():
@@ -252,6 +255,7 @@ class SimulatedCluster:
         node.shut_down.discard(peer.name)
         # Pacemaker merges the two CIBs and keeps the failures of both.
         node.failures.update(peer.failures)
+        node.merge_bans.update(peer.merge_bans)
         node.last_active_node = node.last_active_node or peer.last_active_node
 
     def _leave(self, node: SimulatedNode) -> None:
@@ -271,20 +275,43 @@ class SimulatedCluster:
     def _schedule(self, partition: Partition, now: float) -> None:
         if len(partition) == 1 and now - partition[0].stack_started_at < DC_DEADTIME_SECONDS:
             return  # After startup, Pacemaker waits for a peer before it acts alone.
-        step = next_step(*_build_scheduler_input(partition))
+        for node in partition:
+            if node.needs_probe and not node.busy:
+                node.needs_probe = False
+                self._begin_probe(node)
+        # The resource has `multiple-active=block`, so only a probe can remove a duplicate.
+        is_blocked = sum(node.role != "Stopped" for node in partition) > 1
+        step = None if is_blocked else next_step(*_build_scheduler_input(partition))
         if step is not None and not self._nodes[step.node].busy:
             node = self._nodes[step.node]
             node.role = "Starting" if step.operation == "start" else "Stopping"
             node.role_since = time.monotonic()
-            self._begin_operation(partition, node, step.operation)
+            self._begin_operation(node, step.operation)
         for node in partition:
             if node.role == "Started" and now >= node.next_monitor and not node.busy:
                 node.next_monitor = now + MONITOR_INTERVAL_SECONDS
-                self._begin_operation(partition, node, "monitor")
+                self._begin_operation(node, "monitor")
             if node.leaving and node.role == "Stopped" and not node.busy:
                 self._leave(node)
 
-    def _begin_operation(self, partition: Partition, node: SimulatedNode, action: str) -> None:
+    def _begin_probe(self, node: SimulatedNode) -> None:
+        def run() -> None:
+            running = [
+                r for r in self._resources if self.run_resource_agent(node.name, "monitor", r) == 0
+            ]
+            is_complete = len(running) == len(self._resources)
+            if not is_complete:  # The model has one role for the whole group.
+                for resource in reversed(running):
+                    self.run_resource_agent(node.name, "stop", resource)
+            with self._lock:
+                node.busy = False
+                if not is_complete:
+                    node.role, node.role_since = "Stopped", time.monotonic()
+
+        node.busy = True
+        threading.Thread(target=run, name=f"{node.name}-probe", daemon=True).start()
+
+    def _begin_operation(self, node: SimulatedNode, action: str) -> None:
         # A group starts in order and stops in reverse order. The first failure ends the sequence.
         resources = self._resources[::-1] if action == "stop" else self._resources
 
@@ -294,14 +321,12 @@ class SimulatedCluster:
             with self._lock:
                 node.busy = False
                 if node.is_powered_on:
-                    self._finish_operation(partition, node, action, failed_resource)
+                    self._finish_operation(node, action, failed_resource)
 
         node.busy = True
         threading.Thread(target=run, name=f"{node.name}-{action}", daemon=True).start()
 
-    def _finish_operation(
-        self, partition: Partition, node: SimulatedNode, action: str, failed_resource: str
-    ) -> None:
+    def _finish_operation(self, node: SimulatedNode, action: str, failed_resource: str) -> None:
         now = time.monotonic()
         if action == "start":
             # The role is also "Started" after a failure, so that the scheduler runs a stop next.
@@ -309,19 +334,24 @@ class SimulatedCluster:
             node.next_monitor = now + MONITOR_INTERVAL_SECONDS
         elif action == "stop":
             node.role, node.role_since = "Stopped", now
-        for member in partition:
+        for member in (self._nodes[name] for name in node.members):
             if failed_resource and action != "stop":
                 member.failures[node.name] = f"{failed_resource}_{action}_0"
             elif action == "start":
                 member.last_active_node = node.name
 
     def _apply_request(self, node: SimulatedNode, arguments: list[str]) -> None:
-        """Apply a `crm_resource` or `cibadmin` call to every node in the caller's partition."""
+        """Apply a `crm_resource`, `cibadmin` or `attrd_updater` call to the caller's partition."""
         target = arguments[arguments.index("--node") + 1] if "--node" in arguments else None
         with self._lock:
+            if "--update" in arguments:
+                node.attribute = arguments[arguments.index("--update") + 1]
             for name in node.members:
                 member = self._nodes[name]
-                if "--cleanup" in arguments and target is not None:
+                clears_failure = "--cleanup" in arguments and name in member.failures
+                if target in (None, name) and (clears_failure or "--refresh" in arguments):
+                    member.needs_probe = member.role == "Started"
+                if {"--cleanup", "--refresh"} & set(arguments) and target is not None:
                     member.failures.pop(target, None)
                 elif "--cleanup" in arguments:
                     member.failures.clear()
@@ -330,7 +360,8 @@ class SimulatedCluster:
                 elif "--clear" in arguments and target in (None, member.move_target):
                     member.move_target = None
                 elif arguments[0] in ("--patch", "--delete-all"):
-                    member.move_bans = apply_cibadmin(member.move_bans, arguments)
+                    member.move_bans = update_move_bans(member.move_bans, arguments)
+                    member.merge_bans = update_merge_bans(member.merge_bans, arguments)
 
     def _write_outputs(self, node: SimulatedNode) -> None:
         """Update the files that the node's fake commands print."""
@@ -338,7 +369,7 @@ class SimulatedCluster:
             node.write_offline_output()
             return
         roles = {name: self._nodes[name].role for name in node.members}
-        self._write_crm_mon(node, "crm_mon.xml", roles, node.move_bans)
+        self._write_crm_mon(node, "crm_mon.xml", roles, with_bans=True)
         is_busy = {"Starting", "Stopping"} & set(roles.values())
         node.write_output("dc-state", "S_TRANSITION_ENGINE" if is_busy else "S_IDLE")
         self._write_predictions(node)
@@ -355,7 +386,7 @@ class SimulatedCluster:
         names = sorted(node.members)
         partition = [self._nodes[name] for name in names]
         # The agent removes these bans from its copy of the CIB.
-        scheduler_input = _build_scheduler_input(partition, with_move_bans=False)
+        scheduler_input = _build_scheduler_input(partition, with_bans=False)
         inputs = scheduler_input, dict(node.failures), set(node.shut_down)
         if inputs == node.prediction_inputs:
             return
@@ -364,10 +395,10 @@ class SimulatedCluster:
             for failed_nodes in itertools.combinations(names, count):
                 suffix = "".join(f"{name}-" for name in failed_nodes)
                 roles = predict_roles(*scheduler_input, failed_nodes)
-                self._write_crm_mon(node, f"after-{suffix}.xml", roles, bans={})
+                self._write_crm_mon(node, f"after-{suffix}.xml", roles, with_bans=False)
 
     def _write_crm_mon(
-        self, node: SimulatedNode, file: str, roles: Mapping[str, Role], bans: Mapping[str, Ban]
+        self, node: SimulatedNode, file: str, roles: Mapping[str, Role], *, with_bans: bool
     ) -> None:
         xml = format_crm_mon(
             names=self.nodes,
@@ -375,17 +406,20 @@ class SimulatedCluster:
             roles=roles,
             failed=node.failures,
             resources=self._resources,
-            bans=bans,
+            bans=node.move_bans if with_bans else {},
+            merge_bans=node.merge_bans if with_bans else (),
+            attributes={name: self._nodes[name].attribute for name in roles},
         )
         node.write_output(file, xml)
 
 
 def _build_scheduler_input(
-    nodes: Partition, *, with_move_bans: bool = True
+    nodes: Partition, *, with_bans: bool = True
 ) -> tuple[list[Member], str | None, str | None]:
     """Return the arguments of `next_step` for a partition."""
-    targets = {ban.target for node in nodes for ban in node.move_bans.values() if with_move_bans}
+    targets = {ban.target for node in nodes for ban in node.move_bans.values() if with_bans}
     banned = {n.name for n in nodes if n.name in n.failures or targets - {n.name}}
+    banned |= {name for node in nodes for _, name in node.merge_bans if with_bans}
     members = [Member(n.name, n.role, n.role_since, n.name in banned, n.leaving) for n in nodes]
     last_active_node = next((n.last_active_node for n in nodes if n.last_active_node), None)
     move_target = next((n.move_target for n in nodes if n.move_target), None)

@@ -19,8 +19,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tools.lab.simulated.constraints import Ban
-from tools.lab.simulated.output import NOT_CONNECTED_XML
+from tools.lab.simulated.constraints import Ban, MergeBans
+from tools.lab.simulated.output import INSTANCE_ATTRIBUTE, NOT_CONNECTED_XML
 from tools.lab.simulated.plan import Role
 
 # Like the real commands, a fake that changes the cluster returns only when the change is visible.
@@ -32,7 +32,8 @@ while [ -e "$queued" ]; do sleep 0.02; done
 exit 0
 """
 _FAKE_COMMANDS = {
-    "attrd_updater": "exit 0\n",  # The simulated cluster has no node attributes.
+    "attrd_updater": f"""[ "$2" = {INSTANCE_ATTRIBUTE} ] || exit 0  # No other attribute is stored.
+{_SUBMIT_REQUEST}""",
     "crm_mon": """if [ -n "$CIB_file" ]; then
     while read -r key rest; do [ "$key" != failed: ] || failed=$rest; done < "$CIB_file"
     exec cat "$node_dir/after-$failed.xml"
@@ -89,6 +90,9 @@ class SimulatedNode:
         last_active_node: The node on which the resource last started.
         move_target: The target of an operator's `crm_resource --move`, until it is cleared.
         move_bans: The bans of failover requests, by top-level resource.
+        merge_bans: The bans that keep the resource in place after a merge.
+        attribute: The value of the node's instance attribute, or "" if it is not set.
+        needs_probe: A cleanup or a refresh has requested a probe that has not begun yet.
         processes: The processes that were started since the node booted.
         prediction_inputs: The state from which the `after-NAMES.xml` files were last written.
     """
@@ -111,6 +115,9 @@ class SimulatedNode:
     last_active_node: str | None = None
     move_target: str | None = None
     move_bans: dict[str, Ban] = field(default_factory=dict)
+    merge_bans: MergeBans = field(default_factory=dict)
+    attribute: str = ""
+    needs_probe: bool = False
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     prediction_inputs: object = None
 
@@ -138,7 +145,7 @@ class SimulatedNode:
         self.write_output("cfgtool", "")
 
     def list_requests(self) -> list[Path]:
-        """Return a file for each waiting `crm_resource` or `cibadmin` call.
+        """Return a file for each waiting call of a command that changes the cluster.
 
         A file has one argument per line. Deleting the file ends the call.
         """

@@ -2,7 +2,8 @@
 
 A group counts as one resource. The scheduler assumes `resource-stickiness=INFINITY`,
 `migration-threshold=1`, `no-quorum-policy=ignore`, and no fencing. If the resource is active on
-multiple nodes, it keeps one instance, as with `multiple-active=stop_unexpected`.
+multiple nodes, it keeps one instance, as with `multiple-active=stop_unexpected`. A caller that
+models `multiple-active=block` does not run the scheduler in that case.
 """
 
 from __future__ import annotations
