@@ -5,7 +5,8 @@ There are three faults:
     isolation: The active node loses its peers and AWS. It rejoins after a takeover, without AWS.
     sweep: A partition that ends at about the time at which the cluster reacts to it.
 
-Pacemaker prefers n1 if the scores are equal, so n1 is never the holder at the merge.
+Pacemaker prefers n1 if the scores are equal, so the holder at the merge is another node. The
+instance numbers of a clone also break ties, so `mirrored` scenarios make n1 the holder.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ _SWEEP_SECONDS = [half_seconds / 2 for half_seconds in range(8, 25)]
 
 _MAIN_SHAPES = ["web", "overlay"]
 _OTHER_SHAPES = [name for name in SHAPES if name not in _MAIN_SHAPES]
+_CLONES = ["promotable", "paf"]
 _THREE_NODES = ["three-ignore", "three-stop"]
 
 
@@ -236,6 +238,20 @@ SCENARIOS = [
         "The preferred node rejoins, and has no AWS for longer than a ban lasts",
         ["preference"],
         extra_seconds=_BAN_LIFETIME_SECONDS + _FAILBACK_SECONDS,
+    ),
+    Scenario(
+        "isolation-mirrored",
+        "The former active node is n2, and no node has AWS when it rejoins",
+        partial(_rejoin_after_takeover, extra_seconds=_FAILBACK_SECONDS),
+        variants=_CLONES,
+        prepare=partial(_prepare, active="n2"),
+    ),
+    Scenario(
+        "outage-mirrored",
+        "The standby node is n2, and it rejoins during an AWS outage",
+        _partition_in_outage,
+        variants=_CLONES,
+        prepare=partial(_prepare, active="n1"),
     ),
     *(
         Scenario(
