@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.web import SlowService
@@ -126,12 +127,16 @@ def _restore_aws_during_stop(ctx: ProductionContext) -> None:
         steps.expect_single_instance(ctx, STALE_STOP_SECONDS + _SLOW_STOP_SECONDS)
 
 
-def _fail_ec2(ctx: ProductionContext) -> None:
+def _fail_ec2(ctx: ProductionContext, *, restores_aws: bool = False) -> None:
     """Refute that the newer grant can win if the IP never moved. Both instances may remain."""
-    ctx.aws.faults.set("error", operation="ReplaceRoute", code="Unavailable", status=503)
+    for operation in ("AssociateAddress", "ReplaceRoute"):
+        ctx.aws.faults.set("error", operation=operation, code="Unavailable", status=503)
     with steps.expect_service(ctx, ctx.active):
         steps.isolate_active_node(ctx)
         steps.merge(ctx)
+        if restores_aws:
+            ctx.restore_aws()
+            time.sleep(_METADATA_SECONDS)
         time.sleep(STALE_STOP_SECONDS + _MONITOR_SECONDS)
 
 
@@ -212,4 +217,13 @@ SCENARIOS = [
     _define(_OVERLAY, "aws-returns", "AWS returns during the stop", _restore_aws_during_stop),
     _define(_OVERLAY, "ec2-down", "The newer grant never moved the IP", _fail_ec2),
     _define(_OVERLAY, "holder-dies", "The holder loses power after the merge", _power_off_holder),
+    replace(
+        _define(
+            _OVERLAY,
+            "ec2-down-aws-returns",
+            "The holder reads a newer grant that never moved the IP",
+            partial(_fail_ec2, restores_aws=True),
+        ),
+        variants=list(VARIANTS),
+    ),
 ]
