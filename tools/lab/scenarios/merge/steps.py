@@ -92,12 +92,12 @@ def merge(ctx: ProductionContext, dc: str = "") -> None:
     ctx.expect(dc in ("", ctx.result.values["dc"]), f"{dc} is the DC after the merge")
 
 
-# Starts of the IP's resource
+# Starts of the IP's resource on the standby nodes
 
 
 def count_ip_starts(ctx: ProductionContext, node: str = "") -> int:
-    """Count the starts that have begun in this scenario, by default on all nodes."""
-    return _count_requests(ctx, "start", RESOURCE, node)
+    """Count the starts that have begun in this scenario, by default on all standby nodes."""
+    return _count_requests(ctx, "start", RESOURCE, node or f"(?!{ctx.active})")
 
 
 def wait_for_ip_start(ctx: ProductionContext) -> None:
@@ -116,7 +116,8 @@ def wait_until_ip_starts_end(ctx: ProductionContext, count: int) -> None:
 
 
 def _count_ended_ip_starts(ctx: ProductionContext) -> int:
-    return ctx.pacemaker.count_operations("start", RESOURCE, result=".+")
+    pattern = f"Result of start operation for {RESOURCE} on (?!{ctx.active})"
+    return len(ctx.pacemaker.search_logs(pattern))
 
 
 def _count_requests(ctx: ProductionContext, action: str, resource: str, node: str) -> int:
