@@ -104,6 +104,7 @@ def _format_argparse_option(option: argparse.Action) -> str:
     if option.nargs != 0:
         value = option.metavar or "|".join(option.choices or [option.dest.upper()])
         usage += f" [{value}]" if option.nargs == argparse.OPTIONAL else f" {value}"
+    usage = usage.lstrip()  # A positional argument has only a value.
     text = (option.help or "") % vars(option)
     return _format_option(usage, f"{text[0].upper()}{text[1:].removesuffix('.')}.")
 

@@ -18,6 +18,7 @@ Start, stop and monitor actions:
 Heartbeats:
     heartbeat: Builds reports and sends them.
     report: The rules for the contents and timing of reports.
+    duplicate_tracker: Decides when to report a resource that is active on multiple nodes.
     arbiter: Calls the arbiter, and tracks the cluster status that it returns.
 
 Inputs:

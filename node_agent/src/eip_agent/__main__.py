@@ -73,6 +73,7 @@ def build_parser() -> argparse.ArgumentParser:
     _add_status_command(commands)
     _add_doctor_command(commands)
     _add_break_glass_command(commands)
+    _add_stop_duplicates_command(commands)
     return parser
 
 
@@ -275,6 +276,32 @@ def _run_break_glass(arguments: argparse.Namespace) -> int:
     if arguments.moved:
         return confirm_routes_moved(settings)
     return run_break_glass(settings, as_json=arguments.json)
+
+
+def _add_stop_duplicates_command(commands: Subparsers) -> None:
+    parser = _add_command(
+        commands,
+        "stop-duplicates",
+        summary="stop a service here that is also active on another node",
+        description=(
+            "Stop this node's instances of a service that is active on multiple nodes. The\n"
+            "service keeps running on the node that has the floating IP. Run this command as\n"
+            "root on every other node. It needs neither AWS nor a running agent."
+        ),
+        examples=["eip-agent stop-duplicates eip --keep n2"],
+    )
+    parser.add_argument("resource", metavar="RESOURCE", help="the floating IP's resource")
+    parser.add_argument(
+        "--keep", required=True, metavar="NODE", help="keep the service on NODE, which has the IP"
+    )
+    parser.set_defaults(handler=_run_stop_duplicates)
+
+
+def _run_stop_duplicates(arguments: argparse.Namespace) -> int:
+    from eip_agent.tools.stop_duplicates import run_stop_duplicates
+
+    settings = load_settings(arguments.config, os.environ)
+    return run_stop_duplicates(settings, arguments.resource, arguments.keep)
 
 
 def _add_command(

@@ -39,6 +39,7 @@ from eip_contract.validation import MAX_COUNTER
 from eip_agent import __version__, ownership
 from eip_agent import report as report_rules
 from eip_agent.aws.http import AwsError
+from eip_agent.duplicate_tracker import DuplicateTracker
 from eip_agent.log import Logger
 from eip_agent.state import NEVER
 from eip_agent.system import REAL_SYSTEM, System
@@ -102,6 +103,7 @@ class Reporter:
         self._publisher, self._get_request_progress = publisher, get_request_progress
         self._next_seq = 0
         self._sent_at = NEVER  # The monotonic time at which the publisher got `last_report`.
+        self._duplicates = {name: DuplicateTracker(name) for name in settings.resources}
         # Maps a key, such as "quorum", to its current value and the monotonic time at which that
         # value was first seen. Reports use these times to state how long a condition has lasted.
         self._tracked_values: dict[str, tuple[str, float]] = {}
@@ -339,7 +341,12 @@ class Reporter:
                     claim = seq
         for_ms = self._track_resource_age_ms(snapshot, name, state, pacemaker_age_ms)
         entry = ResourceState(
-            state, for_ms, claim=claim, group=report_rules.find_shared_group(snapshot, name)
+            state,
+            for_ms,
+            claim=claim,
+            group=report_rules.find_shared_group(snapshot, name),
+            duplicate=self._duplicates[name].update(snapshot),
+            inherits_block=snapshot.readiness.inherits_block.get(name, ""),
         )
         # Add the Pacemaker scheduler's prediction of where the resource could run.
         return report_rules.with_placement(snapshot, name, entry)

@@ -38,6 +38,7 @@ DELIVERY_SECONDS = 3.0
 """The time allowed for a report to reach the arbiter. Delivery usually takes under 0.5 seconds."""
 PLACEMENT_MAX_AGE_SECONDS = 600.0
 """How long a prediction of Pacemaker's scheduler stays valid after it was last confirmed."""
+_MAX_TEXT_LENGTH = 120
 
 
 def list_pending_claims(snapshot: NodeState, states: Mapping[str, str]) -> tuple[str, ...]:
@@ -259,6 +260,12 @@ def find_shared_group(snapshot: NodeState, resource: str) -> str:
     # Pacemaker allows group names that are invalid in a report. Identify such a group by the member
     # name that sorts first.
     return top_level[resource] if NAME_PATTERN.match(top_level[resource]) else min(members)
+
+
+def to_report_text(message: str) -> str:
+    """Restrict a message to printable ASCII and to the length that a node report allows."""
+    text = re.sub(r"[^\x20-\x7e]", "?", message)
+    return text if len(text) <= _MAX_TEXT_LENGTH else f"{text[: _MAX_TEXT_LENGTH - 3]}..."
 
 
 def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:

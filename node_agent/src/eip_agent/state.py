@@ -349,6 +349,8 @@ class Readiness:
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
         missing_services: By watched resource, the value of `ResourceState.missing_service`.
         starts_before_promotion: The watched resources that lack a promotion order.
+        services: By watched resource, the primitives and bundles of its service.
+        inherits_block: By watched resource, the value of `ResourceState.inherits_block`.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
@@ -357,6 +359,8 @@ class Readiness:
     cluster_name: str = ""
     missing_services: Mapping[str, MissingService] = dataclasses.field(default_factory=dict)
     starts_before_promotion: frozenset[str] = frozenset()
+    services: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
+    inherits_block: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from eip_arbiter.api.queries import DRY_RUN_CUTOFF_MS
 from eip_arbiter.aws.clients import EC2_CONFIG
 from eip_arbiter.aws.ec2 import Ec2
 from eip_arbiter.config import EC2_CONNECT_SECONDS, EC2_READ_SECONDS
-from eip_contract.report import ResourceState
+from eip_contract.report import Duplicate, ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -186,3 +186,16 @@ def test_missing_promotion_order_is_a_warning_and_not_a_problem(
     response = local.query("doctor", cluster)
     assert [warning["code"] for warning in response["warnings"]] == ["starts_before_promotion"]
     assert response["outcome"] == "ok"
+
+
+def test_duplicate_and_inherited_block_from_one_agent_fail_the_doctor(
+    cluster: Cluster, local: LocalArbiter
+) -> None:
+    local.settle_on_n1(cluster)
+    duplicate = Duplicate("app", ("n1", "n2"), is_blocked=True)
+    state = ResourceState("started", 0, could_run=True, duplicate=duplicate, inherits_block="app")
+    local.deliver(cluster.runs("n1", resources={"eip": state}))
+    local.deliver(cluster.stands_by("n2"))
+    response = local.query("doctor", cluster)
+    assert [each["kind"] for each in response["problems"]] == ["multiple-active", "inherited-block"]
+    assert response["outcome"] == "problems"

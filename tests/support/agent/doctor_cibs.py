@@ -50,7 +50,8 @@ def build_cib(
 
 
 EIP_TYPE = "type='eip' class='ocf' provider='eip-arbiter'"
-IN_GROUP = f"<group id='web'>{build_eip()}{build_dummy('app')}</group>"
+BLOCK = build_meta("web", "multiple-active=block")
+IN_GROUP = f"<group id='web'>{BLOCK}{build_eip()}{build_dummy('app')}</group>"
 UNMANAGED = (
     "<rsc_defaults><meta_attributes id='rd'><nvpair id='rd-s' name='resource-stickiness'"
     " value='INFINITY'/></meta_attributes><meta_attributes id='rm'><nvpair id='rm-m'"

@@ -58,8 +58,9 @@ def test_quorum_device_help_states_the_change_and_the_risk(
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_subcommand_accepts_a_configuration_file(command: str) -> None:
-    assert build_parser().parse_args([command]).config == DEFAULT_PATH
-    assert build_parser().parse_args([command, "--config", "other.conf"]).config == "other.conf"
+    argv = [command, "eip", "--keep=n2"] if command == "stop-duplicates" else [command]
+    assert build_parser().parse_args(argv).config == DEFAULT_PATH
+    assert build_parser().parse_args([*argv, "--config", "other.conf"]).config == "other.conf"
 
 
 @pytest.mark.parametrize(

@@ -189,6 +189,20 @@ class MissingService(NamedTuple):
         return self.state in ("stopped", "unpromoted", "failed")
 
 
+class Duplicate(NamedTuple):
+    """A part of a floating IP's service that has stayed active on multiple nodes.
+
+    Attributes:
+        resource: The resource's name, for display. If there are several, the nearest to the IP.
+        nodes: The Pacemaker names of the nodes on which the resource is active.
+        is_blocked: Pacemaker neither stops nor recovers at least one part of the service.
+    """
+
+    resource: str
+    nodes: tuple[str, ...]
+    is_blocked: bool
+
+
 @dataclass(frozen=True)
 class ResourceState:
     """The state of one Pacemaker resource on the reporting node.
@@ -220,6 +234,10 @@ class ResourceState:
             for `BANNED_BY_CONSTRAINT`, and a systemd unit for `NODE_UNHEALTHY`.
         starts_before_promotion: The resource follows a promoted instance, but no order makes its
             start wait for the promotion. Operators are warned, and no decision uses it.
+        duplicate: A duplicate that has outlasted the agent's grace period, on any nodes of this
+            partition. No decision uses it.
+        inherits_block: The name of a member of the resource's group that inherits
+            `multiple-active=block`, or "". It is only for display.
     """
 
     state: str
@@ -233,6 +251,8 @@ class ResourceState:
     missing_service: MissingService | None = None
     reason_subject: str = ""
     starts_before_promotion: bool = False
+    duplicate: Duplicate | None = None
+    inherits_block: str = ""
 
     @property
     def failed_resource(self) -> str:
@@ -243,26 +263,23 @@ class ResourceState:
 
     def to_detail(self) -> dict[str, Any]:
         """Return the resource's JSON object for a report, without the fields that are not set."""
-        detail: dict[str, Any] = {"state": self.state, "for_ms": self.for_ms}
-        if self.could_run is not None:
-            detail["could_run"] = self.could_run
-        if self.next_node is not None:
-            detail["next_node"] = self.next_node
-        if self.reason_code is not None:
-            detail["reason_code"] = self.reason_code.value
-        if self.reason:
-            detail["reason"] = self.reason
-        if self.reason_subject:
-            detail["reason_subject"] = self.reason_subject
-        if self.claim is not None:
-            detail["claim"] = self.claim
-        if self.group:
-            detail["group"] = self.group
-        if self.missing_service:
-            detail["missing_service"] = self.missing_service._asdict()
-        if self.starts_before_promotion:
-            detail["starts_before_promotion"] = True
-        return detail
+        duplicate = self.duplicate
+        detail = {
+            "state": self.state,
+            "for_ms": self.for_ms,
+            "could_run": self.could_run,
+            "next_node": self.next_node,
+            "reason_code": self.reason_code and self.reason_code.value,
+            "reason": self.reason or None,
+            "reason_subject": self.reason_subject or None,
+            "claim": self.claim,
+            "group": self.group or None,
+            "missing_service": self.missing_service and self.missing_service._asdict(),
+            "starts_before_promotion": self.starts_before_promotion or None,
+            "duplicate": duplicate and {**duplicate._asdict(), "nodes": list(duplicate.nodes)},
+            "inherits_block": self.inherits_block or None,
+        }
+        return {name: value for name, value in detail.items() if value is not None}
 
 
 @dataclass(frozen=True)
@@ -522,6 +539,22 @@ def _read_resource(resource: FieldReader) -> ResourceState:
             resource.has("starts_before_promotion")
             and resource.read_boolean("starts_before_promotion")
         ),
+        duplicate=_read_duplicate(resource) if resource.has("duplicate") else None,
+        inherits_block=(
+            resource.read_string("inherits_block", TEXT_PATTERN)
+            if resource.has("inherits_block")
+            else ""
+        ),
+    )
+
+
+def _read_duplicate(resource: FieldReader) -> Duplicate:
+    """Read a resource's `duplicate` object."""
+    entry = resource.read_object("duplicate", MAX_PROPERTIES)
+    return Duplicate(
+        resource=entry.read_string("resource", TEXT_PATTERN),
+        nodes=entry.read_strings("nodes", NAME_PATTERN, MAX_NODES),
+        is_blocked=entry.read_boolean("is_blocked"),
     )
 
 

@@ -9,6 +9,8 @@ import time
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable, Sequence
 
+from eip_agent.pacemaker.crm_mon import MERGE_BAN_PREFIX
+
 # A ban expires in case no agent is left to remove it. The expiry does not abort a transition.
 BAN_LIFETIME_SECONDS = 600
 _CONSTRAINTS_PATH = "/cib/configuration/constraints"
@@ -43,6 +45,17 @@ def build_ban(
     end = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(now + BAN_LIFETIME_SECONDS))
     ET.SubElement(rule, "date_expression", id=f"{rule_id}-end", operation="lt", end=end)
     return location
+
+
+def get_merge_ban_id(resource: str, node: str) -> str:
+    """Return the ID of the constraint that keeps a resource off a node after partitions merge."""
+    return f"{MERGE_BAN_PREFIX}{resource}-on-{node}"
+
+
+def build_merge_ban(resource: str, node: str, *, now: float) -> ET.Element:
+    """Return the constraint that keeps a resource off a node after partitions merge."""
+    is_node = {"attribute": "#uname", "operation": "eq", "value": node}
+    return build_ban(get_merge_ban_id(resource, node), resource, [is_node], now=now)
 
 
 def build_patch_command(*, delete: Iterable[str], create: Sequence[ET.Element]) -> list[str]:

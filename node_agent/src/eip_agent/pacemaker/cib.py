@@ -20,7 +20,6 @@ from functools import cached_property
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.crm_mon import (
-    MOVE_BAN_PREFIX,
     OUTVOTED_VALUE,
     REMOTE_AGENT,
     find_running_nodes,
@@ -148,14 +147,15 @@ class Cib:
             _set_node_attributes(root, node, attributes, set_id=f"eip-agent-{name}-{node}")
         return self.save_as(name, root)
 
-    def without_move_bans(self) -> Cib:
-        """Return this CIB, or a copy of it that lacks the constraints of failover requests."""
-        if not any(map(_is_move_ban, self.root.iterfind("configuration/constraints/*"))):
+    def without_constraints(self, *prefixes: str) -> Cib:
+        """Return this CIB, or a copy that lacks the constraints whose IDs have these prefixes."""
+        constraints = self.root.iterfind("configuration/constraints/*")
+        if not any(each.get("id", "").startswith(prefixes) for each in constraints):
             return self
         root = copy.deepcopy(self.root)
         for section in root.iterfind("configuration/constraints"):
-            section[:] = [constraint for constraint in section if not _is_move_ban(constraint)]
-        return self.save_as("without-move-bans", root)
+            section[:] = [each for each in section if not each.get("id", "").startswith(prefixes)]
+        return self.save_as("without-constraints", root)
 
     def save_as(self, name: str, root: ET.Element | None) -> Cib:
         """Return the CIB `<name>.xml` in the same folder. Write `root` to it, unless it is None."""
@@ -410,10 +410,6 @@ def _find_fenced_nodes(graph: ET.Element) -> set[str]:
         if event.get("operation") == "stonith"
         and event.find("attributes[@CRM_meta_stonith_action='on']") is None
     }
-
-
-def _is_move_ban(constraint: ET.Element) -> bool:
-    return constraint.get("id", "").startswith(MOVE_BAN_PREFIX)
 
 
 def _count_primitives(cib: ET.Element) -> int:

@@ -89,6 +89,8 @@ def find_members_inheriting_block(cib: ET.Element, ip_resource: str) -> list[str
 
     With fencing, only a value that setup added counts. Any other is the operator's own policy.
     """
+    if not is_ip_resource(cib, ip_resource):
+        return []
     return [
         name
         for group, services in find_groups(cib, [ip_resource]).items()

@@ -38,14 +38,18 @@ from eip_agent.log import CallStatus
 from eip_agent.ownership import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
 from eip_agent.pacemaker.corosync import parse_votes
+from eip_agent.pacemaker.crm_mon import MERGE_BAN_PREFIX, MOVE_BAN_PREFIX
+from eip_agent.pacemaker.multiple_active import find_members_inheriting_block
 from eip_agent.pacemaker.promotion_order import find_missing_orders
 from eip_agent.pacemaker.scheduler import (
     build_unknown_placements,
     find_enabled_parts,
     find_followed_resources,
     find_missing_services,
+    find_services,
     predict_placements,
 )
+from eip_agent.report import to_report_text
 from eip_agent.state import NEVER, NodeState, Placement, StateStore
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError
 
@@ -97,6 +101,7 @@ class CibCopy:
         find_followed_resources: A function that returns `Placement.follows` for each resource. It
             raises the same errors.
         find_enabled_parts: The same for `Placement.enabled_parts`.
+        find_services: The same for `Readiness.services`.
     """
 
     root: ET.Element
@@ -104,6 +109,7 @@ class CibCopy:
     find_missing_services: Callable[[], dict[str, MissingService]] = dict
     find_followed_resources: Callable[[], dict[str, tuple[str, ...]]] = dict
     find_enabled_parts: Callable[[], dict[str, list[str]]] = dict
+    find_services: Callable[[], dict[str, list[str]]] = dict
 
 
 def copy_cib(settings: Settings) -> CibCopy:
@@ -112,14 +118,15 @@ def copy_cib(settings: Settings) -> CibCopy:
     _remove_directory(folder)
     os.makedirs(folder, mode=0o700)
     cib = Cib.copy_live(settings, folder)
-    # A move's ban does not prevent a failover, because the agents remove it if the target fails.
-    cib = cib.without_move_bans()
+    # These bans do not prevent a failover, because the agents remove them if the active node fails.
+    cib = cib.without_constraints(MOVE_BAN_PREFIX, MERGE_BAN_PREFIX)
     return CibCopy(
         cib.root,
         partial(predict_placements, cib),
         partial(find_missing_services, cib),
         partial(find_followed_resources, cib),
         partial(find_enabled_parts, cib),
+        partial(find_services, cib),
     )
 
 
@@ -402,6 +409,11 @@ class ReadinessCheck:
             "readiness",
             cluster_name=_get_cluster_name(cib),
             starts_before_promotion=frozenset(unordered),
+            inherits_block={
+                name: to_report_text(members[0])
+                for name in self._settings.resources
+                if (members := find_members_inheriting_block(cib, name))
+            },
         )
 
     def _update_forecast(self) -> None:
@@ -417,6 +429,7 @@ class ReadinessCheck:
             self._publish_configuration(cib.root)
             cib_xml = ET.tostring(cib.root, "unicode")
             # These come first, because they also work if the cluster is too large to simulate.
+            self._store.update_record("readiness", services=cib.find_services())
             self._follows = cib.find_followed_resources()
             self._enabled_parts = cib.find_enabled_parts()
             self._missing = cib.find_missing_services()

@@ -62,6 +62,7 @@ from eip_agent.pacemaker.constraints import (
 from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
     find_assigned_nodes,
+    find_duplicates,
     find_failed_resources,
     find_failed_starts,
     find_group_or_self,
@@ -75,11 +76,10 @@ from eip_agent.pacemaker.crm_mon import (
     is_unpromoted,
     parse_crm_mon,
 )
+from eip_agent.report import to_report_text
 from eip_agent.state import NodeState, Placement
 from eip_agent.system import CommandError, check_command
 
-_MAX_REASON_LENGTH = 120
-"""The maximum number of characters that a node report allows in a reason."""
 _MAX_FAILED_STARTS_TESTED = 4
 """Limits the extra simulations that identify which failed start blocks a resource."""
 _MAX_FENCING_DEVICES = 8
@@ -153,7 +153,7 @@ def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict
     """Return a `Placement` for each resource stating that `error` prevented a prediction."""
     is_too_large = isinstance(error, ClusterTooLargeError)
     code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
-    return dict.fromkeys(resources, Placement(reason=_sanitize(str(error)), reason_code=code))
+    return dict.fromkeys(resources, Placement(reason=to_report_text(str(error)), reason_code=code))
 
 
 class _PlacementForecast:
@@ -196,7 +196,9 @@ class _PlacementForecast:
         node_constraint_ids = (constraint.get("id") for constraint in node_constraints)
         if code is ReasonCode.BANNED_BY_CONSTRAINT and subject not in node_constraint_ids:
             subject = ""
-        result = Placement(could_run, next_node, _sanitize(message), code, reason_subject=subject)
+        result = Placement(
+            could_run, next_node, to_report_text(message), code, reason_subject=subject
+        )
         return dataclasses.replace(result, service=self._graph.find_service(name))
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
@@ -563,6 +565,12 @@ def find_followed_resources(cib: Cib) -> dict[str, tuple[str, ...]]:
     return {name: graph.find_followed(name) for name in cib.settings.resources}
 
 
+def find_services(cib: Cib) -> dict[str, list[str]]:
+    """Map each watched resource to all parts of its service, nearest first."""
+    graph = ServiceGraph(cib)
+    return {name: graph.find_service(name) for name in cib.settings.resources}
+
+
 def find_enabled_parts(cib: Cib) -> dict[str, list[str]]:
     """Map each watched resource to the parts of its service whose absence here would be a fault."""
     graph = ServiceGraph(cib)
@@ -592,7 +600,7 @@ def find_missing_services(cib: Cib) -> dict[str, MissingService]:
             result[name] = max(missing, key=lambda part: part.is_fault)
         # An IP that is colocated with its service stops when an operator disables that service.
         if (disabled := graph.find_disabled(name)) and disabled not in graph.expand(name):
-            result[name] = MissingService(_sanitize(disabled), "disabled")
+            result[name] = MissingService(to_report_text(disabled), "disabled")
     return result
 
 
@@ -603,18 +611,18 @@ def _explain_missing(cib: Cib, graph: ServiceGraph, name: str) -> MissingService
     """
     status, node = cib.status, cib.settings.node_name
     if disabled := graph.find_disabled(name):
-        return MissingService(_sanitize(disabled), "disabled")
+        return MissingService(to_report_text(disabled), "disabled")
     for part in graph.find_prerequisites(name):
         for instance in find_primitives(status, part):
             # Pacemaker also shows a resource as unmanaged if it is blocked after a failure.
             is_unmanaged = instance.get("managed") == "false" and instance.get("blocked") != "true"
             if is_unmanaged and node not in find_running_nodes(status, part):
-                return MissingService(_sanitize(part), "unmanaged")
+                return MissingService(to_report_text(part), "unmanaged")
     state = "unpromoted" if (name, node) in find_unpromoted(status) else "stopped"
     code, _, subject = _explain_stopped(status, name, node)
     has_failed = code is ReasonCode.RESOURCE_FAILED and subject == name
     has_failed |= (name, node) in find_failed_starts(status)
-    return MissingService(_sanitize(name), "failed" if has_failed else state)
+    return MissingService(to_report_text(name), "failed" if has_failed else state)
 
 
 class ServiceGraph:
@@ -694,6 +702,7 @@ class ServiceGraph:
         ]
         status = self._cib.status
         cloned = set(map(get_base_name, status.iterfind("resources/clone//resource")))
+        duplicates = find_duplicates(status)
         # A read-only IP prefers a replica, and uses the promoted instance only as a fallback.
         readers = {name for _, name, _, _, role in colocations if role in UNPROMOTED_ROLES}
         for is_mandatory, dependent, dependent_role, primary, role in colocations:
@@ -704,7 +713,7 @@ class ServiceGraph:
                 continue
             self._together.append((dependent, primary))
             # Resources that depend on the same clone can use different instances of it.
-            is_shared = len(find_running_nodes(status, primary)) > 1
+            is_shared = len(find_running_nodes(status, primary)) > 1 and primary not in duplicates
             is_shared |= primary in cloned and role not in PROMOTED_ROLES
             if not is_shared:
                 self._follows.append((dependent, primary))
@@ -751,7 +760,7 @@ def find_stop_reasons(snapshot: NodeState, crm_mon_xml: str) -> dict[str, tuple[
             reasons += () if top_level is None else _find_resource_reasons(status, top_level, node)
         for code, message, subject in reasons:
             if subject or code is ReasonCode.NODE_SHUTDOWN:  # Failures and bans have a subject.
-                result.setdefault(name, (code, _sanitize(message)))
+                result.setdefault(name, (code, to_report_text(message)))
     return result
 
 
@@ -826,9 +835,3 @@ def _find_promotion_reasons(top_level: ET.Element, node: str) -> Iterator[Reason
             yield Reason(
                 ReasonCode.NOT_PROMOTED, f"{get_base_name(instance)} would not be promoted"
             )
-
-
-def _sanitize(message: str) -> str:
-    """Restrict a message to printable ASCII and to the length that a node report allows."""
-    text = re.sub(r"[^\x20-\x7e]", "?", message)
-    return text if len(text) <= _MAX_REASON_LENGTH else f"{text[: _MAX_REASON_LENGTH - 3]}..."

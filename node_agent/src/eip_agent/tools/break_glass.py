@@ -31,6 +31,7 @@ from eip_agent.arbiter import CachedStatus, get_cache_path, read_cached_status
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient, Interface
 from eip_agent.config import REGION_PATTERN, Settings
+from eip_agent.pacemaker.ban_xml import get_merge_ban_id
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError
 from eip_agent.pacemaker.monitor import CrmMonCommand
@@ -278,6 +279,8 @@ def plan_failover(
     # An Elastic IP is associated with one of the interface's private IPs, selected by index.
     private_ip = "" if is_overlay else private_ips[address.private_ip_index]
     pacemaker_command, clear_command = _build_pacemaker_commands(view, resource, follows)
+    if pacemaker_command:
+        pacemaker_command = " && ".join([*_build_unban_commands(view, resource), pacemaker_command])
     return FailoverPlan(
         resource,
         address.ip,
@@ -364,6 +367,20 @@ def _build_pacemaker_commands(
                 moves[-1].append("--force")
                 clears.append(["crm_resource", "--clear", *target, peer])
     return " && ".join(map(shlex.join, moves)), " && ".join(map(shlex.join, clears))
+
+
+def _build_unban_commands(view: ClusterView, resource: str) -> list[str]:
+    """Return the commands that delete the merge bans that keep the resource's group off this node.
+
+    The agents would remove these bans only after this node has reached the arbiter.
+    """
+    top_level = view.resources.top_level
+    return [
+        "cibadmin --delete-all --force --xpath "
+        + shlex.quote(f'//rsc_location[@id="{get_merge_ban_id(name, node)}"]')
+        for name, node in sorted(view.resources.merge_bans)
+        if node == view.node_name and top_level.get(name, name) == top_level.get(resource, resource)
+    ]
 
 
 def build_move_command(

@@ -16,6 +16,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import shlex
 import socket
 import sys
 import time
@@ -273,9 +274,16 @@ def _find_cluster_problems(response: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a message for each failed resource, then for each resource that could not fail over."""
+    """Yield a message for each faulty resource, then for each resource that could not fail over."""
     resources = response["report"]["resources"]
     for name, resource in resources.items():
+        if duplicate := resource.get("duplicate"):
+            nodes = ", ".join(duplicate["nodes"])
+            fact = f"{duplicate['resource']} is active on multiple nodes ({nodes})"
+            impact = ", and the service is blocked" if duplicate["is_blocked"] else ""
+            yield f"{fact}{impact}. {describe_duplicate_remediation(name)}"
+        if member := resource.get("inherits_block"):
+            yield f"{describe_inherited_block(member)}. Run: eip-agent setup"
         if resource["state"] == "failed":
             duration = _format_duration_suffix(response, f"resource {name}")
             yield f"{name} has failed on this node{duration}"
@@ -291,6 +299,22 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
             yield f"Pacemaker would not run {name} on this node in a failover: {reason}"
         elif resource.get("next_node") == "":
             yield f"no node would take over {name} if the active node failed: {reason}"
+
+
+def describe_duplicate_remediation(resource: str) -> str:
+    """Return how to stop the duplicates in a watched resource's service.
+
+    The text names no node to keep, because each node can wrongly believe that it has the IP.
+    """
+    return (
+        "Find the NODE that has the IP, in EC2 or with eip-arbiter status. On every other node, "
+        f"run: eip-agent stop-duplicates {shlex.quote(resource)} --keep NODE"
+    )
+
+
+def describe_inherited_block(member: str) -> str:
+    """Return the message for a group member that has no `multiple-active` value of its own."""
+    return f"{member} inherits multiple-active=block, so Pacemaker would never stop its duplicate"
 
 
 def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:

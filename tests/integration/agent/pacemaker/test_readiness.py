@@ -23,6 +23,7 @@ from tests.support.agent.log import capture_log, format_without_details
 from tests.support.agent.offline_cluster import TWO_NODES
 from tests.support.agent.records import update_store
 
+SERVICES = {"eip": ["eip", "app"]}
 READY = {"eip": Placement(could_run=True, next_node="n2")}
 
 
@@ -42,6 +43,7 @@ class Harness:
             "eip_agent.pacemaker.readiness.find_missing_services", lambda _: self.missing
         )
         monkeypatch.setattr("eip_agent.pacemaker.readiness.find_enabled_parts", lambda _: {})
+        monkeypatch.setattr("eip_agent.pacemaker.readiness.find_services", lambda _: SERVICES)
         self.quorum, self.quorum_polls = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
         self.placements, self.holders = READY, dict[str, str]()
@@ -436,3 +438,25 @@ def test_missing_promotion_order_is_reported_without_the_scheduler(harness: Harn
         harness.run_for(10)
         reported = with_placement(harness.store.snapshot(), "eip", ResourceState("started", 5))
         assert reported.starts_before_promotion is expected
+
+
+def test_service_and_inherited_block_are_found_without_the_scheduler(harness: Harness) -> None:
+    harness.error_message = "crm_simulate timed out"
+    harness.cib = (
+        "<configuration><resources><group id='web'><meta_attributes>"
+        "<nvpair id='eip-agent-merge-block-web' name='multiple-active' value='block'/>"
+        "</meta_attributes><primitive id='eip' provider='eip-arbiter'/><primitive id='app'/>"
+        "</group></resources></configuration>"
+    )
+    harness.run_for(10)
+    readiness = harness.store.snapshot().readiness
+    assert (readiness.services, readiness.inherits_block) == (SERVICES, {"eip": "app"})
+
+
+def test_forecast_ignores_merge_bans(harness: Harness, tmp_path: Path) -> None:
+    harness.cib = (
+        "<configuration><constraints><rsc_location id='eip-arbiter-merge-eip-on-n1'/>"
+        "<rsc_location id='own'/></constraints></configuration>"
+    )
+    cib = copy_cib(Settings(socket=str(tmp_path / "agent.sock")))
+    assert [each.get("id") for each in cib.root.iter("rsc_location")] == ["own"]

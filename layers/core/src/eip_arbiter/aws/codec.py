@@ -29,7 +29,13 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from eip_contract import state as key
 from eip_contract.reply import Reply
-from eip_contract.report import MissingService, ReasonCode, RequestProgress, ResourceState
+from eip_contract.report import (
+    Duplicate,
+    MissingService,
+    ReasonCode,
+    RequestProgress,
+    ResourceState,
+)
 from eip_contract.state import to_attribute
 from eip_contract.vote import Ballot, Vote
 
@@ -77,6 +83,10 @@ REASON_SUBJECTS = "rs"
 """In a report's record, the key of `ResourceState.reason_subject`, by resource name."""
 STARTS_BEFORE_PROMOTION = "bp"
 """In a report's record, the key of the resources with `ResourceState.starts_before_promotion`."""
+DUPLICATES = "du"
+"""In a report's record, the key of `ResourceState.duplicate`, by resource name."""
+INHERITS_BLOCK = "ib"
+"""In a report's record, the key of `ResourceState.inherits_block`, by resource name."""
 
 T = TypeVar("T")
 
@@ -320,9 +330,8 @@ def _decode_node(instance_id: str, item: Mapping[str, Any], region: str) -> Node
 def _decode_report(record: Mapping[str, Any]) -> LastReport:
     """Build a report from its record.
 
-    The fields of each resource are spread over five maps in the record: `RESOURCE_STATES`,
-    `RESOURCE_DETAILS`, `REASON_CODES`, `REASON_SUBJECTS` and `MISSING_SERVICES`. One more field is
-    stored as the list `STARTS_BEFORE_PROMOTION`.
+    The fields of each resource are spread over several maps in the record, such as
+    `RESOURCE_STATES` and `RESOURCE_DETAILS`, and over the list `STARTS_BEFORE_PROMOTION`.
     """
     details = record.get(RESOURCE_DETAILS, {})
     codes = {name: ReasonCode.parse(code) for name, code in record.get(REASON_CODES, {}).items()}
@@ -331,12 +340,16 @@ def _decode_report(record: Mapping[str, Any]) -> LastReport:
         status = _decode_list(ResourceState, [state, for_ms, *details.get(name, ())])
         values = record.get(MISSING_SERVICES, {}).get(name)
         missing = _decode_list(MissingService, values) if values else None
+        values = record.get(DUPLICATES, {}).get(name)
+        duplicate = _decode_list(Duplicate, values) if values else None
         resources[name] = replace(
             status,
             reason_code=codes.get(name),
             reason_subject=record.get(REASON_SUBJECTS, {}).get(name, ""),
             missing_service=missing,
             starts_before_promotion=name in record.get(STARTS_BEFORE_PROMOTION, ()),
+            duplicate=duplicate and duplicate._replace(nodes=tuple(duplicate.nodes)),
+            inherits_block=record.get(INHERITS_BLOCK, {}).get(name, ""),
         )
     return _REPORT.decode(record, resources=resources)
 
@@ -412,6 +425,12 @@ def encode_report(report: LastReport) -> dict[str, Any]:
         record[REASON_SUBJECTS] = subjects
     if unordered := [name for name, status in resources if status.starts_before_promotion]:
         record[STARTS_BEFORE_PROMOTION] = unordered
+    for name, status in resources:
+        if duplicate := status.duplicate:
+            values = [duplicate.resource, list(duplicate.nodes), duplicate.is_blocked]
+            record.setdefault(DUPLICATES, {})[name] = values
+        if status.inherits_block:
+            record.setdefault(INHERITS_BLOCK, {})[name] = status.inherits_block
     optional = {RESOURCE_DETAILS: details, REASON_CODES: codes, MISSING_SERVICES: missing}
     return record | {name: value for name, value in optional.items() if value}
 

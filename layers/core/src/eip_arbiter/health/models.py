@@ -45,6 +45,7 @@ PROBLEM_KINDS = (
     "tags",
     "metadata",
     "unreadable",
+    "inherited-block",
 )
 """The kinds of problems. Each kind is also the anchor of its section in docs/runbook.md.
 

@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Protocol
 
 from eip_contract.report import OUTAGE_GRACE_MS, ReasonCode
@@ -39,6 +39,7 @@ from eip_arbiter.decision.models import (
     Policy,
 )
 from eip_arbiter.health import readiness
+from eip_arbiter.health.duplicates import build_repair, find_duplicate, find_member_inheriting_block
 from eip_arbiter.health.models import (
     CRITICAL,
     INFO,
@@ -165,7 +166,7 @@ class AddressHealth:
 
         "manual" means that a failover would work, but automatic failover is paused.
         """
-        if self.outage or len(self.running_nodes) > 1:
+        if self.outage or len(self.running_nodes) > 1 or find_duplicate(self.context):
             return "no"
         # The prediction is unreliable while an operator's failover request is moving the service.
         if self.context.request_address.request:
@@ -584,6 +585,7 @@ class _ProblemFinder:
             yield self._build("tags", "", message, reason, *tag_errors, severity=WARNING)
         for health in self.addresses:
             yield from self._check_service(health)
+            yield from self._check_duplicates(health)
             yield from self._check_split_brain(health.context)
             # During an outage, node problems are reported as effects of the outage.
             service = _get_service_name(health.context)
@@ -599,7 +601,7 @@ class _ProblemFinder:
             yield self._build("tags", "", "an address tag was not applied", *tag_errors)
 
     def _check_service(self, health: AddressHealth) -> Iterator[Problem]:
-        """Yield problems for an outage, multiple active nodes and a pending failover request."""
+        """Yield problems for an outage and a pending failover request."""
         context, address = health.context, health.context.address
         service = _get_service_name(context)
         if readiness.is_awaiting_setup(context):
@@ -641,15 +643,6 @@ class _ProblemFinder:
                 is_unconfirmed=not outage.is_confirmed,
                 grace_ms=RECOVERY_GRACE_MS if is_recovering else OUTAGE_GRACE_MS,
             )
-        if len(health.running_nodes) > 1:
-            names = join_names(health.running_nodes)
-            message = f"{address.resource} is active on {names} at the same time"
-            location = f"{context.node_name(address.holder)} has the floating IP"
-            advice = "stop the service on every other node"
-            problem = self._build(
-                "multiple-active", service, message, location, advice, severity=WARNING
-            )
-            yield replace(problem, grace_ms=URGENT_GRACE_MS)
         if request := address.request:
             target = context.node_name(request.target)
             message = f"the service is being moved to {target} at an operator's request"
@@ -660,6 +653,41 @@ class _ProblemFinder:
             expiry = f"the request expires at {format_deadline(request.until_ms, context.now_ms)}"
             problem = self._build("failover-pending", service, message, progress, expiry)
             yield replace(problem, since_ms=request.issued_at_ms, remediation=remediation)
+
+    def _check_duplicates(self, health: AddressHealth) -> Iterator[Problem]:
+        """Yield problems for a service that is active on multiple nodes, or that would stay so."""
+        context, address = health.context, health.context.address
+        service = _get_service_name(context)
+        build = partial(
+            self._build, "multiple-active", service, severity=WARNING, grace_ms=URGENT_GRACE_MS
+        )
+        if duplicate := find_duplicate(context):
+            names = join_names(duplicate.nodes) if duplicate.nodes else "multiple nodes"
+            message = f"the service of {address.resource} is active on multiple nodes"
+            details = [sanitize(f"the resource {duplicate.resource} is active on {names}")]
+            if duplicate.is_blocked:
+                details.append("the service is blocked, so Pacemaker does not recover it")
+            # The EC2 findings are newer than the duplicate if the last check had this problem too.
+            alert = self.last_check.alerts.get(build(message).key)
+            findings = health.findings if alert and not alert.cleared_at_ms else None
+            yield build(message, *details, repair=build_repair(context, findings))
+        elif len(health.running_nodes) > 1:
+            # No agent sees both instances, for example because they are in different partitions.
+            names = join_names(health.running_nodes)
+            message = f"{address.resource} is active on {names} at the same time"
+            location = f"{context.node_name(address.holder)} has the floating IP"
+            yield build(message, location, "stop the service on every other node")
+        if member := find_member_inheriting_block(context):
+            message = f"a member of the group of {address.resource} inherits multiple-active=block"
+            impact = sanitize(
+                f"after a partition, Pacemaker would not stop a duplicate of {member}"
+            )
+            repair = readiness.Repair(
+                "run the suggested command as root on a node", "eip-agent setup"
+            )
+            yield self._build(
+                "inherited-block", service, message, impact, severity=WARNING, repair=repair
+            )
 
     def _check_split_brain(self, context: RuleContext) -> Iterator[Problem]:
         """Yield a problem if the holder runs the service and standby nodes cannot reach it."""

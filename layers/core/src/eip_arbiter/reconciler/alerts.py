@@ -122,6 +122,7 @@ def _find_undetectable_problems(cluster: ClusterHealth) -> set[str]:
         # there is no holder or the holder is unreachable.
         if context.holder is None or unreachable_reason(context, context.holder):
             undetectable |= {"split-brain", "multiple-active", "maintenance", "metadata"}
+            undetectable.add("inherited-block")
             undetectable.add(f"{cluster.cluster_id}/{context.address.resource}/down")
     return undetectable
 

@@ -25,7 +25,12 @@ from eip_agent.pacemaker.cib import (
     get_fencing_option_name,
 )
 from eip_agent.pacemaker.corosync import QDEVICE_MODEL, is_quorate_without, parse_member_ids
-from eip_agent.pacemaker.crm_mon import find_other_ip_agents, find_top_level, get_cluster_options
+from eip_agent.pacemaker.crm_mon import (
+    MERGE_BAN_PREFIX,
+    find_other_ip_agents,
+    find_top_level,
+    get_cluster_options,
+)
 from eip_agent.pacemaker.scheduler import FencingForecast
 from eip_agent.state import ClusterView
 from eip_agent.system import CommandError
@@ -37,6 +42,7 @@ from eip_agent.tools.doctor.findings import (
     ok,
     warning,
 )
+from eip_agent.tools.doctor.merge import check_merge
 from eip_agent.tools.doctor.node import check_acls
 from eip_agent.tools.doctor.resources import (
     check_alerts,
@@ -262,7 +268,9 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
     not_set_up = {*find_other_ip_agents(cib.status), *uncreated} & set(cib.settings.resources)
     if not not_set_up:  # Setup creates the alert.
         yield check_alerts(cib.root.find("configuration/alerts"), cib.settings.socket)
-    for resource, placement in try_predict_placements(cib, holders).items():
+    # A merge ban does not prevent a failover: the agents remove it if the active node fails.
+    unbanned = cib.without_constraints(MERGE_BAN_PREFIX)
+    for resource, placement in try_predict_placements(unbanned, holders).items():
         if resource in not_set_up:
             message = f"joined, but {resource} is not set up yet"
             yield note(SETUP_CHECK, message, "Run: eip-agent setup")
@@ -270,8 +278,9 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
         yield from _warn_on_error(
             f"Resource {resource}", check_resource(cib, resource, view.resources.failed_here)
         )
+        yield from _warn_on_error(f"Resource {resource}", check_merge(cib, resource))
         yield check_placement(resource, placement, cib.settings.node_name, view.membership.node_ids)
-    yield from _warn_on_error("Takeovers", check_takeovers(cib))
+    yield from _warn_on_error("Takeovers", check_takeovers(unbanned))
 
 
 def _warn_on_error(check: str, findings: Iterator[Finding]) -> Iterator[Finding]:

@@ -22,9 +22,11 @@ from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
 from eip_agent.pacemaker.constraints import FALSE_VALUES
 from eip_agent.pacemaker.crm_mon import (
+    MERGE_BAN_PREFIX,
     MOVE_BAN_PREFIX,
     OUTVOTED_CONSTRAINT,
     find_assigned_nodes,
+    find_duplicates,
     find_group_or_self,
     find_not_installed,
     find_primitives,
@@ -47,6 +49,7 @@ from eip_agent.tools.doctor.findings import (
     ok,
     warning,
 )
+from eip_agent.tools.doctor.merge import check_failback
 
 RESOURCE_AGENT = "ocf:eip-arbiter:eip"
 ALERT_AGENT = "/usr/lib/eip-agent/eip-agent-alert"
@@ -145,6 +148,7 @@ def check_takeovers(cib: Cib) -> Iterator[Finding]:
                     yield failure(check, message, remediation)
                     break
                 yield note(check, message)
+        yield from check_failback(takeovers, ip)
 
 
 # Resource configuration
@@ -279,9 +283,11 @@ def _check_managed(
 
     `members` maps the name of each primitive in a group to its `crm_mon` elements, in group order.
     """
+    if not find_duplicates(cib.status).keys().isdisjoint(members):
+        return  # `check_merge` reports this block, which a cleanup would not end.
     for member, instances in members.items():
         if any(instance.get("blocked") == "true" for instance in instances):
-            message = f"{member} is blocked: it failed to stop, or it is active on multiple nodes"
+            message = f"{member} is blocked: it failed to stop, or it failed with on-fail=block"
             remediation = (
                 f"Fix the cause first. Then run: crm_resource --cleanup --resource {member}"
             )
@@ -543,6 +549,9 @@ def _check_constraints(cib: Cib, resources: set[str]) -> Iterator[Finding]:
             message += " during a failover request; a running agent removes it after the move"
             remediation = f"If no agent is running, run: pcs constraint delete {constraint_id}"
             yield warning(check, message, remediation)
+        elif constraint_id.startswith(MERGE_BAN_PREFIX):
+            message += " after a merge; the agents remove it when that node reaches the arbiter"
+            yield note(check, message, f"On {ban.get('node', '?')}, run: eip-agent status")
         else:
             remediation = f"If this is unintended, run: pcs constraint delete {constraint_id}"
             yield note(check, message, remediation)

@@ -1,0 +1,87 @@
+"""Checks of what happens to a service when partitions merge, and of what a merge has left behind.
+
+The `resources` module defines the terms. A parameter named `ip` is a watched resource.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from eip_agent.pacemaker import multiple_active
+from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.crm_mon import find_duplicates, find_running_nodes, get_base_name
+from eip_agent.pacemaker.scheduler import ServiceGraph
+from eip_agent.pacemaker.takeover import Event, EventKind, Takeovers
+from eip_agent.tools.doctor.findings import Finding, failure, warning
+from eip_agent.tools.status import describe_duplicate_remediation, describe_inherited_block
+
+_RUN_SETUP = "Run: eip-agent setup"
+
+
+def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
+    """Check for duplicates, and for settings that make a merge harmful, without a simulation."""
+    service, duplicates = ServiceGraph(cib).find_service(ip), find_duplicates(cib.status)
+    if names := [name for name in service if name in duplicates]:
+        nodes = sorted({node for name in names for node in duplicates[name]})
+        message = f"active on multiple nodes ({', '.join(nodes)}): {', '.join(names)}"
+        blocked = map(get_base_name, cib.status.iterfind("resources//resource[@blocked='true']"))
+        if not set(blocked).isdisjoint(service):
+            message += "; the service is blocked, so Pacemaker does not recover it"
+        yield failure(f"Duplicates of {ip}", message, describe_duplicate_remediation(ip))
+    if multiple_active.is_ip_resource(cib.root, ip):
+        yield from _check_group(cib, ip)
+    if multiple_active.is_fencing_enabled(cib.root):
+        return
+    for clone in cib.status.iterfind("resources/clone[@multi_state='true']"):
+        if any(get_base_name(instance) in service for instance in clone.iter("resource")):
+            message = (
+                f"without fencing, both partitions can promote {clone.get('id')}, and when they"
+                " merge, Pacemaker may demote the node that has the IP"
+            )
+            yield warning(f"Promotion for {ip}", message, "Configure fencing.")
+
+
+def _check_group(cib: Cib, ip: str) -> Iterator[Finding]:
+    """Check that the IP's group has `multiple-active=block`, and that no member inherits it."""
+    check, is_fenced = f"Group of {ip}", multiple_active.is_fencing_enabled(cib.root)
+    can_setup_fix = is_fenced or any(multiple_active.plan_blocking(cib.root, [ip]))
+    value = "stop_unexpected" if multiple_active.has_stop_unexpected(cib.root) else "stop_start"
+    for member in multiple_active.find_members_inheriting_block(cib.root, ip):
+        manual = f"Run: pcs resource meta {member} multiple-active={value}"
+        remediation = _RUN_SETUP if can_setup_fix else manual
+        yield failure(check, describe_inherited_block(member), remediation)
+    for group in () if is_fenced else multiple_active.find_groups(cib.root, [ip]):
+        if cib.get_meta(group, multiple_active.ATTRIBUTE) != multiple_active.BLOCK:
+            message = (
+                f"{group} lacks multiple-active=block, so when partitions merge, Pacemaker may stop"
+                " the service on the node that has the IP"
+            )
+            manual = (
+                "Give each member a multiple-active value that depends on no rule."
+                f" Then run: pcs resource meta {group} multiple-active=block"
+            )
+            yield warning(check, message, _RUN_SETUP if can_setup_fix else manual)
+
+
+def check_failback(takeovers: Takeovers, ip: str) -> Iterator[Finding]:
+    """Warn if a location preference moves the IP back to a node that returns, without fencing."""
+    cib = takeovers.initial
+    has_locations = cib.root.find("configuration/constraints/rsc_location") is not None
+    if not has_locations or multiple_active.is_fencing_enabled(cib.root):
+        return
+    for node in sorted(find_running_nodes(cib.status, ip)):
+        before, after = (
+            find_running_nodes(takeovers.simulate(Event(kind, node)).status, ip)
+            for kind in (EventKind.STANDBY, EventKind.RETURN)
+        )
+        if before - {node} and after == {node}:
+            message = (
+                f"the preference for {node} outweighs the stickiness, so {ip} moves back when"
+                f" {node} returns; during an AWS outage, {node} cannot get the IP, and the service"
+                " stops"
+            )
+            remediation = (
+                "Lower the location score, or raise resource-stickiness."
+                " To see the scores, run: crm_simulate --live-check --show-scores"
+            )
+            yield warning(f"Failback of {ip}", message, remediation)
