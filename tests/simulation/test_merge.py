@@ -61,6 +61,24 @@ def test_stale_instance_stops_without_aws(seed: int, overlay: Overlay | None) ->
     assert {local.role for local in sim.active.peer.resources.values()} == {"Stopped"}
 
 
+@pytest.mark.variants(overlay=[None, OVERLAY])
+def test_service_keeps_running_while_ec2_cannot_move_the_ip(
+    seed: int, overlay: Overlay | None
+) -> None:
+    sim = start_cluster(seed, overlay)
+    term = sim.term
+    sim.world.error_rates.begin("ec2_error", 1.0)
+    sim.disconnect_active()
+    heal = disconnect_pairs(sim.cluster, [("n1", "n2")])
+    sim.advance_until_granted()
+    assert sim.term > term
+
+    heal()
+    sim.disconnect_active(-1)
+
+    assert sim.advance(60) == 0
+
+
 def test_merge_ban_remains_until_the_former_active_node_reaches_the_arbiter() -> None:
     sim = start_cluster(1, OVERLAY)
     pacemaker, peer = sim.cluster.pacemaker, sim.active.peer

@@ -51,6 +51,8 @@ _AGENT = "node_agent/src/eip_agent"
 _RULE_EXAMPLE = "tests/unit/rules/test_scenarios.py::test_rules_make_the_expected_decision"
 _SAFETY = "tests/integration/arbitration/test_failover_safety.py"
 _LEASE = "tests/simulation/test_lease.py"
+_MERGE = "tests/simulation/test_merge.py"
+_GRANTS = "tests/unit/agent/test_published_grants.py"
 _LOST_ADDRESS = "tests/integration/agent/test_lost_address.py"
 _ACTIONS = "tests/unit/agent/pacemaker"
 
@@ -204,7 +206,7 @@ BUGS = (
         id="N4",
         name="The agent never has Pacemaker refresh a resource that lost its IP",
         file=f"{_AGENT}/pacemaker/source.py",
-        original="self._reprobe.step(snapshot)",
+        original="self._duplicates.step(snapshot)",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node",
     ),
@@ -232,6 +234,80 @@ BUGS = (
         original="urgent=is_vote",
         faulty="urgent=True",
         test=f"{_ACTIONS}/test_outvoted.py::test_loss_of_aws_is_written_only_after_the_transition",
+    ),
+    Bug(
+        id="N8",
+        name="A failed duplicate is cleaned up only while AWS is available",
+        file=f"{_AGENT}/pacemaker/duplicates.py",
+        original='if state == "failed":',
+        faulty='if state == "failed" and snapshot.now - snapshot.arbiter.read_at < 15:',
+        test=f"{_MERGE}::test_failed_start_is_cleaned_up_without_aws_and_without_downtime",
+    ),
+    Bug(
+        id="N9",
+        name="A merge ban stops the service on the node that has the IP",
+        file=f"{_AGENT}/pacemaker/merge_bans.py",
+        original="members.difference(allowed)",
+        faulty="members.intersection(allowed)",
+        test=f"{_MERGE}::test_stale_instance_stops_without_aws",
+    ),
+    Bug(
+        id="N10",
+        name="A merge ban ends before its node reaches the arbiter",
+        file=f"{_AGENT}/pacemaker/merge_bans.py",
+        original="is_running and not has_contact",
+        faulty="False",
+        test=f"{_MERGE}::test_merge_ban_remains_until_the_former_active_node_reaches_the_arbiter",
+    ),
+    Bug(
+        id="N11",
+        name="An instance yields to a peer that has an older grant",
+        file=f"{_AGENT}/ownership.py",
+        original="published.term > grant.term",
+        faulty="published.term != grant.term",
+        test=f"{_GRANTS}::test_monitor_yields_to_a_peer_with_a_newer_grant",
+    ),
+    Bug(
+        id="N12",
+        name="A start reuses its grant although the Elastic IP has left",
+        file=f"{_AGENT}/ownership.py",
+        original="observation.is_present"
+        " and address.elastic_ip in (snapshot.imds.public_ips or ())",
+        faulty="True",
+        test=f"{_MERGE}::test_start_does_not_reuse_a_grant_after_an_unpublished_move[elastic]",
+    ),
+    Bug(
+        id="N13",
+        name="A start reuses its grant although a peer has claimed the overlay IP",
+        file=f"{_AGENT}/ownership.py",
+        original="resource in snapshot.history.uncontested",
+        faulty="True",
+        test=f"{_MERGE}::test_start_does_not_reuse_a_grant_after_an_unpublished_move[overlay]",
+    ),
+    Bug(
+        id="N14",
+        name="A start reuses its grant although a peer has published a newer one",
+        file=f"{_AGENT}/ownership.py",
+        original="or _list_peers_with_newer_grant(snapshot, resource, grant)",
+        faulty="or False",
+        test=f"{_GRANTS}::test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip",
+    ),
+    Bug(
+        id="N15",
+        name="A newer grant stops the service before EC2 has moved the IP",
+        file=f"{_AGENT}/ownership.py",
+        original="or not has_moved",
+        faulty="or False",
+        test=f"{_MERGE}::test_service_keeps_running_while_ec2_cannot_move_the_ip",
+    ),
+    Bug(
+        id="N16",
+        name="Setup does not block the group, so a failed duplicate stops the service",
+        file=f"{_AGENT}/tools/setup/plan.py",
+        original="multiple_active.plan_blocking(draft, ip_resources)",
+        faulty="[]",
+        test="tests/e2e/pacemaker/setup/test_leave.py"
+        "::test_setup_blocks_a_group_only_if_no_member_inherits_that",
     ),
     Bug(
         id="V1",

@@ -316,6 +316,13 @@ def start_without_grant(run: FaultyRun) -> None:
     run.end_action(run.other, "start", 0)
 
 
+@violates("healthy_service_keeps_running")
+def stop_healthy_service_during_aws_outage(run: FaultyRun) -> None:
+    run.world.error_rates.begin("dynamodb_error", 1.0)
+    run.disconnect_active()
+    run.observer.on_stop(run.active, "eip")
+
+
 @violates("monitor_succeeds_with_ip")
 def fail_monitor_on_holder(run: FaultyRun) -> None:
     run.end_action(run.active, "monitor", 7)

@@ -67,6 +67,7 @@ def started(**changes: Any) -> Changes:
         pytest.param({"imds__public_ips": None}, False, id="IMDS does not respond"),
         pytest.param(started(unconfirmed=True), False, id="break-glass start"),
         pytest.param(started(term=4), False, id="same term"),
+        pytest.param(started(term=5), False, id="peer has an older grant"),
         pytest.param(started(term=None), False, id="no term"),
         pytest.param(started(table_id="new"), False, id="other table"),
         pytest.param({"pacemaker__resources__running_on": {}}, False, id="peer is stopped"),
