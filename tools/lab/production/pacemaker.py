@@ -16,8 +16,9 @@ REQUEST_CONSTRAINT_PREFIX = "eip-arbiter-move"
 """The start of the ID of each constraint that an agent creates for a failover request."""
 
 # The lead must exceed the CPU time that another controller uses until the election.
-_ELECTION_LEAD_SECONDS = 0.3
-_ELECTION_LEAD_TIMEOUT_SECONDS = 120.0
+_ELECTION_LEAD_SECONDS = 0.15
+# On an overloaded machine, a controller gains only a few milliseconds per second.
+_ELECTION_LEAD_TIMEOUT_SECONDS = 600.0
 
 
 class Pacemaker:

@@ -18,6 +18,7 @@ from functools import partial
 
 from tools.lab.production.context import ProductionContext
 from tools.lab.production.moves import activate
+from tools.lab.production.postgres import Postgres
 from tools.lab.scenarios.context import sleep_until
 from tools.lab.scenarios.merge import steps
 from tools.lab.scenarios.merge.shapes import SHAPES, Shape
@@ -150,6 +151,8 @@ def _partition_briefly(ctx: ProductionContext, seconds: float, *, has_aws: bool)
 
 def _prepare(ctx: ProductionContext, active: str, dc: str = "") -> None:
     steps.arrange(ctx, active, dc)
+    if isinstance(ctx.service, Postgres):
+        ctx.is_reusable = False  # Both nodes will be promoted, so their data will diverge.
     if _get_shape(ctx).fails_back:
         steps.prefer_active_node(ctx, "INFINITY", ctx.service.top_resource)
 
