@@ -219,8 +219,8 @@ SCENARIOS = [
     _define_outage(
         "outage-long",
         "A standby node rejoins after its start has failed",
-        # A minority of three nodes attempts no start with this policy, so `outage` covers it.
-        [name for name in SHAPES if name != "three-stop"],
+        # With any other policy, the standby node attempts no start, so `outage` covers it.
+        [name for name, shape in SHAPES.items() if shape.quorum_policy == "ignore"],
         is_long=True,
     ),
     _define_outage(
