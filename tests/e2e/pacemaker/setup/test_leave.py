@@ -203,6 +203,15 @@ def test_no_member_inherits_block_at_any_step_of_setup_or_leave(tmp_path: Path) 
             assert cib.query_multiple_active("app") != "block", command
 
 
+def test_order_of_the_local_resource_is_split_only_without_fencing(tmp_path: Path) -> None:
+    cib = CibFile(tmp_path / "cib.xml", TEMPLATED)
+    for fencing, expected in (("true", [None]), ("false", ["false", "false"])):
+        cib.run("crm_attribute", "--name", "stonith-enabled", "--update", fencing)
+        cib.run_setup()
+        assert [order.get("symmetrical") for order in cib.read().iter("rsc_order")] == expected
+        assert cib.plan() == []
+
+
 def test_setup_unblocks_the_group_after_fencing_is_enabled(tmp_path: Path) -> None:
     cib = CibFile(tmp_path / "cib.xml", WEB)
     cib.run_setup()

@@ -38,6 +38,7 @@ from typing import Any, NamedTuple
 from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.pacemaker import multiple_active
+from eip_agent.pacemaker.constraints import is_symmetrical_order
 from eip_agent.pacemaker.crm_mon import (
     MERGE_BAN_PREFIX,
     find_assigned_nodes,
@@ -319,7 +320,11 @@ class Planner:
         """
         builder = self.builder
         orders = find_missing_orders(builder.cib, builder.resources)
-        commands = [*builder.create_promotion_orders(orders), *builder.update_group_blocking()]
+        commands = [
+            *builder.create_promotion_orders(orders),
+            *builder.update_group_blocking(),
+            *builder.split_local_orders(),
+        ]
         if commands:
             # A change to the CIB would abort a move that is in progress.
             commands.insert(0, _WAIT_UNTIL_IDLE)
@@ -692,12 +697,39 @@ class CommandBuilder:
         yield from self._allow_on_cluster_nodes()
         placement, groups = self._place_resources(service)
         yield from map(self._build_edit_command, placement)
+        yield from self.split_local_orders(placement)
         yield from self.create_promotion_orders(self.predict_missing_orders(service))
         draft = build_draft(self.cib, placement)
         ip_resources = self._select_arbiter_resources([*self.resources, *complete])
         blocking = multiple_active.plan_blocking(draft, ip_resources)
         for setting in dict.fromkeys([*self._plan_stop_unexpected(groups), *blocking]):
             yield self._set_multiple_active(setting)
+
+    def split_local_orders(self, edits: Sequence[Edit] = ()) -> Iterator[Command]:
+        """Yield the commands that split each order of a local resource into a start and a stop.
+
+        Without fencing, the standby node starts an ungrouped local resource during a partition.
+        With a symmetrical order, stopping that duplicate also restarts the IP resource and the
+        service on the node that has the IP. Two asymmetrical orders keep the sequence without that.
+
+        Args:
+            edits: The constraints that this plan creates before these commands run.
+        """
+        if multiple_active.is_fencing_enabled(self.cib):
+            return
+        orders = self.cib.iterfind("configuration/constraints/rsc_order")
+        unsplit = {order.get("id") for order in orders if is_symmetrical_order(order)}
+        unsplit |= {edit.id for edit in edits if isinstance(edit, NewConstraint)}
+        for name in self.resources:
+            local_id = get_local_id(name)
+            if (order_id := f"{local_id}-then-{name}") in unsplit:
+                update = (
+                    f'<constraints><rsc_order id="{order_id}" symmetrical="false"/>'
+                    f'<rsc_order id="{_ID_PREFIX}stop-{local_id}" symmetrical="false" '
+                    f'first="{name}" first-action="stop" then="{local_id}" then-action="stop"/>'
+                    "</constraints>"
+                )
+                yield ["cibadmin", "--modify", "--xml-text", update]
 
     def update_group_blocking(self) -> Iterator[Command]:
         """Yield the commands that block the IP resources' groups, or unblock them with fencing."""
