@@ -48,6 +48,8 @@ RESTART_TIMEOUT_SECONDS = 3.0
 # How long a start waits without contact with the arbiter before it fails so that a peer can try.
 # Moving an IP here can interrupt this node's access to AWS for 20 s, plus the time to reconnect.
 YIELD_AFTER_SECONDS = 23.0
+# A move is stuck if it is still unfinished this long after the resource has started without its IP.
+STUCK_MOVE_SECONDS = 5.0
 # How long a node's first report may take to appear in the status.
 REGISTRATION_GRACE_SECONDS = 10.0
 
@@ -308,8 +310,8 @@ def _find_successor(snapshot: NodeState, resource: str) -> str:
     An operator's move has no term. Terms therefore decide nothing if the local start relied on such
     a move, or unless IMDS confirms that an Elastic IP is not here.
     """
-    action, ips = snapshot.last_actions[resource], snapshot.imds.public_ips
-    may_be_here = action.public_ip and (ips is None or action.public_ip in ips)
+    action = snapshot.last_actions[resource]
+    may_be_here = action.public_ip and not _is_absent_from_imds(snapshot, action.public_ip)
     if action.term is None or action.unconfirmed or may_be_here or not is_view_current(snapshot):
         return ""
     peers = _list_peers_with_newer_grant(snapshot, resource, Grant(action.table_id, action.term))
@@ -322,13 +324,46 @@ def _decide_monitor_on_holder(
 ) -> Decision:
     """Decide a monitor action while the status names this node as the holder.
 
-    Return `lost` if EC2 refuses to move the IP here, so that a peer can try; otherwise `holds`.
+    Return `lost` if EC2 refuses to move the IP here, so that a peer can try, or if the service must
+    return to the peer that still has the IP. Otherwise, return `holds`.
     """
     reply = snapshot.get_reply(resource)
     if reply is not None and reply.reason == EC2_DENIED:
         return Decision("lost", snapshot.format_reply(address, reply), address.term)
+    if _must_yield_to_predecessor(snapshot, address):
+        reason = f"EC2 has not moved {address.ip} here, and its previous node still runs {resource}"
+        return Decision("lost", reason, address.term)
     reason = "this node has the IP"
     return Decision("holds", reason, address.term, snapshot.last_actions[resource].public_ip)
+
+
+def _must_yield_to_predecessor(snapshot: NodeState, address: AddressStatus) -> bool:
+    """Return True if the move to this node is stuck, and a merge may stop the previous holder.
+
+    A blocked group keeps running on both nodes, so clients are served wherever the IP is. Pacemaker
+    keeps any other service on only one node, which must be the node that still has the IP.
+    """
+    resource, resources = address.resource, snapshot.resources
+    # The arbiter must be working. Otherwise, it may have moved the IP without recording that.
+    contact_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
+    is_stuck = (
+        address.phase != SETTLED
+        and contact_at - snapshot.last_actions[resource].associated_at >= STUCK_MOVE_SECONDS
+        and snapshot.now - contact_at < STUCK_MOVE_SECONDS
+        and (not address.elastic_ip or _is_absent_from_imds(snapshot, address.elastic_ip))
+    )
+    peers = resources.running_on.get(resource, frozenset()) - {snapshot.node_name}
+    return (
+        is_stuck
+        and is_view_current(snapshot)
+        and resources.blocked <= resources.ip_resources
+        and any((resource, peer) in snapshot.membership.grants for peer in peers)
+    )
+
+
+def _is_absent_from_imds(snapshot: NodeState, public_ip: str) -> bool:
+    """Return True if the last IMDS read succeeded and did not list the IP."""
+    return snapshot.imds.public_ips is not None and public_ip not in snapshot.imds.public_ips
 
 
 def _is_grant_superseded(snapshot: NodeState, resource: str, address: AddressStatus) -> bool:

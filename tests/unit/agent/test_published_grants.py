@@ -82,6 +82,38 @@ def test_monitor_yields_to_a_peer_with_a_newer_grant(changes: Changes, is_lost: 
     assert (decision.outcome == "lost") is is_lost
 
 
+@pytest.mark.parametrize(
+    ("changes", "is_lost"),
+    [
+        pytest.param({}, True, id="ungrouped service"),
+        pytest.param({"pacemaker__resources__blocked": {"eip", "app"}}, False, id="blocked group"),
+        pytest.param({"arbiter__status": status(ME)}, False, id="move has completed"),
+        pytest.param(started(granted_at=95.0), False, id="move has just begun"),
+        pytest.param({"now": 104.0}, False, id="arbiter is not working"),
+        pytest.param({"imds__public_ips": (IP,)}, False, id="IP has arrived"),
+        pytest.param({"imds__public_ips": None}, False, id="IMDS does not respond"),
+        pytest.param({"pacemaker__membership__grants": {}}, False, id="peer never had the IP"),
+        pytest.param({"pacemaker__resources__running_on": {}}, False, id="peer is stopped"),
+    ],
+)
+def test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck(
+    changes: Changes, is_lost: bool
+) -> None:
+    snapshot = build_node_state(
+        arbiter__status=status(ME, phase="moving"),
+        arbiter__read_at=99.0,
+        arbiter__report_seen_at={ME: 99.0},
+        imds__public_ips=(),
+        pacemaker__membership__grants={("eip", "n2"): Grant("", 2)},
+        pacemaker__resources__running_on=ON_PEER,
+        pacemaker__resources__ip_resources={"eip"},
+        pacemaker__resources__blocked={"eip"},
+        **started(public_ip=""),
+    )
+    decision = decide_monitor(with_fields(snapshot, **changes), "eip", LAG_SECONDS)
+    assert (decision.outcome == "lost") is is_lost
+
+
 ELASTIC_RESTART = build_node_state(
     last_actions={"eip": LastAction("starting", 96.0, claim=(1, 20))},
     arbiter__status=status(ME),

@@ -133,6 +133,15 @@ def _rejoin_after_takeover(
         _expect_lasting_service(ctx, ctx.started_at, extra_seconds)
 
 
+def _rejoin_during_stuck_move(ctx: ProductionContext) -> None:
+    """Let a standby node start the service without the IP, which EC2 fails to move."""
+    with _protect(ctx, ctx.active):
+        steps.fail_ec2(ctx)
+        steps.isolate_active_node(ctx)
+        steps.merge(ctx)
+        _expect_lasting_service(ctx, ctx.started_at, 0)
+
+
 def _partition_briefly(ctx: ProductionContext, seconds: float, *, has_aws: bool) -> None:
     with _protect(ctx, ctx.active):
         if not has_aws:
@@ -255,6 +264,13 @@ SCENARIOS = [
         _partition_in_outage,
         variants=_CLONES,
         prepare=partial(_prepare, active="n1"),
+    ),
+    Scenario(
+        "stuck-move",
+        "The active node rejoins while EC2 fails to move the IP away from it",
+        _rejoin_during_stuck_move,
+        variants=["overlay", "promotable", "ip-with-service", "service-with-ip"],
+        prepare=partial(_prepare, active="n2"),
     ),
     *(
         Scenario(

@@ -129,8 +129,7 @@ def _restore_aws_during_stop(ctx: ProductionContext) -> None:
 
 def _fail_ec2(ctx: ProductionContext, *, restores_aws: bool = False) -> None:
     """Refute that the newer grant can win if the IP never moved. Both instances may remain."""
-    for operation in ("AssociateAddress", "ReplaceRoute"):
-        ctx.aws.faults.set("error", operation=operation, code="Unavailable", status=503)
+    steps.fail_ec2(ctx)
     with steps.expect_service(ctx, ctx.active):
         steps.isolate_active_node(ctx)
         steps.merge(ctx)

@@ -52,6 +52,13 @@ def fail_dynamodb(ctx: ProductionContext) -> None:
     ctx.aws.faults.set("error", service="dynamodb")
 
 
+def fail_ec2(ctx: ProductionContext) -> None:
+    """Make the EC2 calls fail that move an IP."""
+    ctx.announce_fault("EC2 fails")
+    for operation in ("AssociateAddress", "ReplaceRoute"):
+        ctx.aws.faults.set("error", operation=operation, code="Unavailable", status=503)
+
+
 def block_aws(ctx: ProductionContext, *nodes: str) -> None:
     """Drop the packets from these nodes to AWS."""
     ctx.announce_fault(f"AWS becomes unreachable from {' and '.join(nodes)}")
