@@ -48,6 +48,11 @@ RESTART_TIMEOUT_SECONDS = 3.0
 # How long a start waits without contact with the arbiter before it fails so that a peer can try.
 # Moving an IP here can interrupt this node's access to AWS for 20 s, plus the time to reconnect.
 YIELD_AFTER_SECONDS = 23.0
+# How long Pacemaker may need to learn what runs on a node that has joined.
+JOIN_SECONDS = 3.0
+# How long after a node has joined a start may be abandoned in favor of the holder. A later start
+# may be part of a manual failover, which needs the full timeout.
+MERGE_SECONDS = 60.0
 # A move is stuck if it is still unfinished this long after the resource has started without its IP.
 STUCK_MOVE_SECONDS = 5.0
 # How long a node's first report may take to appear in the status.
@@ -59,9 +64,9 @@ class Decision:
     """The result of evaluating a start or a monitor.
 
     Attributes:
-        outcome: For a start: `granted`, `refused` (another node has the IP), `waiting`, or
-            `yielded` (the arbiter does not respond, so a peer should try). For a monitor:
-            `holds`, `lost` or `unknown`.
+        outcome: For a start: `granted`, `refused` (another node has the IP), `waiting`,
+            `yielded` (the arbiter does not respond, so a peer should try) or `abandoned` (the
+            same, but that peer has the IP). For a monitor: `holds`, `lost` or `unknown`.
         reason: A message for the operator that explains the outcome.
         term: The sequence number of the grant behind the outcome, or None if there is no grant.
         public_ip: The granted IP that IMDS is expected to show; empty if there is none.
@@ -92,6 +97,8 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
     if address and reply is None and _can_reuse_grant(snapshot, resource, address):
         reason = f"{address.ip} was last granted to this node, and the arbiter is not responding"
         return Decision("granted", reason, address.term, address.elastic_ip, table_id)
+    if address and _should_return_to_holder(snapshot, address):
+        return Decision("abandoned", explain_missing_reply(snapshot, resource))
     is_yielding = should_yield(snapshot, resource)
     if is_yielding or address is None or reply is None:
         outcome = "yielded" if is_yielding else "waiting"
@@ -226,6 +233,34 @@ def should_yield(snapshot: NodeState, resource: str) -> bool:
 
     That helps only if this node has lost contact with the arbiter and a peer has not.
     """
+    online_peers = snapshot.membership.online - {snapshot.node_name}
+    # `reporting` contains the nodes whose reports reach the arbiter.
+    reporting_peers = online_peers & snapshot.membership.reporting
+    return bool(reporting_peers) and _is_start_stalled(snapshot, resource)
+
+
+def _should_return_to_holder(snapshot: NodeState, address: AddressStatus) -> bool:
+    """Return True if a start should fail early so that the holder can reuse its grant.
+
+    The holder can be stopped after a merge, because it had lost quorum or because of a failback.
+    Pacemaker would otherwise wait for each other node's start to time out. That start could have
+    moved an overlay IP unnoticed, so the rule applies only to an Elastic IP.
+    """
+    resource, membership, status = address.resource, snapshot.membership, snapshot.arbiter.status
+    previous_grant = Grant(status.table_id if status else "", address.term - 1)
+    holders = _list_peers_with_newer_grant(snapshot, resource, previous_grant)
+    return (
+        bool(address.elastic_ip)
+        and JOIN_SECONDS <= snapshot.poll.read_at - snapshot.history.joined_at < MERGE_SECONDS
+        and is_view_current(snapshot)
+        and not membership.online.isdisjoint(holders)
+        and not _may_peer_claim(snapshot.pacemaker, resource, snapshot.node_name)
+        and _is_start_stalled(snapshot, resource)
+    )
+
+
+def _is_start_stalled(snapshot: NodeState, resource: str) -> bool:
+    """Return True if a start has waited in vain for both the arbiter and the IP."""
     started_at = snapshot.last_actions[resource].recorded_at
     address = snapshot.get_address(resource)
     # This node sends reports to the arbiter, and reads the arbiter's replies from DynamoDB. Reading
@@ -241,10 +276,7 @@ def should_yield(snapshot: NodeState, resource: str) -> bool:
         and snapshot.now - started_at >= REPLY_TIMEOUT_SECONDS
     )
     is_present = address is not None and address.ip in (snapshot.imds.public_ips or ())
-    online_peers = snapshot.membership.online - {snapshot.node_name}
-    # `reporting` contains the nodes whose reports reach the arbiter.
-    reporting_peers = online_peers & snapshot.membership.reporting
-    return has_waited and not is_present and bool(reporting_peers)
+    return has_waited and not is_present
 
 
 def explain_missing_reply(snapshot: NodeState, resource: str) -> str:

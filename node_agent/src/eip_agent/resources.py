@@ -137,7 +137,7 @@ class ResourceStateMachine:
             reason=decision.reason,
             after_seconds=f"{now - started_at:.2f}",
         )
-        # The outcomes `waiting` (the start timed out) and `yielded` are also returned as `refused`.
+        # All other outcomes, such as `waiting` (the start timed out), are returned as `refused`.
         return decision if granted else dataclasses.replace(decision, outcome="refused")
 
     def _await_grant(
@@ -166,7 +166,7 @@ class ResourceStateMachine:
                 ):
                     self._acknowledged_at_last_yield[resource] = acknowledged_at
                     return decision
-                if decision.outcome == "granted" or snapshot.now >= deadline:
+                if decision.outcome in ("granted", "abandoned") or snapshot.now >= deadline:
                     return decision
                 # Return a refusal only after a second read of the status has shown it too.
                 if decision.outcome != "refused":

@@ -231,6 +231,7 @@ class ClusterHistory:
         fully_started_at: By resource, when it was last seen running here with its entire group.
         uncontested: The resources that run here, or that no peer can have tried to start since
             they stopped here.
+        joined_at: When a poll last showed that this node or a peer had joined.
     """
 
     seen_nodes: frozenset[str] = frozenset()
@@ -240,6 +241,7 @@ class ClusterHistory:
     partially_started_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     fully_started_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
     uncontested: frozenset[str] = frozenset()
+    joined_at: float = NEVER
 
 
 @dataclass(frozen=True)

@@ -149,6 +149,31 @@ def test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip(restart: 
         assert outcome == "waiting", changes
 
 
+def test_start_after_a_merge_is_abandoned_only_for_a_holder_that_can_restart() -> None:
+    stalled = build_node_state(
+        last_actions={"eip": LastAction("starting", 90.0)},
+        arbiter__status=status(PEER, term=4),
+        history__joined_at=41.0,
+        pacemaker__membership__online=frozenset({"n1", "n2"}),
+        **NEWER_GRANT,
+    )
+    assert decide_start(stalled, "eip", LAG_SECONDS).outcome == "abandoned"
+    reasons_to_wait: list[Changes] = [
+        {"now": 99.9},
+        {"history__joined_at": 39.0},
+        {"history__joined_at": 97.0},
+        {"arbiter__read_at": 89.0},
+        {"arbiter__status": status(ME, term=5, phase="moving")},
+        {"arbiter__status": status(PEER, term=4, private_ip_index=NO_PRIVATE_IP)},
+        {"imds__public_ips": (IP,)},
+        {"pacemaker__membership__online": frozenset({"n1"})},
+        {"pacemaker__resources__running_on": ON_PEER},
+    ]
+    for changes in reasons_to_wait:
+        outcome = decide_start(with_fields(stalled, **changes), "eip", LAG_SECONDS).outcome
+        assert outcome == "waiting", changes
+
+
 def test_resource_is_uncontested_from_its_stop_until_a_peer_may_have_claimed_it() -> None:
     quiet, partitioned = with_view(), with_view(membership__members=("n1",))
     assert find_uncontested(build_node_state(**started()), partitioned) == {"eip"}

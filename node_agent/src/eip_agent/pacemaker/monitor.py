@@ -315,7 +315,10 @@ class ClusterMonitor:
             if view.resources.roles.get(name) == "started"
             and top_level not in view.resources.incomplete_groups
         }
+        new_members = set(view.membership.members).difference(previous.membership.members)
+        has_joined = new_members or previous.pacemaker.state == "pending"
         return ClusterHistory(
+            joined_at=polled_at if has_joined else previous.history.joined_at,
             fully_started_at={**previous.history.fully_started_at, **fully_started_at},
             # A resource that Pacemaker has not probed yet keeps its previous role.
             last_roles={
