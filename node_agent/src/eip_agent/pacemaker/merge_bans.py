@@ -18,9 +18,13 @@ from dataclasses import dataclass
 
 from eip_agent.log import Logger
 from eip_agent.ownership import is_view_current
-from eip_agent.pacemaker.ban_xml import BAN_LIFETIME_SECONDS, build_ban, build_patch_command
+from eip_agent.pacemaker.ban_xml import (
+    BAN_LIFETIME_SECONDS,
+    build_merge_ban,
+    build_patch_command,
+    get_merge_ban_id,
+)
 from eip_agent.pacemaker.cib_writer import MAX_WAIT_SECONDS, CibWriter, DcState, WriteResult
-from eip_agent.pacemaker.crm_mon import MERGE_BAN_PREFIX
 from eip_agent.state import NEVER, NodeState
 from eip_agent.system import System
 
@@ -68,7 +72,7 @@ class MergeBans:
         if banned == current:
             return WriteResult()
         command = build_patch_command(
-            delete=[_get_constraint_id(resource, node) for node in sorted(allowed)],
+            delete=[get_merge_ban_id(resource, node) for node in sorted(allowed)],
             create=[self._build_ban(resource, node) for node in sorted(banned)],
         )
         result = self._writer.write(f"merge ban of {resource}", command, ends_duplicate=True)
@@ -133,7 +137,7 @@ class MergeBans:
         return is_idle or snapshot.now - ban.removable_since >= MAX_WAIT_SECONDS
 
     def _remove(self, resource: str, node: str, reason: str) -> None:
-        xpath = f"//rsc_location[@id='{_get_constraint_id(resource, node)}']"
+        xpath = f"//rsc_location[@id='{get_merge_ban_id(resource, node)}']"
         command = ["cibadmin", "--delete-all", "--force", "--xpath", xpath]
         result = self._writer.write(f"end of the merge ban of {resource}", command)
         if result.is_postponed:
@@ -146,13 +150,7 @@ class MergeBans:
             logger.info("Removed a merge ban", resource=resource, node=node, reason=reason)
 
     def _build_ban(self, resource: str, node: str) -> ET.Element:
-        is_node = {"attribute": "#uname", "operation": "eq", "value": node}
-        constraint_id = _get_constraint_id(resource, node)
-        return build_ban(constraint_id, resource, [is_node], now=self._system.time())
-
-
-def _get_constraint_id(resource: str, node: str) -> str:
-    return f"{MERGE_BAN_PREFIX}{resource}-on-{node}"
+        return build_merge_ban(resource, node, now=self._system.time())
 
 
 def _has_reached_arbiter(snapshot: NodeState, node: str, since: float) -> bool:

@@ -30,6 +30,12 @@ def build_preference(score: int) -> str:
     return build_cib(constraints=constraint).replace(DEFAULTS, DEFAULTS.replace("INFINITY", "100"))
 
 
+def build_overlay_cluster(policy: str) -> str:
+    group = f"<group id='web'>{BLOCK}{build_eip()}{build_dummy('eip-local')}</group>"
+    nodes = {"n1": op_history("eip") + op_history("eip-local"), "n2": "", "n3": ""}
+    return build_cib(group, nodes=nodes, options=f"no-quorum-policy={policy}")
+
+
 def list_levels(doctor: DoctorRunner, cib: str, check: str) -> list[str]:
     return [finding.level for finding in doctor.run(cib) if finding.check == check]
 
@@ -43,6 +49,7 @@ CASES: dict[str, Any] = {
         build_cib(WITH_DATABASE, constraints=FOLLOWS),
         build_cib(WITH_DATABASE),
     ),
+    "quorum": ("Quorum loss of eip", "warning", *map(build_overlay_cluster, ("stop", "freeze"))),
     "preference": ("Failback of eip", "warning", build_preference(101), build_preference(99)),
 }
 

@@ -5,16 +5,25 @@ The `resources` module defines the terms. A parameter named `ip` is a watched re
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from eip_agent.pacemaker import multiple_active
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.pacemaker.crm_mon import find_duplicates, find_running_nodes, get_base_name
+from eip_agent.pacemaker.crm_mon import (
+    OUTVOTED_CONSTRAINT,
+    find_duplicates,
+    find_running_nodes,
+    get_base_name,
+    get_cluster_options,
+)
+from eip_agent.pacemaker.promotion_order import get_local_id
 from eip_agent.pacemaker.scheduler import ServiceGraph
 from eip_agent.pacemaker.takeover import Event, EventKind, Takeovers
 from eip_agent.tools.doctor.findings import Finding, failure, warning
 from eip_agent.tools.status import describe_duplicate_remediation, describe_inherited_block
 
+# With Corosync's `two_node` option, both partitions of a cluster of this size keep quorum.
+_TWO_NODES = 2
 _RUN_SETUP = "Run: eip-agent setup"
 
 
@@ -32,6 +41,7 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
         yield from _check_group(cib, ip)
     if multiple_active.is_fencing_enabled(cib.root):
         return
+    yield from _check_quorum_loss(cib, ip, service)
     for clone in cib.status.iterfind("resources/clone[@multi_state='true']"):
         if any(get_base_name(instance) in service for instance in clone.iter("resource")):
             message = (
@@ -39,6 +49,21 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
                 " merge, Pacemaker may demote the node that has the IP"
             )
             yield warning(f"Promotion for {ip}", message, "Configure fencing.")
+
+
+def _check_quorum_loss(cib: Cib, ip: str, service: Collection[str]) -> Iterator[Finding]:
+    """Warn if a loss of quorum stops an overlay IP, which then cannot start without AWS."""
+    policy = get_cluster_options(cib.status).get("no-quorum-policy")
+    has_device = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is not None
+    node_count = len(cib.status.findall("nodes/node[@type='member']"))
+    can_lose_quorum = has_device or node_count > _TWO_NODES
+    if can_lose_quorum and policy in ("stop", "demote") and get_local_id(ip) in service:
+        message = (
+            f"with no-quorum-policy={policy}, a partition can stop {ip}; an overlay IP then cannot"
+            " start again while the arbiter is unreachable, even after the partitions merge"
+        )
+        remediation = "Be prepared for a manual failover. For the steps, run: eip-agent break-glass"
+        yield warning(f"Quorum loss of {ip}", message, remediation)
 
 
 def _check_group(cib: Cib, ip: str) -> Iterator[Finding]:
