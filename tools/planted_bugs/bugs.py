@@ -310,6 +310,14 @@ BUGS = (
         "::test_setup_blocks_a_group_only_if_no_member_inherits_that",
     ),
     Bug(
+        id="N17",
+        name="A node gives up an IP that EC2 has already moved there",
+        file=f"{_AGENT}/ownership.py",
+        original="(not address.elastic_ip or _is_absent_from_imds(snapshot, address.elastic_ip))",
+        faulty="True",
+        test=f"{_GRANTS}::test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck",
+    ),
+    Bug(
         id="V1",
         name="The arbiter reassigns the vote before its lease has expired",
         file=f"{_ARBITER}/decision/quorum_device.py",

@@ -169,7 +169,7 @@ def _can_reuse_grant(snapshot: NodeState, resource: str, address: AddressStatus)
     merge. Such a restart must not need AWS. It cannot create a duplicate, because it requires that
     all nodes are in this partition.
     """
-    grant = get_settled_grant(snapshot, resource)
+    grant = _get_settled_grant(snapshot, resource)
     waited_seconds = snapshot.poll.read_at - snapshot.last_actions[resource].recorded_at
     if (
         grant is None
@@ -210,7 +210,22 @@ def _may_peer_claim(view: ClusterView, resource: str, local_name: str) -> bool:
     return bool(nodes - {local_name})
 
 
-def get_settled_grant(snapshot: NodeState, resource: str) -> Grant | None:
+def get_grant_to_publish(snapshot: NodeState, resource: str) -> Grant | None:
+    """Return the grant that shows the peers that the IP has moved here, or None.
+
+    A manual failover has no term, but it happened after the last move that this node knew of. It
+    therefore counts as the next term for as long as the resource runs.
+    """
+    if grant := _get_settled_grant(snapshot, resource):
+        return grant
+    action, address = snapshot.last_actions.get(resource), snapshot.get_address(resource)
+    # If that last move was unfinished, EC2 may still take the IP from this node.
+    if action and action.unconfirmed and address and address.phase == SETTLED:
+        return Grant(action.table_id, (action.term or 0) + 1)
+    return None
+
+
+def _get_settled_grant(snapshot: NodeState, resource: str) -> Grant | None:
     """Return the IP's grant if the last known status shows a completed move to this node."""
     status, address = snapshot.arbiter.status, snapshot.get_address(resource)
     if status and address and (address.holder, address.phase) == (snapshot.instance_id, SETTLED):

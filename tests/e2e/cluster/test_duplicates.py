@@ -97,7 +97,7 @@ def test_duplicate_with_a_dead_agent_is_reported_and_stopped() -> None:
         cluster.wait_until(lambda: env.world.holder("vip") == "n1", "the service fails back", 120)
 
 
-def test_duplicate_after_break_glass_is_reported_and_stopped_without_aws() -> None:
+def test_duplicate_after_break_glass_stops_without_aws() -> None:
     with serve_on_n1(is_overlay=True) as env:
         cluster = env.cluster
         env.aws.faults.set("error", service="dynamodb")
@@ -108,7 +108,9 @@ def test_duplicate_after_break_glass_is_reported_and_stopped_without_aws() -> No
         break_glass(env, "n2")
         start_id = wait_for_app_on_n2(env)
         cluster.heal()
-        stop_duplicates_on_n1(env, wait_for_node_advice(env), start_id)
+        stale_app = cluster.node("n1").path(APP_STATE_FILE)
+        cluster.wait_until(lambda: not stale_app.exists(), "app stops on n1", 120)
+        assert wait_for_app_on_n2(env) == start_id
         # The ban that protects n2 must not obstruct a manual failover to n1.
         assert "eip-arbiter-merge-vip-on-n1" in read_cib(cluster, "constraints")
         break_glass(env, "n1")

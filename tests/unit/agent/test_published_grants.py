@@ -53,6 +53,21 @@ def test_grant_is_published_once_after_the_move_has_completed() -> None:
     assert not pacemaker.calls
 
 
+def test_manual_failover_is_published_as_the_next_term_until_it_ends() -> None:
+    pacemaker = FakePacemaker()
+    attribute = NodeAttribute(Settings(), pacemaker.writer)
+    running = build_node_state(
+        pacemaker=parse_attribute(f"{ME}@1-unheard"), **started(unconfirmed=True)
+    )
+    attribute.step(with_fields(running, arbiter__status=status(PEER, phase="moving")))
+    assert not pacemaker.calls
+    attribute.step(with_fields(running, arbiter__status=status(PEER)))
+    value = pacemaker.calls.pop().split()[-1]
+    assert value == f"{ME}@100,eip::4-unheard"
+    attribute.step(build_node_state(pacemaker=parse_attribute(value), arbiter__status=status(PEER)))
+    assert pacemaker.calls.pop().endswith(f"{ME}@100-unheard")
+
+
 def started(**changes: Any) -> Changes:
     action = LastAction("started", 90.0, term=3, public_ip=IP)
     return {"last_actions": {"eip": with_fields(action, **changes)}}

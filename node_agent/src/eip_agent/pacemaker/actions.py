@@ -31,8 +31,8 @@ from eip_agent.health import GREEN, RED
 from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import (
     can_retry_start,
+    get_grant_to_publish,
     get_resource_state,
-    get_settled_grant,
     has_lost_grant,
     has_stale_failure,
     is_failure_cleared,
@@ -378,7 +378,8 @@ class NodeAttribute:
         is_correct = (
             shows_id == should_show_id
             and shows_reporting == is_reporting
-            and not _list_unpublished(snapshot, grants)  # An outdated grant does no harm.
+            and not _list_unpublished(snapshot, grants)
+            and not _shows_ended_manual_failover(snapshot, grants)
         )
         if not is_view_current(snapshot) or (is_correct and phase == self._written_phase):
             self._attempted_at = NEVER  # The next write does not have to wait.
@@ -397,7 +398,7 @@ class NodeAttribute:
             name: grant
             for name in self._settings.resources
             if name in snapshot.resources.ip_resources
-            and (grant := get_settled_grant(snapshot, name))
+            and (grant := get_grant_to_publish(snapshot, name))
         }
 
     def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
@@ -452,6 +453,18 @@ def _list_unpublished(snapshot: NodeState, grants: Mapping[str, Grant]) -> list[
     """Return the resources whose grant this node's attribute does not show."""
     shown, node = snapshot.membership.grants, snapshot.node_name
     return [name for name, grant in grants.items() if shown.get((name, node)) != grant]
+
+
+def _shows_ended_manual_failover(snapshot: NodeState, grants: Mapping[str, Grant]) -> bool:
+    """Return True if the attribute shows a term that the arbiter never granted and that has ended.
+
+    Other outdated grants are not worth a CIB change, because the current holder's term is higher.
+    """
+    return any(
+        (address := snapshot.get_address(name)) and shown.term > address.term
+        for (name, node), shown in snapshot.membership.grants.items()
+        if node == snapshot.node_name and name not in grants
+    )
 
 
 class HealthAttribute:
