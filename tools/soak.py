@@ -33,7 +33,7 @@ MERGE_BATCHES = (
     "web",
     "overlay two-ips",
     "promotable paf",
-    "ip-with-service service-with-ip ip-last ip-last-overlay",
+    "ip-with-service service-with-ip ip-group ip-last ip-last-overlay",
     "preference preference-overlay",
     "three-ignore three-stop",
     "quorum-freeze quorum-stop",

@@ -387,8 +387,8 @@ def _decide_monitor_on_holder(
 def _must_yield_to_predecessor(snapshot: NodeState, address: AddressStatus) -> bool:
     """Return True if the move to this node is stuck, and a merge may stop the previous holder.
 
-    A blocked group keeps running on both nodes, so clients are served wherever the IP is. Pacemaker
-    keeps any other service on only one node, which must be the node that still has the IP.
+    A blocked group keeps running on both nodes, so clients are served wherever the IP is. Any other
+    part of the service can stop on both nodes, and must return to the node that still has the IP.
     """
     resource, resources = address.resource, snapshot.resources
     # The arbiter must be working. Otherwise, it may have moved the IP without recording that.
@@ -403,8 +403,8 @@ def _must_yield_to_predecessor(snapshot: NodeState, address: AddressStatus) -> b
     return (
         is_stuck
         and is_view_current(snapshot)
-        and resources.blocked <= resources.ip_resources
-        and any((resource, peer) in snapshot.membership.grants for peer in peers)
+        and not resources.blocked.issuperset(snapshot.readiness.services.get(resource, ()))
+        and bool(peers)
     )
 
 

@@ -102,12 +102,12 @@ def test_monitor_yields_to_a_peer_with_a_newer_grant(changes: Changes, is_lost: 
     [
         pytest.param({}, True, id="ungrouped service"),
         pytest.param({"pacemaker__resources__blocked": {"eip", "app"}}, False, id="blocked group"),
+        pytest.param({"pacemaker__resources__blocked": {"eip", "other"}}, True, id="other block"),
         pytest.param({"arbiter__status": status(ME)}, False, id="move has completed"),
         pytest.param(started(granted_at=95.0), False, id="move has just begun"),
         pytest.param({"now": 104.0}, False, id="arbiter is not working"),
         pytest.param({"imds__public_ips": (IP,)}, False, id="IP has arrived"),
         pytest.param({"imds__public_ips": None}, False, id="IMDS does not respond"),
-        pytest.param({"pacemaker__membership__grants": {}}, False, id="peer never had the IP"),
         pytest.param({"pacemaker__resources__running_on": {}}, False, id="peer is stopped"),
     ],
 )
@@ -119,9 +119,8 @@ def test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck(
         arbiter__read_at=99.0,
         arbiter__report_seen_at={ME: 99.0},
         imds__public_ips=(),
-        pacemaker__membership__grants={("eip", "n2"): Grant("", 2)},
         pacemaker__resources__running_on=ON_PEER,
-        pacemaker__resources__ip_resources={"eip"},
+        readiness__services={"eip": ("eip", "app")},
         pacemaker__resources__blocked={"eip"},
         **started(public_ip=""),
     )

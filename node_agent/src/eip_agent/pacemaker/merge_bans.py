@@ -111,7 +111,9 @@ class MergeBans:
         if node not in snapshot.membership.members:
             # That node may get the IP in its own partition, and this CIB may win the next merge.
             return "the node has left"
-        if all((resource, each) in resources.merge_bans for each in snapshot.membership.online):
+        # A node in maintenance mode does not count as online, but it keeps running the resource.
+        candidates = snapshot.membership.online.union(resources.running_on.get(resource, ()))
+        if all((resource, each) in resources.merge_bans for each in candidates):
             return "no other node is online"
         has_contact = _has_reached_arbiter(snapshot, node, since=ban.seen_at)
         is_running = bool(resources.running_on.get(resource))

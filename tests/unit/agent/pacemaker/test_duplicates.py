@@ -157,7 +157,9 @@ def test_cleanup_runs_even_if_the_ban_is_denied() -> None:
         pytest.param(BUSY, HAS_CONTACT, 120, id="never idle"),
         pytest.param("S_IDLE", active(), 1, id="resource is stopped"),
         pytest.param(BUSY, active(), 120, id="resource is restarting"),
-        pytest.param(BUSY, {"pacemaker__membership__online": {"n1"}}, 0, id="holder is offline"),
+        pytest.param(
+            BUSY, active() | {"pacemaker__membership__online": {"n1"}}, 0, id="holder is offline"
+        ),
         pytest.param(BUSY, {"pacemaker__membership__members": ("n2",)}, 0, id="node has left"),
     ],
 )
@@ -171,6 +173,10 @@ def test_ban_is_removed(dc_state: str, changes: Changes, expected: int) -> None:
     [
         pytest.param({"arbiter__report_seen_at": {ME: -1.0, PEER: 1.0}}, id="no new report"),
         pytest.param({"pacemaker__membership__reporting": {"n2"}}, id="node gets no replies"),
+        pytest.param(
+            {"arbiter__status": None, "pacemaker__membership__online": {"n1"}},
+            id="holder is in maintenance mode",
+        ),
         pytest.param(active(n1="started", n2="started"), id="duplicate remains"),
     ],
 )

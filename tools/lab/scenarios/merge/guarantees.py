@@ -269,7 +269,7 @@ SCENARIOS = [
         "stuck-move",
         "The active node rejoins while EC2 fails to move the IP away from it",
         _rejoin_during_stuck_move,
-        variants=["overlay", "promotable", "ip-with-service", "service-with-ip"],
+        variants=["overlay", "promotable", "ip-with-service", "service-with-ip", "ip-group"],
         prepare=partial(_prepare, active="n2"),
     ),
     *(

@@ -35,6 +35,11 @@ class Shape:
 GROUP = Variant(partial(SlowService, group="service"))
 _IP_LAST = replace(GROUP, placement=["resource group add service eip"])
 _LOW_STICKINESS = replace(GROUP, defaults={"resource-stickiness": "100"})
+_IP_GROUP = [
+    "resource group add ips eip",
+    "constraint colocation add ips with app",
+    "constraint order ips then app",
+]
 _SERVICE_WITH_IP = ["constraint colocation add app with eip", "constraint order eip then app"]
 
 SHAPES = {
@@ -44,6 +49,7 @@ SHAPES = {
     "paf": Shape(replace(POSTGRES, has_fencing=False, properties={}), restart_seconds=10),
     "ip-with-service": Shape(Variant(SlowService)),
     "service-with-ip": Shape(Variant(SlowService, placement=_SERVICE_WITH_IP)),
+    "ip-group": Shape(Variant(SlowService, has_overlay_ip=True, placement=_IP_GROUP)),
     "ip-last": Shape(_IP_LAST),
     "ip-last-overlay": Shape(replace(_IP_LAST, has_overlay_ip=True)),
     "preference": Shape(_LOW_STICKINESS, fails_back=True),
