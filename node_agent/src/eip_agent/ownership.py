@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from eip_contract.reply import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED, UNDECIDED, Reply
 from eip_contract.state import SETTLED, AddressStatus
 
-from eip_agent.state import NEVER, ClusterView, Grant, ImdsObservation, NodeState
+from eip_agent.state import NEVER, ClusterView, Grant, ImdsObservation, LastAction, NodeState
 
 # How long Pacemaker's view may lag behind the resource agent's last action.
 SETTLING_SECONDS = 15.0
@@ -95,8 +95,11 @@ def decide_start(snapshot: NodeState, resource: str, lag_seconds: float) -> Deci
             "granted", reason, address.term, address.elastic_ip, table_id, unconfirmed=True
         )
     if address and reply is None and _can_reuse_grant(snapshot, resource, address):
-        reason = f"{address.ip} was last granted to this node, and the arbiter is not responding"
-        return Decision("granted", reason, address.term, address.elastic_ip, table_id)
+        reason = f"{address.ip} was last moved to this node, and the arbiter is not responding"
+        is_manual = address.holder != snapshot.instance_id
+        return Decision(
+            "granted", reason, address.term, address.elastic_ip, table_id, unconfirmed=is_manual
+        )
     if address and _should_return_to_holder(snapshot, address):
         return Decision("abandoned", explain_missing_reply(snapshot, resource))
     is_yielding = should_yield(snapshot, resource)
@@ -169,7 +172,7 @@ def _can_reuse_grant(snapshot: NodeState, resource: str, address: AddressStatus)
     merge. Such a restart must not need AWS. It cannot create a duplicate, because it requires that
     all nodes are in this partition.
     """
-    grant = _get_settled_grant(snapshot, resource)
+    grant = get_own_grant(snapshot, resource)
     waited_seconds = snapshot.poll.read_at - snapshot.last_actions[resource].recorded_at
     if (
         grant is None
@@ -187,16 +190,16 @@ def _can_reuse_grant(snapshot: NodeState, resource: str, address: AddressStatus)
     return resource in snapshot.history.uncontested
 
 
-def find_uncontested(previous: NodeState, view: ClusterView) -> frozenset[str]:
+def find_uncontested(previous: NodeState, view: ClusterView) -> dict[str, LastAction]:
     """Return the value of `ClusterHistory.uncontested` after the poll that returned `view`."""
-    # A peer may have started any resource while this node could not poll Pacemaker.
-    candidates = previous.history.uncontested if is_view_current(previous) else frozenset()
-    return frozenset(
-        name
-        for name, action in previous.last_actions.items()
-        if action.state == "started"
-        or (name in candidates and not _may_peer_claim(view, name, previous.node_name))
-    )
+    earlier = {
+        name: start
+        for name, start in previous.history.uncontested.items()
+        # A peer may have started any resource while this node could not poll Pacemaker.
+        if is_view_current(previous) and not _may_peer_claim(view, name, previous.node_name)
+    }
+    actions = previous.last_actions.items()
+    return earlier | {name: action for name, action in actions if action.state == "started"}
 
 
 def _may_peer_claim(view: ClusterView, resource: str, local_name: str) -> bool:
@@ -210,26 +213,21 @@ def _may_peer_claim(view: ClusterView, resource: str, local_name: str) -> bool:
     return bool(nodes - {local_name})
 
 
-def get_grant_to_publish(snapshot: NodeState, resource: str) -> Grant | None:
-    """Return the grant that shows the peers that the IP has moved here, or None.
+def get_own_grant(snapshot: NodeState, resource: str) -> Grant | None:
+    """Return the grant of the IP's last known move if that move ended here, or else None.
 
     A manual failover has no term, but it happened after the last move that this node knew of. It
-    therefore counts as the next term for as long as the resource runs.
+    therefore counts as the next term, until the resource stops and a peer may have claimed it.
     """
-    if grant := _get_settled_grant(snapshot, resource):
-        return grant
-    action, address = snapshot.last_actions.get(resource), snapshot.get_address(resource)
-    # If that last move was unfinished, EC2 may still take the IP from this node.
-    if action and action.unconfirmed and address and address.phase == SETTLED:
-        return Grant(action.table_id, (action.term or 0) + 1)
-    return None
-
-
-def _get_settled_grant(snapshot: NodeState, resource: str) -> Grant | None:
-    """Return the IP's grant if the last known status shows a completed move to this node."""
     status, address = snapshot.arbiter.status, snapshot.get_address(resource)
-    if status and address and (address.holder, address.phase) == (snapshot.instance_id, SETTLED):
+    if status is None or address is None or address.phase != SETTLED:
+        return None
+    if address.holder == snapshot.instance_id:
         return Grant(status.table_id, address.term)
+    start = snapshot.history.uncontested.get(resource)
+    known = Grant(status.table_id, address.term)
+    if start and start.unconfirmed and (start.table_id, start.term) == known:
+        return Grant(known.table_id, known.term + 1)
     return None
 
 

@@ -229,8 +229,8 @@ class ClusterHistory:
         partially_started_since: By resource, when it began to run only in part on this node. An
             example is a group with a stopped member.
         fully_started_at: By resource, when it was last seen running here with its entire group.
-        uncontested: The resources that run here, or that no peer can have tried to start since
-            they stopped here.
+        uncontested: The last successful start of each resource that runs here, or that no peer can
+            have tried to start since it stopped here.
         joined_at: When a poll last showed that this node or a peer had joined.
     """
 
@@ -240,7 +240,7 @@ class ClusterHistory:
     shown_stopped_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     partially_started_since: Mapping[str, float] = dataclasses.field(default_factory=dict)
     fully_started_at: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    uncontested: frozenset[str] = frozenset()
+    uncontested: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     joined_at: float = NEVER
 
 

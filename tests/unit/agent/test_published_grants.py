@@ -25,6 +25,7 @@ from tests.support.agent.records import with_fields
 Changes = dict[str, Any]
 IP, LAG_SECONDS = "203.0.113.7", 45.0
 ON_PEER = {"eip": frozenset({"n2"})}
+MANUAL_START = {"eip": LastAction("started", 90.0, term=3, unconfirmed=True)}
 NEWER_GRANT: Changes = {"pacemaker__membership__grants": {("eip", "n2"): Grant("", 4)}}
 
 
@@ -57,7 +58,7 @@ def test_manual_failover_is_published_as_the_next_term_until_it_ends() -> None:
     pacemaker = FakePacemaker()
     attribute = NodeAttribute(Settings(), pacemaker.writer)
     running = build_node_state(
-        pacemaker=parse_attribute(f"{ME}@1-unheard"), **started(unconfirmed=True)
+        pacemaker=parse_attribute(f"{ME}@1-unheard"), history__uncontested=MANUAL_START
     )
     attribute.step(with_fields(running, arbiter__status=status(PEER, phase="moving")))
     assert not pacemaker.calls
@@ -137,7 +138,7 @@ ELASTIC_RESTART = build_node_state(
 OVERLAY_RESTART = build_node_state(
     last_actions=ELASTIC_RESTART.last_actions,
     arbiter__status=status(ME, private_ip_index=NO_PRIVATE_IP),
-    history__uncontested=frozenset({"eip"}),
+    history__uncontested=started(public_ip="")["last_actions"],
 )
 
 
@@ -155,12 +156,22 @@ def test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip(restart: 
         {"pacemaker__resources__running_on": ON_PEER},
         {"pacemaker__resources__starting_on": ON_PEER},
         NEWER_GRANT,
-        {"history__uncontested": frozenset(), "imds__public_ips": None},
-        {"history__uncontested": frozenset(), "imds__observations": {}},
+        {"history__uncontested": {}, "imds__public_ips": None},
+        {"history__uncontested": {}, "imds__observations": {}},
     ]
     for changes in insufficient_evidence:
         outcome = decide_start(with_fields(restart, **changes), "eip", LAG_SECONDS).outcome
         assert outcome == "waiting", changes
+
+
+def test_restart_reuses_a_manual_failover_unless_the_arbiter_has_moved_the_ip_since() -> None:
+    for term, expected in ((3, ("granted", True)), (4, ("waiting", False))):
+        known = status(PEER, term=term, private_ip_index=NO_PRIVATE_IP)
+        restart = with_fields(
+            OVERLAY_RESTART, history__uncontested=MANUAL_START, arbiter__status=known
+        )
+        decision = decide_start(restart, "eip", LAG_SECONDS)
+        assert (decision.outcome, decision.unconfirmed) == expected
 
 
 def test_start_after_a_merge_is_abandoned_only_for_a_holder_that_can_restart() -> None:
@@ -190,9 +201,9 @@ def test_start_after_a_merge_is_abandoned_only_for_a_holder_that_can_restart() -
 
 def test_resource_is_uncontested_from_its_stop_until_a_peer_may_have_claimed_it() -> None:
     quiet, partitioned = with_view(), with_view(membership__members=("n1",))
-    assert find_uncontested(build_node_state(**started()), partitioned) == {"eip"}
-    assert find_uncontested(OVERLAY_RESTART, quiet) == {"eip"}
+    assert find_uncontested(build_node_state(**started()), partitioned).keys() == {"eip"}
+    assert find_uncontested(OVERLAY_RESTART, quiet).keys() == {"eip"}
     assert not find_uncontested(OVERLAY_RESTART, partitioned)
     assert not find_uncontested(OVERLAY_RESTART, with_view(resources__starting_on=ON_PEER))
     assert not find_uncontested(with_fields(OVERLAY_RESTART, errors__cluster_poll="x"), quiet)
-    assert not find_uncontested(with_fields(OVERLAY_RESTART, history__uncontested=()), quiet)
+    assert not find_uncontested(with_fields(OVERLAY_RESTART, history__uncontested={}), quiet)

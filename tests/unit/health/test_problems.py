@@ -148,6 +148,9 @@ DOWN = {
            votes={N1: Vote(LENT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
     ),
     "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
+    "resource runs only on the node without the IP": (
+        assess(n1(state="starting"), n2(state="started")), "status web", "n2 is running eip.",
+    ),
 }  # fmt: skip
 
 

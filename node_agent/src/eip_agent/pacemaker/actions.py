@@ -31,7 +31,7 @@ from eip_agent.health import GREEN, RED
 from eip_agent.log import CallStatus, Logger
 from eip_agent.ownership import (
     can_retry_start,
-    get_grant_to_publish,
+    get_own_grant,
     get_resource_state,
     has_lost_grant,
     has_stale_failure,
@@ -397,8 +397,7 @@ class NodeAttribute:
         return {
             name: grant
             for name in self._settings.resources
-            if name in snapshot.resources.ip_resources
-            and (grant := get_grant_to_publish(snapshot, name))
+            if name in snapshot.resources.ip_resources and (grant := get_own_grant(snapshot, name))
         }
 
     def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:

@@ -22,6 +22,7 @@ INHERITING = f"<group id='web'>{BLOCK}{build_eip()}{build_dummy('app', 'x=y')}</
 UNBLOCKED = f"<group id='web'>{build_eip()}{build_dummy('app')}</group>"
 WITH_DATABASE = build_eip() + clone(primitive("db", kind="Stateful"), "promotable=true")
 FOLLOWS = "<rsc_colocation id='f' rsc='eip' with-rsc='c' with-rsc-role='Promoted' score='100'/>"
+DISK = "<primitive id='disk' class='ocf' provider='heartbeat' type='Dummy'/>"
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"
 
 
@@ -30,8 +31,8 @@ def build_preference(score: int) -> str:
     return build_cib(constraints=constraint).replace(DEFAULTS, DEFAULTS.replace("INFINITY", "100"))
 
 
-def build_overlay_cluster(policy: str) -> str:
-    group = f"<group id='web'>{BLOCK}{build_eip()}{build_dummy('eip-local')}</group>"
+def build_overlay_cluster(policy: str = "freeze", first: str = "") -> str:
+    group = f"<group id='web'>{BLOCK}{first}{build_eip()}{build_dummy('eip-local')}</group>"
     nodes = {"n1": op_history("eip") + op_history("eip-local"), "n2": "", "n3": ""}
     return build_cib(group, nodes=nodes, options=f"no-quorum-policy={policy}")
 
@@ -50,6 +51,12 @@ CASES: dict[str, Any] = {
         build_cib(WITH_DATABASE),
     ),
     "quorum": ("Quorum loss of eip", "warning", *map(build_overlay_cluster, ("stop", "freeze"))),
+    "order": (
+        "Start order of eip",
+        "warning",
+        build_overlay_cluster(first=DISK),
+        build_overlay_cluster(),
+    ),
     "preference": ("Failback of eip", "warning", build_preference(101), build_preference(99)),
 }
 

@@ -23,6 +23,7 @@ from tools.lab.scenarios.context import sleep_until
 from tools.lab.scenarios.merge import steps
 from tools.lab.scenarios.merge.shapes import SHAPES, Shape
 from tools.lab.scenarios.runner import Scenario
+from tools.lab.solutions import RESOURCE
 
 _RECOVERY_SECONDS = 30.0
 # After the recovery limit, this covers the timeout of a start that began at the merge.
@@ -138,6 +139,27 @@ def _rejoin_during_stuck_move(ctx: ProductionContext) -> None:
     with _protect(ctx, ctx.active):
         steps.fail_ec2(ctx)
         steps.isolate_active_node(ctx)
+        steps.merge(ctx)
+        _expect_lasting_service(ctx, ctx.started_at, 0)
+
+
+def _rejoin_after_manual_failover(ctx: ProductionContext) -> None:
+    """Move an overlay IP as `break-glass` describes, so that no node has a newer grant."""
+    steps.fail_dynamodb(ctx)
+    steps.partition(ctx, ctx.standby)
+    ctx.wait(
+        lambda: f"{RESOURCE}: starting" in ctx.cluster.shell(ctx.standby, "eip-agent status"),
+        "the standby node's start waits",
+    )
+    overlay = ctx.world.overlays[RESOURCE]
+    for table in overlay.tables:
+        ctx.aws.client("ec2", "operator").replace_route(
+            RouteTableId=table,
+            DestinationCidrBlock=overlay.destination,
+            NetworkInterfaceId=ctx.world.nodes[ctx.standby].interface_id,
+        )
+    ctx.cluster.shell(ctx.standby, "eip-agent break-glass --moved")
+    with _protect(ctx, ctx.standby):
         steps.merge(ctx)
         _expect_lasting_service(ctx, ctx.started_at, 0)
 
@@ -263,6 +285,13 @@ SCENARIOS = [
         "The standby node is n2, and it rejoins during an AWS outage",
         _partition_in_outage,
         variants=_CLONES,
+        prepare=partial(_prepare, active="n1"),
+    ),
+    Scenario(
+        "manual-failover",
+        "The former active node rejoins after an operator has moved the routes",
+        _rejoin_after_manual_failover,
+        variants=["overlay", "ip-last-overlay"],
         prepare=partial(_prepare, active="n1"),
     ),
     Scenario(

@@ -646,7 +646,8 @@ def explain_no_takeover(context: RuleContext, readiness: Readiness) -> list[str]
         if _is_requesting_ip(context, node) and context.is_paused:
             reason = "cannot get the floating IP because the cluster is paused"
         elif context.is_claiming(node) and not reason:
-            reason = f"is starting {context.address.resource}"
+            is_running = get_reported_resource(context, node).state == "started"
+            reason = f"is {'running' if is_running else 'starting'} {context.address.resource}"
         messages += [f"{node.name} {reason}"] if reason else []
     # `readiness.reason` applies to the failover as a whole. It is added only if no move is in
     # progress, because during a move it would repeat the reason for the outage.

@@ -5,7 +5,7 @@ The `resources` module defines the terms. A parameter named `ip` is a watched re
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from eip_agent.pacemaker import multiple_active
 from eip_agent.pacemaker.cib import Cib
@@ -41,7 +41,9 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
         yield from _check_group(cib, ip)
     if multiple_active.is_fencing_enabled(cib.root):
         return
-    yield from _check_quorum_loss(cib, ip, service)
+    if get_local_id(ip) in service:  # Only an overlay IP has a local resource.
+        yield from _check_quorum_loss(cib, ip)
+        yield from _check_start_order(cib, ip)
     for clone in cib.status.iterfind("resources/clone[@multi_state='true']"):
         if any(get_base_name(instance) in service for instance in clone.iter("resource")):
             message = (
@@ -51,19 +53,32 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
             yield warning(f"Promotion for {ip}", message, "Configure fencing.")
 
 
-def _check_quorum_loss(cib: Cib, ip: str, service: Collection[str]) -> Iterator[Finding]:
+def _check_quorum_loss(cib: Cib, ip: str) -> Iterator[Finding]:
     """Warn if a loss of quorum stops an overlay IP, which then cannot start without AWS."""
     policy = get_cluster_options(cib.status).get("no-quorum-policy")
     has_device = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']") is not None
     node_count = len(cib.status.findall("nodes/node[@type='member']"))
     can_lose_quorum = has_device or node_count > _TWO_NODES
-    if can_lose_quorum and policy in ("stop", "demote") and get_local_id(ip) in service:
+    if can_lose_quorum and policy in ("stop", "demote"):
         message = (
             f"with no-quorum-policy={policy}, a partition can stop {ip}; an overlay IP then cannot"
             " start again while the arbiter is unreachable, even after the partitions merge"
         )
         remediation = "Be prepared for a manual failover. For the steps, run: eip-agent break-glass"
         yield warning(f"Quorum loss of {ip}", message, remediation)
+
+
+def _check_start_order(cib: Cib, ip: str) -> Iterator[Finding]:
+    """Warn if an overlay IP restarts with a resource that both partitions start."""
+    causes = set(ServiceGraph(cib).find_restart_causes(ip))
+    ips = {name for name in (ip, *causes) if multiple_active.is_ip_resource(cib.root, name)}
+    cloned = map(get_base_name, cib.status.iterfind("resources/clone//resource"))
+    if first := min(causes.difference(ips, map(get_local_id, ips), cloned), default=""):
+        message = (
+            f"{ip} starts after {first}, so it can restart when partitions merge; an overlay IP"
+            " cannot start again while both the arbiter and any node are unreachable"
+        )
+        yield warning(f"Start order of {ip}", message, f"Configure fencing, or start {ip} first.")
 
 
 def _check_group(cib: Cib, ip: str) -> Iterator[Finding]:
