@@ -48,7 +48,7 @@ def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
         if any(get_base_name(instance) in service for instance in clone.iter("resource")):
             message = (
                 f"without fencing, both partitions can promote {clone.get('id')}, and when they"
-                " merge, Pacemaker may demote the node that has the IP"
+                " merge, Pacemaker may demote the node that has the IP, which loses its writes"
             )
             yield warning(f"Promotion for {ip}", message, "Configure fencing.")
 
