@@ -302,15 +302,6 @@ BUGS = (
     ),
     Bug(
         id="N16",
-        name="Setup does not block the group, so a failed duplicate stops the service",
-        file=f"{_AGENT}/tools/setup/plan.py",
-        original="multiple_active.plan_blocking(draft, ip_resources)",
-        faulty="[]",
-        test="tests/e2e/pacemaker/setup/test_leave.py"
-        "::test_setup_blocks_a_group_only_if_no_member_inherits_that",
-    ),
-    Bug(
-        id="N17",
         name="A node gives up an IP that EC2 has already moved there",
         file=f"{_AGENT}/ownership.py",
         original="(not address.elastic_ip or _is_absent_from_imds(snapshot, address.elastic_ip))",
