@@ -241,7 +241,7 @@ BUGS = (
         file=f"{_AGENT}/pacemaker/duplicates.py",
         original='if state == "failed":',
         faulty='if state == "failed" and snapshot.now - snapshot.arbiter.read_at < 15:',
-        test=f"{_MERGE}::test_failed_start_is_cleaned_up_without_aws_and_without_downtime",
+        test=f"{_MERGE}::test_failed_start_is_cleaned_up_without_aws_and_without_downtime[1]",
     ),
     Bug(
         id="N9",
@@ -249,7 +249,7 @@ BUGS = (
         file=f"{_AGENT}/pacemaker/merge_bans.py",
         original="members.difference(allowed)",
         faulty="members.intersection(allowed)",
-        test=f"{_MERGE}::test_stale_instance_stops_without_aws",
+        test=f"{_MERGE}::test_stale_instance_stops_without_aws[1-overlay0]",
     ),
     Bug(
         id="N10",
@@ -265,7 +265,8 @@ BUGS = (
         file=f"{_AGENT}/ownership.py",
         original="published.term > grant.term",
         faulty="published.term != grant.term",
-        test=f"{_GRANTS}::test_monitor_yields_to_a_peer_with_a_newer_grant",
+        test=f"{_GRANTS}::test_monitor_yields_to_a_peer_with_a_newer_grant"
+        "[peer has an older grant]",
     ),
     Bug(
         id="N12",
@@ -290,7 +291,7 @@ BUGS = (
         file=f"{_AGENT}/ownership.py",
         original="or _list_peers_with_newer_grant(snapshot, resource, grant)",
         faulty="or False",
-        test=f"{_GRANTS}::test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip",
+        test=f"{_GRANTS}::test_restart_reuses_the_last_grant_only_if_no_peer_can_have_the_ip[elastic]",
     ),
     Bug(
         id="N15",
@@ -298,7 +299,7 @@ BUGS = (
         file=f"{_AGENT}/ownership.py",
         original="or not has_moved",
         faulty="or False",
-        test=f"{_MERGE}::test_service_keeps_running_while_ec2_cannot_move_the_ip",
+        test=f"{_MERGE}::test_service_keeps_running_while_ec2_cannot_move_the_ip[1-None]",
     ),
     Bug(
         id="N16",
@@ -306,7 +307,8 @@ BUGS = (
         file=f"{_AGENT}/ownership.py",
         original="(not address.elastic_ip or _is_absent_from_imds(snapshot, address.elastic_ip))",
         faulty="True",
-        test=f"{_GRANTS}::test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck",
+        test=f"{_GRANTS}::test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck"
+        "[IP has arrived]",
     ),
     Bug(
         id="V1",
