@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -171,6 +172,23 @@ def test_loss_is_reported_again_if_the_resource_agent_did_not_act(
     node.region.grant(ME)
     assert node.run_action("start").returncode == 0
     assert node.run_action("monitor").returncode == 0
+
+
+def test_probe_waits_for_a_slow_agent_to_report_a_loss(node: FakeNode) -> None:
+    start_agent_and_resource(node)
+    node.region.grants_claims = False
+    node.region.grant(PEER)
+    request = b'{"resource":"eip","op":"monitor"}\n'
+    wait_until(lambda: send_request(node, request)["outcome"] == "lost", "the loss is reported")
+    assert node.process
+    node.process.send_signal(signal.SIGSTOP)
+
+    with ThreadPoolExecutor() as pool:
+        probe = pool.submit(node.run_action, "monitor", OCF_RESKEY_CRM_meta_interval="0")
+        time.sleep(2)  # A recurring monitor would have given up by now.
+        node.process.send_signal(signal.SIGCONT)
+
+    assert probe.result().returncode == 7
 
 
 def test_concurrent_monitors_all_report_a_loss(node: FakeNode) -> None:
