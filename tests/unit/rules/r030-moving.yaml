@@ -82,6 +82,14 @@
   expect: {rule: R031, kind: resume}
   message: "the move of 203.0.113.10 (eip) to n2 (term 8) did not finish and is being resumed"
 
+- name: both-nodes-stopped-and-then-became-unreachable
+  description: >-
+    n1 reported after n2 that it does not run the service, but it may have started the service since.
+  extends: the-target-stopped-before-the-move-finished
+  changes: {nodes.n1.received: 25 s ago, nodes.n2.received: 28 s ago}
+  expect: {rule: R031, kind: update}
+  message: "the move of 203.0.113.10 (eip) to n2 (term 8) is waiting: n2 does not run the service, and n1 may be running it"
+
 - name: both-nodes-stopped-before-the-move-finished
   description: >-
     n1 has just reported that it does not run the service either, so the move does no harm.

@@ -527,7 +527,7 @@ class RuleContext:
         - The move's target has stopped the service.
         - A node that might have the IP might also be serving. A node is known to be idle only if
           EC2 shows it as off, or if it has reported the resource as not running since the target's
-          last report.
+          last report, and that report is still fresh.
 
         A stopped target alone is no reason to wait, because the target might start the service and
         be unable to report that. An operator's manual move never waits, because it is not based on
@@ -539,7 +539,8 @@ class RuleContext:
 
         def has_reported_stopped(node: Node, after_ms: int) -> bool:
             is_recent = node.report is not None and node.report.sent_at_ms >= after_ms
-            return is_recent and self.resource_state(node) in liveness.NOT_RUNNING_STATES
+            is_stopped = self.resource_state(node) in liveness.NOT_RUNNING_STATES
+            return is_recent and is_stopped and self.is_fresh(node)
 
         possibly_serving = [
             node
@@ -550,11 +551,7 @@ class RuleContext:
         ]
         # If a node's last report is fresh and says "stopped" (0 means sent at any time), the node
         # blocks the move only until its next report. So prefer any other node: False sorts first.
-        return min(
-            possibly_serving,
-            key=lambda node: has_reported_stopped(node, 0) and self.is_fresh(node),
-            default=None,
-        )
+        return min(possibly_serving, key=lambda node: has_reported_stopped(node, 0), default=None)
 
     @property
     def location(self) -> Node | None:
