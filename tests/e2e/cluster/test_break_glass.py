@@ -44,10 +44,18 @@ def run_aws_cli(aws: AwsEmulator, command: str) -> None:
 
 
 def has_cached_grant(cluster: RealCluster, node: str) -> bool:
-    """Return True if the arbiter state that the node has cached on disk names an active node."""
+    """Return True if the arbiter state that the node has cached on disk names an active node.
+
+    In a new cluster, the first grant can precede the standby node's registration, so the cached
+    state must also contain both nodes.
+    """
     cached = cluster.run(node, ["cat", "/var/lib/eip-agent/last-known.json"], check=False).stdout
     status = read_status(json.loads(cached)["item"]) if cached else None
-    return status is not None and any(address.holder for address in status.addresses.values())
+    return (
+        status is not None
+        and any(address.holder for address in status.addresses.values())
+        and {each.name for each in status.nodes.values() if each.interface_id} == set(cluster.nodes)
+    )
 
 
 def test_runbook_procedure_restores_service_while_dynamodb_is_down(env: Environment) -> None:
