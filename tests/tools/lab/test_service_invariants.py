@@ -61,6 +61,7 @@ CORRECT_RUNS = {
         run("demote", 16) + restart(18) + run("promote", 22), is_promotable=True
     ),
     "return after a waiting start": other(restart(16, after=80), ip_operations=WAITING_START),
+    "restart after a waiting start": other(restart(70), ip_operations=WAITING_START),
     "slow service": other(run("stop", 16, seconds=40) + run("start", 80, seconds=40)),
     "stalled lab": other(restart(16, after=40), stalls=((20, 35),)),
 }
@@ -78,6 +79,7 @@ FORBIDDEN_STOPS = {
         N2_STARTS[:1] + run("probe", 14, "n2") + restart(20, "n2"), ip_locations=TO_N2
     ),
     "second restart": other(restart(16) + restart(70)),
+    "restart long after the merge": other(restart(46)),
     "restart before the merge": other(restart(8)),
     "restart when the peer boots": other(restart(16), fault("power_loss", "n2")),
     "demotion without a merge": other(

@@ -83,7 +83,7 @@ class ServiceRecord:
 def check_service_keeps_running(record: ServiceRecord) -> Iterator[str]:
     """Check that Pacemaker does not stop the service on a healthy node that has the IP.
 
-    If the service may restart at a merge, each merge justifies one later stop.
+    If the service may restart at a merge, each merge justifies one stop within the recovery limit.
     """
     stops = sorted(
         (at, node)
@@ -92,8 +92,9 @@ def check_service_keeps_running(record: ServiceRecord) -> Iterator[str]:
         if at < inf and record.locate_ip(at) == node and record.is_healthy(node, at)
     )
     merges = sorted(fault.clearing_at for fault in record.faults if fault.name in MERGING_FAULTS)
+    deadline = _find_recovery_start(record) + Limit.SERVICE_AFTER_MERGE.seconds
     for at, node in stops:
-        if record.may_restart_at_merge and merges and merges[0] <= at:
+        if record.may_restart_at_merge and merges and merges[0] <= at <= deadline:
             del merges[0]
         else:
             yield (
@@ -110,10 +111,7 @@ def check_service_returns_after_merge(record: ServiceRecord) -> Iterator[str]:
     """
     if record.merged_at is None:
         return
-    since = record.merged_at
-    for start, end in _find_operation_periods(record.ip_operations, "start"):
-        if start <= record.merged_at:
-            since = max(since, end)
+    since = _find_recovery_start(record)
     own_operations = _find_operation_periods(
         record.operations, "start", "stop", "promote", "demote"
     )
@@ -136,6 +134,14 @@ def find_service_violations(record: ServiceRecord) -> list[str]:
         for check in (check_service_keeps_running, check_service_returns_after_merge)
         for violation in check(record)
     ]
+
+
+def _find_recovery_start(record: ServiceRecord) -> float:
+    """Return the time of the last merge, or the end of a start of the IP that was waiting then."""
+    if record.merged_at is None:
+        return -inf
+    starts = _find_operation_periods(record.ip_operations, "start")
+    return max([record.merged_at, *(end for start, end in starts if start <= record.merged_at)])
 
 
 def _find_outages(record: ServiceRecord) -> Iterator[Interval]:
