@@ -23,6 +23,9 @@ UNBLOCKED = f"<group id='web'>{build_eip()}{build_dummy('app')}</group>"
 WITH_DATABASE = build_eip() + clone(primitive("db", kind="Stateful"), "promotable=true")
 FOLLOWS = "<rsc_colocation id='f' rsc='eip' with-rsc='c' with-rsc-role='Promoted' score='100'/>"
 DISK = "<primitive id='disk' class='ocf' provider='heartbeat' type='Dummy'/>"
+OTHER_OVERLAY_IP = (
+    "<primitive id='a' class='ocf' provider='eip-arbiter' type='eip'/>" + build_dummy("a-local")
+)
 FENCE = "<primitive id='fence' class='stonith' type='fence_dummy'/>"
 
 
@@ -55,6 +58,12 @@ CASES: dict[str, Any] = {
         "Start order of eip",
         "warning",
         build_overlay_cluster(first=DISK),
+        build_overlay_cluster(),
+    ),
+    "two overlay IPs": (
+        "Start order of eip",
+        "warning",
+        build_overlay_cluster(first=OTHER_OVERLAY_IP),
         build_overlay_cluster(),
     ),
     "preference": ("Failback of eip", "warning", build_preference(101), build_preference(99)),

@@ -73,12 +73,13 @@ def _check_start_order(cib: Cib, ip: str) -> Iterator[Finding]:
     causes = set(ServiceGraph(cib).find_restart_causes(ip))
     ips = {name for name in (ip, *causes) if multiple_active.is_ip_resource(cib.root, name)}
     cloned = map(get_base_name, cib.status.iterfind("resources/clone//resource"))
-    if first := min(causes.difference(ips, map(get_local_id, ips), cloned), default=""):
+    if first := min(causes.difference(ips, [get_local_id(ip)], cloned), default=""):
         message = (
             f"{ip} starts after {first}, so it can restart when partitions merge; an overlay IP"
             " cannot start again while both the arbiter and any node are unreachable"
         )
-        yield warning(f"Start order of {ip}", message, f"Configure fencing, or start {ip} first.")
+        remediation = f"Configure fencing, or let {ip} start without waiting for {first}."
+        yield warning(f"Start order of {ip}", message, remediation)
 
 
 def _check_group(cib: Cib, ip: str) -> Iterator[Finding]:
