@@ -65,7 +65,7 @@ logger = Logger(__name__)
 # because some clusters never probe (`enable-startup-probes=false`).
 PROBE_TIMEOUT_SECONDS = 300.0
 
-# The Pacemaker poll interval while a resource is starting, or moving at an operator's request.
+# The Pacemaker poll interval while a resource is starting or moving, or partitions are merging.
 _STARTING_POLL_SECONDS = 0.5
 # The Pacemaker poll interval while the cluster is degraded or changing.
 _FAST_POLL_SECONDS = 2.0
@@ -203,14 +203,17 @@ class ClusterMonitor:
         # Wake the thread that asks Pacemaker's scheduler where the resources could run.
         self._store.readiness_wake.set()
         is_moving = snapshot.failover_requests or snapshot.resources.move_bans
-        if is_any_resource_starting(snapshot) or is_moving:
+        is_membership_new = polled_at - self._membership_changed_at < SETTLING_SECONDS
+        # A service that has not started yet waits until the duplicate of its IP is removed.
+        is_merging = is_membership_new and view.resources.duplicates
+        if is_any_resource_starting(snapshot) or is_moving or is_merging:
             return _STARTING_POLL_SECONDS
         # Pacemaker sends no alert when a node that has joined publishes its attribute, or when a
         # resource turns out to be active on that node too.
         needs_attention = (
             view.state not in ("online", "standby")
             or find_lost_peers(snapshot)
-            or polled_at - self._membership_changed_at < SETTLING_SECONDS
+            or is_membership_new
             or view.resources.duplicates
             or view.resources.merge_bans
         )
