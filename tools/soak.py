@@ -31,7 +31,7 @@ BATCH_TIMEOUT_SECONDS = 1_800.0
 MERGE_BATCHES = (
     "group group-overlay",
     "web",
-    "overlay two-ips",
+    "overlay chain two-ips",
     "promotable paf",
     "ip-with-service service-with-ip ip-group ip-last ip-last-overlay",
     "preference preference-overlay",

@@ -137,6 +137,8 @@ class ResourceStateMachine:
             reason=decision.reason,
             after_seconds=f"{now - started_at:.2f}",
         )
+        if not granted and decision is not _SUPERSEDED:
+            self._source.on_refusal(resource, started_at)
         # All other outcomes, such as `waiting` (the start timed out), are returned as `refused`.
         return decision if granted else dataclasses.replace(decision, outcome="refused")
 

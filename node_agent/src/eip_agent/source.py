@@ -49,6 +49,12 @@ class RoleSource(Protocol):
         later. The caller may hold the `StateStore` lock, so this method must not run a command.
         """
 
+    def on_refusal(self, resource: str, started_at: float) -> None:
+        """Prepare the cluster manager for the failure of a start that began at a monotonic time.
+
+        The start action waits for this method. The caller does not hold the `StateStore` lock.
+        """
+
     def on_loss(self, resource: str) -> None:
         """Prepare the cluster manager for a monitor result that reports the floating IP as lost.
 

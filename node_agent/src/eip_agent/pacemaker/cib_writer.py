@@ -94,6 +94,7 @@ class CibWriter:
         *,
         urgent: bool = False,
         ends_duplicate: bool = False,
+        timeout_seconds: float = CHANGE_TIMEOUT_SECONDS,
     ) -> WriteResult:
         """Run a command that changes the CIB, unless the change must wait.
 
@@ -105,12 +106,13 @@ class CibWriter:
                 waiting could leave a service running on a node that must stop it.
             ends_duplicate: The change helps Pacemaker stop the right instance of a resource that
                 is active on multiple nodes, so such a resource is no reason to wait.
+            timeout_seconds: The time after which the command is killed.
         """
         if not urgent and self.must_wait(change, ends_duplicate=ends_duplicate):
             return WriteResult(is_postponed=True)
         if not urgent and change in self._waits:
             logger.warning("Changing the CIB although Pacemaker is not idle", change=change)
-        result = self._system.run(command, CHANGE_TIMEOUT_SECONDS)
+        result = self._system.run(command, timeout_seconds)
         error = "" if result.status == 0 else result.describe_error(result.combined_output)
         return WriteResult(status=result.status, error=error)
 

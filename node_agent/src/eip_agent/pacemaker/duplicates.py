@@ -33,6 +33,9 @@ _LOCAL_DELAY_SECONDS = 2.0
 # A peer's own agent goes first, because two simultaneous cleanups would probe the resource twice.
 _PEER_DELAY_SECONDS = 6.0
 _RETRY_SECONDS = 10.0
+# `crm_resource` sends its request well within this time. It would then wait for the start to end,
+# while the start waits for the command. The resource agent allows the daemon one extra second.
+_DISCARD_TIMEOUT_SECONDS = 0.7
 
 
 class _Removal(NamedTuple):
@@ -41,6 +44,15 @@ class _Removal(NamedTuple):
     resource: str
     node: str
     option: str
+
+    def build_command(self) -> list[str]:
+        """Return the command that erases Pacemaker's record of the instance.
+
+        Without `--force`, the whole group would be probed. Pacemaker would then find its members
+        one by one, and restart the later members on the node that has the IP.
+        """
+        resource, node, option = self
+        return ["crm_resource", option, "--force", "--resource", resource, "--node", node]
 
 
 class DuplicateCleanup:
@@ -64,6 +76,33 @@ class DuplicateCleanup:
                 due_at = snapshot.now + _RETRY_SECONDS
             self._due_at[removal] = due_at
 
+    def discard_orphaned_start(self, snapshot: NodeState, resource: str, started_at: float) -> None:
+        """Keep Pacemaker from recording the failure of a start that the DC does not know about.
+
+        If the other partition's DC wins a merge, it learns of a waiting start only from the result.
+        That failure would be a new duplicate, which stops the resources colocated with the IP.
+        Pacemaker drops the result of an action if the resource is refreshed while the action runs.
+
+        Any thread may call this method. `started_at` is the monotonic time when the start began.
+        """
+        node, resources = snapshot.node_name, snapshot.resources
+        nodes = {*resources.running_on.get(resource, ()), *resources.starting_on.get(resource, ())}
+        if (
+            is_view_current(snapshot)
+            and snapshot.history.joined_at > started_at
+            and snapshot.membership.dc not in (None, node)
+            and nodes
+            and node not in nodes
+        ):
+            result = self._writer.write(
+                f"duplicate of {resource}",
+                _Removal(resource, node, "--refresh").build_command(),
+                ends_duplicate=True,
+                timeout_seconds=_DISCARD_TIMEOUT_SECONDS,
+            )
+            if not result.is_postponed:
+                logger.info("Requested a probe in place of a failed start", resource=resource)
+
     def _list_removals(self, snapshot: NodeState) -> Iterator[_Removal]:
         if not is_view_current(snapshot) or snapshot.pacemaker.state == "maintenance":
             return
@@ -84,7 +123,7 @@ class DuplicateCleanup:
 
     def _remove(self, snapshot: NodeState, removal: _Removal) -> bool:
         """Erase Pacemaker's record of an instance. Return False if that was postponed."""
-        resource, node, option = removal
+        resource, node, _ = removal
         remaining = [
             other
             for other, state in snapshot.resources.duplicates[resource].items()
@@ -99,9 +138,7 @@ class DuplicateCleanup:
         needs_ban = remaining and not may_have_ip
         if needs_ban and self._bans.restrict(snapshot, resource, remaining).is_postponed:
             return False
-        # Without `--force`, the whole group would be probed. Pacemaker would then find its members
-        # one by one, and restart the later members on the node that has the IP.
-        command = ["crm_resource", option, "--force", "--resource", resource, "--node", node]
+        command = removal.build_command()
         result = self._writer.write(f"duplicate of {resource}", command, ends_duplicate=True)
         if result.error:
             logger.warning("Cannot remove a duplicate", resource=resource, reason=result.error)

@@ -214,6 +214,10 @@ class PacemakerSource:
             self._cleanup.record_failure(resource, self._system.monotonic())
             self._store.update(pending_cleanups=frozenset(self._cleanup.resources))
 
+    def on_refusal(self, resource: str, started_at: float) -> None:
+        """Keep a start from before a merge from becoming a duplicate when it fails."""
+        self._duplicates.discard_orphaned_start(self._store.snapshot(), resource, started_at)
+
     def on_loss(self, resource: str) -> None:
         """Keep the resource on the peer that runs it, before Pacemaker learns of the local loss.
 

@@ -191,3 +191,31 @@ def test_expired_ban_is_deleted_once() -> None:
     assert agent.run([0], BANNED | active(n2="started")) is None
     assert agent.run([1], active(n2="started")) == (1, [REMOVE_BAN])
     assert agent.run(range(2, 999), active(n2="started")) is None
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_discarded"),
+    [
+        pytest.param({}, True, id="orphaned"),
+        pytest.param({"history__joined_at": 0.0}, False, id="began after the merge"),
+        pytest.param({"pacemaker__membership__dc": "n1"}, False, id="this node is the DC"),
+        pytest.param({"pacemaker__membership__dc": None}, False, id="no DC"),
+        pytest.param(
+            {"pacemaker__resources__starting_on": {"eip": frozenset({"n1"})}},
+            False,
+            id="the DC knows the start",
+        ),
+        pytest.param(active(), False, id="runs nowhere"),
+        pytest.param(PROMOTABLE, False, id="a promotion may be in progress"),
+    ],
+)
+def test_failure_is_discarded_only_for_a_start_that_the_dc_does_not_know(
+    changes: Changes, *, is_discarded: bool
+) -> None:
+    agent = Agent(BUSY)
+    merged = active(n2="started") | {"pacemaker__membership__dc": "n2", "history__joined_at": 9.0}
+    agent.pacemaker.snapshot = snapshot = build_node_state(now=59.0, **(merged | changes))
+
+    agent.cleanup.discard_orphaned_start(snapshot, "eip", started_at=1.0)
+
+    assert agent.pacemaker.calls == [probe("refresh", "n1")] * is_discarded

@@ -33,7 +33,7 @@ _BAN_LIFETIME_SECONDS = 600.0
 _QUORUM_LOSS_SECONDS = 30.0
 _SWEEP_SECONDS = [half_seconds / 2 for half_seconds in range(8, 25)]
 
-_MAIN_SHAPES = ["web", "overlay"]
+_MAIN_SHAPES = ["web", "overlay", "chain"]
 _OTHER_SHAPES = [name for name in SHAPES if name not in _MAIN_SHAPES]
 _CLONES = ["promotable", "paf"]
 _THREE_NODES = ["three-ignore", "three-stop"]

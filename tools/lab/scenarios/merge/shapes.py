@@ -41,6 +41,12 @@ _IP_GROUP = [
     "constraint order ips then app",
 ]
 _SERVICE_WITH_IP = ["constraint colocation add app with eip", "constraint order eip then app"]
+_CHAIN = [
+    "resource create storage ocf:pacemaker:Dummy",
+    "constraint colocation add storage with eip",
+    "constraint order storage then eip",
+    *_SERVICE_WITH_IP,
+]
 
 SHAPES = {
     "web": Shape(WEB, max_restarts=0),
@@ -49,6 +55,7 @@ SHAPES = {
     "paf": Shape(replace(POSTGRES, has_fencing=False, properties={}), restart_seconds=10),
     "ip-with-service": Shape(Variant(SlowService)),
     "service-with-ip": Shape(Variant(SlowService, placement=_SERVICE_WITH_IP)),
+    "chain": Shape(Variant(SlowService, placement=_CHAIN)),
     "ip-group": Shape(Variant(SlowService, has_overlay_ip=True, placement=_IP_GROUP)),
     "ip-last": Shape(_IP_LAST),
     "ip-last-overlay": Shape(replace(_IP_LAST, has_overlay_ip=True)),
