@@ -23,18 +23,11 @@ from eip_agent.config import Settings
 from eip_agent.control import Handler
 from eip_agent.daemon import Agent, Environment
 from eip_agent.log import PACKAGE_LOGGER, format_record
-from eip_agent.pacemaker import qdevice
-from eip_agent.pacemaker.corosync import LinkQueryError
-from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
-from eip_agent.pacemaker.qdevice import Lease
-from eip_agent.pacemaker.readiness import CibCopy
-from eip_agent.pacemaker.source import PacemakerEnvironment
-from eip_agent.state import (
+from eip_agent.node_state import (
     NEVER,
     VOTE_PENDING,
     ArbiterView,
     ClusterView,
-    Files,
     Grant,
     LastAction,
     MoveBan,
@@ -42,7 +35,14 @@ from eip_agent.state import (
     Placement,
     ResourceStatus,
 )
-from eip_agent.state import Membership as NodeMembership
+from eip_agent.node_state import Membership as NodeMembership
+from eip_agent.pacemaker.actions import qdevice
+from eip_agent.pacemaker.actions.qdevice import Lease
+from eip_agent.pacemaker.corosync import LinkQueryError
+from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
+from eip_agent.pacemaker.forecast.updater import CibCopy
+from eip_agent.pacemaker.tasks import PacemakerEnvironment
+from eip_agent.runtime_files import Files
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, System
 from eip_arbiter.api.handler import ApiHandler
 from eip_arbiter.api.requests import Dependencies

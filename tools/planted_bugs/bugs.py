@@ -205,7 +205,7 @@ BUGS = (
     Bug(
         id="N4",
         name="The agent never has Pacemaker refresh a resource that lost its IP",
-        file=f"{_AGENT}/pacemaker/source.py",
+        file=f"{_AGENT}/pacemaker/tasks.py",
         original="self._duplicates.step(snapshot)",
         faulty="None",
         test=f"{_LOST_ADDRESS}::test_agent_refreshes_a_resource_that_is_also_active_on_the_new_node",
@@ -221,7 +221,7 @@ BUGS = (
     Bug(
         id="N6",
         name="A cancel removes the ban between a demotion and its promotion",
-        file=f"{_AGENT}/pacemaker/move_bans.py",
+        file=f"{_AGENT}/pacemaker/actions/move_bans.py",
         original="urgent=tracked.has_start_failed",
         faulty="urgent=True",
         test=f"{_ACTIONS}/test_move_bans.py"
@@ -230,7 +230,7 @@ BUGS = (
     Bug(
         id="N7",
         name="The instance attribute interrupts an administrator's move",
-        file=f"{_AGENT}/pacemaker/actions.py",
+        file=f"{_AGENT}/pacemaker/actions/cleanup.py",
         original="urgent=is_vote",
         faulty="urgent=True",
         test=f"{_ACTIONS}/test_outvoted.py::test_loss_of_aws_is_written_only_after_the_transition",
@@ -238,7 +238,7 @@ BUGS = (
     Bug(
         id="N8",
         name="A failed duplicate is cleaned up only while AWS is available",
-        file=f"{_AGENT}/pacemaker/duplicates.py",
+        file=f"{_AGENT}/pacemaker/actions/duplicates.py",
         original='if state == "failed":',
         faulty='if state == "failed" and snapshot.now - snapshot.arbiter.read_at < 15:',
         test=f"{_MERGE}::test_failed_start_is_cleaned_up_without_aws_and_without_downtime[1]",
@@ -246,7 +246,7 @@ BUGS = (
     Bug(
         id="N9",
         name="A merge ban stops the service on the node that has the IP",
-        file=f"{_AGENT}/pacemaker/merge_bans.py",
+        file=f"{_AGENT}/pacemaker/actions/merge_bans.py",
         original="members.difference(allowed)",
         faulty="members.intersection(allowed)",
         test=f"{_MERGE}::test_stale_instance_stops_without_aws[1-overlay0]",
@@ -254,7 +254,7 @@ BUGS = (
     Bug(
         id="N10",
         name="A merge ban ends before its node reaches the arbiter",
-        file=f"{_AGENT}/pacemaker/merge_bans.py",
+        file=f"{_AGENT}/pacemaker/actions/merge_bans.py",
         original="is_running and not has_contact",
         faulty="False",
         test=f"{_MERGE}::test_merge_ban_remains_until_the_former_active_node_reaches_the_arbiter",
@@ -329,7 +329,7 @@ BUGS = (
     Bug(
         id="V3",
         name="A recalled node returns the vote while its services are running",
-        file=f"{_AGENT}/pacemaker/qdevice.py",
+        file=f"{_AGENT}/pacemaker/actions/qdevice.py",
         original="and _has_stopped_services(snapshot)",
         faulty="and True",
         test=f"{_LEASE}::test_forced_request_moves_the_vote_after_the_voter_has_stopped_its_services",

@@ -157,7 +157,7 @@ inline commit() {
   copy_votes(votes, decision); drop_decision()
 }
 
-/* ---- The agent: pacemaker/qdevice.py ---- */
+/* ---- The agent: pacemaker/actions/qdevice.py ---- */
 
 #ifdef BUG_RECALL
 #define has_stopped_services is_banned

@@ -17,9 +17,9 @@ Start, stop and monitor actions:
 
 Heartbeats:
     heartbeat: Builds reports and sends them.
-    report: The rules for the contents and timing of reports.
+    report_rules: The rules for the contents and timing of reports.
     duplicate_tracker: Decides when to report a resource that is active on multiple nodes.
-    arbiter: Calls the arbiter, and tracks the cluster status that it returns.
+    arbiter_client: Calls the arbiter, and tracks the cluster status that it returns.
 
 Inputs:
     source: The interface to the cluster manager.
@@ -27,7 +27,8 @@ Inputs:
     health: Optional local health checks.
 
 Support:
-    state: The node state that all threads share.
+    node_state, state_store: The node state that all threads share.
+    runtime_files: The files that survive a restart of the agent.
     aws/: Clients for the AWS APIs and the instance metadata service.
     config, log, metrics, system: Settings, logging, Prometheus metrics and OS access.
 """

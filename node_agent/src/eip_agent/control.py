@@ -35,10 +35,11 @@ from eip_agent import __version__
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Publisher, Reporter
 from eip_agent.log import CallStatus, Logger
+from eip_agent.node_state import NEVER, LastAction, NodeState
 from eip_agent.ownership import Decision
 from eip_agent.resources import ResourceStateMachine
 from eip_agent.source import RoleSource
-from eip_agent.state import NEVER, LastAction, NodeState, StateStore
+from eip_agent.state_store import StateStore
 from eip_agent.system import get_peer_credentials, read_until
 
 logger = Logger(__name__)

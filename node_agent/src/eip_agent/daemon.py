@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
 
 from eip_contract.envelope import build_event_source
 
-from eip_agent.arbiter import (
+from eip_agent.arbiter_client import (
     ArbiterClient,
     AwsArbiterClient,
     OutageHook,
@@ -48,14 +48,15 @@ from eip_agent.config import Settings
 from eip_agent.control import ControlServer, Handler, RequestHandler
 from eip_agent.heartbeat import Publisher, Reporter
 from eip_agent.log import CallStatus, Logger, configure_logging, get_journal_prefix, log_crash
-from eip_agent.pacemaker.source import (
+from eip_agent.pacemaker.tasks import (
     PacemakerEnvironment,
     PacemakerSource,
     build_pacemaker_environment,
 )
 from eip_agent.resources import ImdsPoller, ResourceStateMachine
+from eip_agent.runtime_files import REAL_FILES, Files, RuntimeFiles
 from eip_agent.source import RoleSource, Task
-from eip_agent.state import REAL_FILES, Files, RuntimeFiles, StateStore
+from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM, System
 
 if TYPE_CHECKING:

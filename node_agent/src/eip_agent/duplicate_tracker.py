@@ -9,9 +9,9 @@ from __future__ import annotations
 from eip_contract.report import MAX_NODES, Duplicate
 from eip_contract.validation import NAME_PATTERN
 
+from eip_agent.node_state import NodeState
 from eip_agent.ownership import is_view_current
-from eip_agent.report import to_report_text
-from eip_agent.state import NodeState
+from eip_agent.report_rules import to_report_text
 
 # How long a duplicate must last while Pacemaker is idle. The agents need up to 15 s to remove it.
 IDLE_GRACE_SECONDS = 20.0

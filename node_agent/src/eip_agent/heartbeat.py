@@ -36,19 +36,19 @@ from eip_contract.report import (
 )
 from eip_contract.validation import MAX_COUNTER
 
-from eip_agent import __version__, ownership
-from eip_agent import report as report_rules
+from eip_agent import __version__, ownership, report_rules
 from eip_agent.aws.http import AwsError
 from eip_agent.duplicate_tracker import DuplicateTracker
 from eip_agent.log import Logger
-from eip_agent.state import NEVER
+from eip_agent.node_state import NEVER
 from eip_agent.system import REAL_SYSTEM, System
 
 if TYPE_CHECKING:
     from eip_agent.aws.imds import Identity
     from eip_agent.config import Settings
     from eip_agent.log import CallStatus
-    from eip_agent.state import NodeState, StateStore
+    from eip_agent.node_state import NodeState
+    from eip_agent.state_store import StateStore
 
 logger = Logger(__name__)
 

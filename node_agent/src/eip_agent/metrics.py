@@ -25,12 +25,13 @@ from typing import Callable, Optional
 
 from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES, ResourceState
 
-from eip_agent import __version__, ownership, report
+from eip_agent import __version__, ownership
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.log import CallStatus
+from eip_agent.node_state import NEVER, NodeState
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
-from eip_agent.state import NEVER, NodeState, StateStore
+from eip_agent.state_store import StateStore
 from eip_agent.system import HttpHeadReader
 
 PREFIX = "eip_agent_"
@@ -126,7 +127,7 @@ def collect_cluster(snapshot: NodeState) -> Iterator[Sample]:
     yield (
         "node_healthy",
         {},
-        None if snapshot.errors.cluster_poll else not report.list_health_failures(snapshot),
+        None if snapshot.errors.cluster_poll else not report_rules.list_health_failures(snapshot),
     )
     for peer in sorted(lost.union(snapshot.membership.members) - {snapshot.node_name})[:MAX_NODES]:
         yield "peer_reachable", {"peer": peer}, peer not in lost
@@ -136,14 +137,14 @@ def collect_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator
     """Yield the state, failover readiness and address metrics of each resource."""
     states = {name: ownership.get_resource_state(snapshot, name) for name in resources}
     # The resources that start or run here and still wait for their floating IP.
-    pending = report.list_pending_claims(snapshot, states)
+    pending = report_rules.list_pending_claims(snapshot, states)
     for name, state in states.items():
         labels = {"resource": name}
         yield from _collect_enum("resource_state", labels, state, RESOURCE_STATES)
         yield "address_pending", labels, None if state == "unknown" else name in pending
         # `with_placement` adds the Pacemaker scheduler's predictions to a `ResourceState`. Only the
         # predictions are needed here, so the state's age is a dummy 0.
-        placement = report.with_placement(snapshot, name, ResourceState(state, 0))
+        placement = report_rules.with_placement(snapshot, name, ResourceState(state, 0))
         yield "resource_could_run", labels, placement.could_run
         next_node = placement.next_node
         # The next node is None if unknown, and an empty string if no node could take over.

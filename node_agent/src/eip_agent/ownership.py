@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from eip_contract.reply import ACCEPT, ASSOCIATED, EC2_DENIED, REFUSE, UNBLOCKED, UNDECIDED, Reply
 from eip_contract.state import SETTLED, AddressStatus
 
-from eip_agent.state import NEVER, ClusterView, Grant, ImdsObservation, LastAction, NodeState
+from eip_agent.node_state import NEVER, ClusterView, Grant, ImdsObservation, LastAction, NodeState
 
 # How long Pacemaker's view may lag behind the resource agent's last action.
 SETTLING_SECONDS = 15.0

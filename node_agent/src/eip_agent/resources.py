@@ -24,12 +24,13 @@ import dataclasses
 import logging
 from typing import Callable
 
-from eip_agent.arbiter import ArbiterClient
+from eip_agent.arbiter_client import ArbiterClient
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import InstanceMetadata
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import NOTICE, Logger
+from eip_agent.node_state import NEVER, ImdsObservation, ImdsView, LastAction, NodeState
 from eip_agent.ownership import (
     Decision,
     decide_monitor,
@@ -38,14 +39,7 @@ from eip_agent.ownership import (
     update_imds_observation,
 )
 from eip_agent.source import RoleSource
-from eip_agent.state import (
-    NEVER,
-    ImdsObservation,
-    ImdsView,
-    LastAction,
-    NodeState,
-    StateStore,
-)
+from eip_agent.state_store import StateStore
 
 logger = Logger(__name__)
 

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.node_state import ClusterView, LastAction, NodeState
 from eip_agent.ownership import SETTLING_SECONDS
-from eip_agent.pacemaker.monitor import PROBE_TIMEOUT_SECONDS, CrmMonCommand, ProbeCheck
-from eip_agent.state import ClusterView, LastAction, NodeState
+from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
+from eip_agent.pacemaker.probe_check import PROBE_TIMEOUT_SECONDS, ProbeCheck
 from eip_agent.system import System
 
 from tests.support.agent.builders import build_node_state

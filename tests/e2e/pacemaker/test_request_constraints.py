@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.pacemaker.cib_writer import CibWriter
+from eip_agent.node_state import ClusterView, MoveBan
+from eip_agent.pacemaker.actions.cib_writer import CibWriter
+from eip_agent.pacemaker.actions.move_bans import Move, MoveBans
 from eip_agent.pacemaker.crm_mon import find_unpromoted, parse_crm_mon
-from eip_agent.pacemaker.move_bans import Move, MoveBans
-from eip_agent.pacemaker.readiness import copy_cib
-from eip_agent.state import ClusterView, MoveBan
+from eip_agent.pacemaker.forecast.updater import copy_cib
 from eip_agent.system import REAL_SYSTEM
 
 from tests.support.agent.builders import build_node_state

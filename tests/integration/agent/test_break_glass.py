@@ -9,7 +9,7 @@ import sys
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import CachedStatus
+from eip_agent.arbiter_client import CachedStatus
 from eip_agent.tools.break_glass import plan_failover
 from eip_contract.state import NO_PRIVATE_IP
 

@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from eip_agent.control import ControlServer
-from eip_agent.state import LastAction, RuntimeFiles, StateStore
+from eip_agent.node_state import LastAction
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 
 from tests.support.agent.builders import ME
 from tests.support.agent.fake_node import FakeNode

@@ -15,8 +15,8 @@ import pytest
 from eip_agent.config import Settings
 from eip_agent.health import HealthMonitor, Hysteresis, check_http, check_tcp
 from eip_agent.log import NOTICE
-from eip_agent.pacemaker.actions import HealthAttribute
-from eip_agent.pacemaker.cib_writer import CibWriter
+from eip_agent.pacemaker.actions.cib_writer import CibWriter
+from eip_agent.pacemaker.actions.node_attribute import HealthAttribute
 from eip_agent.system import REAL_SYSTEM
 
 from tests.support.agent.builders import build_node_state, with_view

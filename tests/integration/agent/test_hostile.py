@@ -18,7 +18,7 @@ from unittest.mock import Mock
 
 import pytest
 from eip_agent import control
-from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError, HttpConnection
 from eip_agent.aws.imds import CredentialCache, ImdsClient

@@ -10,7 +10,9 @@ import pytest
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.metrics import Exporter
-from eip_agent.state import ClusterView, RuntimeFiles, StateStore
+from eip_agent.node_state import ClusterView
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 from eip_contract.state import NodeStatus
 
 from tests.support.agent.fake_node import ME, wait_until

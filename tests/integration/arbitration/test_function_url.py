@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import AwsArbiterClient, parse_status_response
+from eip_agent.arbiter_client import AwsArbiterClient, parse_status_response
 from eip_agent.aws.client import FUNCTION_TIMEOUT_SECONDS, AwsClock, Credentials, ServiceClient
 from eip_agent.aws.errors import ErrorCode
 from eip_agent.aws.http import AwsError

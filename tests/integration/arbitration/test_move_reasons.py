@@ -6,10 +6,10 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
+from eip_agent.node_state import Placement
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
-from eip_agent.pacemaker.scheduler import find_stop_reasons
-from eip_agent.report import list_health_failures, with_placement
-from eip_agent.state import Placement
+from eip_agent.pacemaker.reasons import find_stop_reasons
+from eip_agent.report_rules import list_health_failures, with_placement
 from eip_contract.report import ResourceState
 
 from tests.support.agent.builders import ME, build_node_state, status

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from eip_agent.pacemaker.qdevice import Lease
-from eip_agent.state import VOTE_PENDING, ArbiterView, ClusterView, NodeState
+from eip_agent.node_state import VOTE_PENDING, ArbiterView, ClusterView, NodeState
+from eip_agent.pacemaker.actions.qdevice import Lease
 from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.state import UNKNOWN_NODE, ClusterStatus
 from eip_contract.vote import LENT, RECALLED, Ballot, Vote

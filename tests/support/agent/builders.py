@@ -12,11 +12,7 @@ from unittest.mock import MagicMock
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.control import RequestHandler
-from eip_agent.pacemaker.actions import FailureCleanup
-from eip_agent.pacemaker.cib_writer import CibWriter
-from eip_agent.pacemaker.source import PacemakerSource
-from eip_agent.resources import ResourceStateMachine
-from eip_agent.state import (
+from eip_agent.node_state import (
     ClusterHistory,
     ClusterPoll,
     ClusterView,
@@ -25,9 +21,13 @@ from eip_agent.state import (
     Membership,
     NodeState,
     ResourceStatus,
-    RuntimeFiles,
-    StateStore,
 )
+from eip_agent.pacemaker.actions.cib_writer import CibWriter
+from eip_agent.pacemaker.actions.cleanup import FailureCleanup
+from eip_agent.pacemaker.tasks import PacemakerSource
+from eip_agent.resources import ResourceStateMachine
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult, System
 from eip_contract.reply import UNBLOCKED, Reply
 from eip_contract.report import NodeReport, PacemakerStatus, ResourceState

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from eip_agent.config import Settings
-from eip_agent.pacemaker.monitor import ClusterMonitor
-from eip_agent.state import StateStore
+from eip_agent.pacemaker.cluster_monitor import ClusterMonitor
+from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult, System
 
 

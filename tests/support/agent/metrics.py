@@ -10,7 +10,7 @@ from pathlib import Path
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.metrics import Exporter
-from eip_agent.state import (
+from eip_agent.node_state import (
     ArbiterView,
     ClusterHistory,
     ClusterPoll,
@@ -22,9 +22,9 @@ from eip_agent.state import (
     NodeState,
     Placement,
     Readiness,
-    RuntimeFiles,
-    StateStore,
 )
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 from eip_contract.state import AddressStatus, ClusterStatus, NodeStatus
 
 from tests.support.agent.records import update_store

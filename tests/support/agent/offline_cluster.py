@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.node_state import Placement
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.pacemaker.scheduler import predict_placements
-from eip_agent.state import Placement
+from eip_agent.pacemaker.forecast.placement import predict_placements
 
 from tests.support.agent.cibs import primitive
 from tests.support.agent.fake_commands import FakeCommands

@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any, TypeVar
 
-from eip_agent.state import StateStore
+from eip_agent.state_store import StateStore
 
 Record = TypeVar("Record")
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from eip_agent.pacemaker.failover_requests import FailoverRequests
-from eip_agent.pacemaker.move_bans import MoveBans
-from eip_agent.state import MoveBan, NodeState, Placement
+from eip_agent.node_state import MoveBan, NodeState, Placement
+from eip_agent.pacemaker.actions.failover_requests import FailoverRequests
+from eip_agent.pacemaker.actions.move_bans import MoveBans
 
 from tests.support.agent.builders import (
     ME,

@@ -15,7 +15,7 @@ from eip_agent.metrics import (
     collect_resources,
     format_metrics,
 )
-from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, Placement
+from eip_agent.node_state import NEVER, ClusterView, LastAction, NodeState, Placement
 
 from tests.support.agent.metrics import ACTIVE_NODE, ADDRESS, PEER, STATUS
 from tests.support.agent.records import with_fields

@@ -6,9 +6,10 @@ import time
 from pathlib import Path
 
 import pytest
-from eip_agent.arbiter import OutageHook
+from eip_agent.arbiter_client import OutageHook
 from eip_agent.config import Settings
-from eip_agent.state import RuntimeFiles, StateStore
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 
 from tests.support.agent.records import update_store
 

@@ -6,6 +6,7 @@ import dataclasses
 from typing import Any
 
 import pytest
+from eip_agent.node_state import NEVER, ImdsObservation, LastAction, NodeState
 from eip_agent.ownership import (
     can_retry_start,
     decide_monitor,
@@ -13,7 +14,6 @@ from eip_agent.ownership import (
     has_lost_grant,
     is_failure_cleared,
 )
-from eip_agent.state import NEVER, ImdsObservation, LastAction, NodeState
 from eip_contract.reply import Reply
 
 from tests.support.agent.builders import ME, PEER, build_node_state, status, with_reports, with_view

@@ -7,12 +7,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import StatusPoller, StatusTracker
+from eip_agent.arbiter_client import StatusPoller, StatusTracker
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
+from eip_agent.node_state import ImdsObservation, LastAction
 from eip_agent.ownership import ABSENCE_SECONDS, find_lost_peers
 from eip_agent.resources import ImdsPoller
-from eip_agent.state import ImdsObservation, LastAction, StateStore
+from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus
 from eip_contract.vote import LENT

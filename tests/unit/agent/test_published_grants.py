@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.node_state import ClusterView, Grant, ImdsObservation, LastAction, NodeState
 from eip_agent.ownership import decide_monitor, decide_start, find_uncontested
-from eip_agent.pacemaker.actions import NodeAttribute
+from eip_agent.pacemaker.actions.node_attribute import NodeAttribute
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
-from eip_agent.state import ClusterView, Grant, ImdsObservation, LastAction, NodeState
 from eip_contract.state import NO_PRIVATE_IP
 
 from tests.support.agent.builders import (

@@ -7,8 +7,13 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.node_state import (
+    ClusterView,
+    LastAction,
+    QuorumVote,
+)
 from eip_agent.ownership import find_lost_peers, get_resource_state
-from eip_agent.report import (
+from eip_agent.report_rules import (
     PLACEMENT_MAX_AGE_SECONDS,
     choose_report_interval,
     classify_cause,
@@ -16,11 +21,6 @@ from eip_agent.report import (
     is_report_undelivered,
     list_health_failures,
     list_pending_claims,
-)
-from eip_agent.state import (
-    ClusterView,
-    LastAction,
-    QuorumVote,
 )
 from eip_contract.reply import Reply
 from eip_contract.report import PacemakerStatus, RequestProgress, ResourceState, Suspect

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_agent.report import PLACEMENT_MAX_AGE_SECONDS, list_health_failures, with_placement
-from eip_agent.state import Placement
+from eip_agent.node_state import Placement
+from eip_agent.report_rules import PLACEMENT_MAX_AGE_SECONDS, list_health_failures, with_placement
 from eip_contract.report import ReasonCode, ResourceState
 
 from tests.support.agent.builders import build_node_state, with_view

@@ -8,7 +8,9 @@ import pytest
 from eip_agent.aws.imds import Identity
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
-from eip_agent.state import LastAction, RuntimeFiles, StateStore
+from eip_agent.node_state import LastAction
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 from eip_contract.report import MAX_NODES, MAX_PUBLIC_IPS, NodeReport, parse_report
 
 from tests.support.agent.builders import ME, PEER, status, with_view

@@ -6,7 +6,8 @@ import threading
 from pathlib import Path
 
 import pytest
-from eip_agent.state import RuntimeFiles, StateStore
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 
 from tests.support.agent.fake_node import ME
 

@@ -7,7 +7,8 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-from eip_agent.state import LastAction, RuntimeFiles, replace_file
+from eip_agent.node_state import LastAction
+from eip_agent.runtime_files import RuntimeFiles, replace_file
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import StatusTracker
+from eip_agent.arbiter_client import StatusTracker
 from eip_agent.config import Settings
-from eip_agent.state import StateStore
+from eip_agent.state_store import StateStore
 from eip_contract.state import NodeStatus
 
 from tests.support.agent.builders import ME, PEER, status

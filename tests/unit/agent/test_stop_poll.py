@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 from eip_agent import resources
-from eip_agent.state import LastAction, RuntimeFiles, StateStore
+from eip_agent.node_state import LastAction
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 
 from tests.support.agent.builders import (
     ME,

@@ -17,8 +17,8 @@ from functools import partial
 from typing import Callable
 
 from eip_agent.log import CallStatus
+from eip_agent.node_state import NEVER, ClusterView, NodeState
 from eip_agent.pacemaker.crm_mon import parse_quorum_mode
-from eip_agent.state import NEVER, ClusterView, NodeState
 from eip_agent.system import (
     QUERY_TIMEOUT_SECONDS,
     REAL_SYSTEM,

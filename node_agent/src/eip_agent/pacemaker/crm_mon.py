@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from eip_contract.validation import INSTANCE_ID_PATTERN, NAME_PATTERN
 
-from eip_agent.state import ClusterView, Grant, Membership, MoveBan, ResourceStatus
+from eip_agent.node_state import ClusterView, Grant, Membership, MoveBan, ResourceStatus
 
 RC_DISCONNECTED = 102
 """The exit status and `<status code>` of `crm_mon` if Pacemaker is not running on this node."""

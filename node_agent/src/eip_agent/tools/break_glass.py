@@ -27,16 +27,16 @@ from collections.abc import Collection, Mapping, Sequence
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus
 from eip_contract.validation import IPV4_PATTERN, NAME_PATTERN
 
-from eip_agent.arbiter import CachedStatus, get_cache_path, read_cached_status
+from eip_agent.arbiter_client import CachedStatus, get_cache_path, read_cached_status
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient, Interface
 from eip_agent.config import REGION_PATTERN, Settings
-from eip_agent.pacemaker.ban_xml import get_merge_ban_id
+from eip_agent.node_state import ClusterView
+from eip_agent.pacemaker.actions.ban_xml import get_merge_ban_id
 from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError
-from eip_agent.pacemaker.monitor import CrmMonCommand
-from eip_agent.pacemaker.scheduler import find_followed_resources
-from eip_agent.state import ClusterView
+from eip_agent.pacemaker.service_graph import find_followed_resources
 from eip_agent.system import CommandError
 from eip_agent.tools.status import (
     AgentUnavailableError,

@@ -18,15 +18,15 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-from eip_agent.arbiter import get_cache_path, read_cached_status
+from eip_agent.arbiter_client import get_cache_path, read_cached_status
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import ImdsClient
 from eip_agent.config import Settings
-from eip_agent.pacemaker.ban_xml import build_merge_ban, build_patch_command
+from eip_agent.pacemaker.actions.ban_xml import build_merge_ban, build_patch_command
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.crm_mon import find_duplicates, find_running_nodes
 from eip_agent.pacemaker.multiple_active import ATTRIBUTE, BLOCK, is_ip_resource
-from eip_agent.pacemaker.scheduler import ServiceGraph
+from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.system import CommandError, check_command
 from eip_agent.tools.status import print_error, sanitize
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent.state import Placement
+from eip_agent.node_state import Placement
 from eip_contract.report import ReasonCode
 
 from tests.support.agent.cibs import cib, op_history, primitive

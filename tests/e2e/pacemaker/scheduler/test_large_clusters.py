@@ -5,7 +5,7 @@ from __future__ import annotations
 import xml.etree.ElementTree as ET
 
 import pytest
-from eip_agent.state import Placement
+from eip_agent.node_state import Placement
 
 from tests.support.agent.cibs import cib, op_history, primitive
 from tests.support.agent.offline_cluster import (

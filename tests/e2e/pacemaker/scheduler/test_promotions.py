@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_agent.state import Placement
+from eip_agent.node_state import Placement
 
 from tests.support.agent.cibs import cib, clone, op_history, primitive
 from tests.support.agent.offline_cluster import BAN_ON_N2, EIP, OfflineCluster

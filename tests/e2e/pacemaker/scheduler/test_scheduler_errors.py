@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.pacemaker.scheduler import build_unknown_placements
+from eip_agent.pacemaker.forecast.placement import build_unknown_placements
 from eip_agent.system import CommandError
 
 from tests.support.agent.cibs import cib

@@ -12,12 +12,13 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.node_state import NodeState
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.crm_mon import find_running_nodes, parse_crm_mon
-from eip_agent.pacemaker.readiness import SERVICE_GRACE_SECONDS, ReadinessCheck, copy_cib
-from eip_agent.pacemaker.scheduler import find_missing_services
-from eip_agent.report import with_placement
-from eip_agent.state import NodeState, StateStore
+from eip_agent.pacemaker.forecast.updater import SERVICE_GRACE_SECONDS, ReadinessCheck, copy_cib
+from eip_agent.pacemaker.service_graph import find_missing_services
+from eip_agent.report_rules import with_placement
+from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM
 from eip_agent.tools.break_glass import _build_pacemaker_commands, _read_followed_resources
 from eip_agent.tools.status import _find_resource_problems

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from eip_agent.node_state import ClusterView, Membership, Placement
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
-from eip_agent.state import ClusterView, Membership, Placement
 from eip_agent.tools.doctor import node
 from eip_agent.tools.doctor.resources import check_placement
 

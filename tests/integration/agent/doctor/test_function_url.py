@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import CredentialCache, ImdsClient

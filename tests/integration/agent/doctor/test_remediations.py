@@ -13,7 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 from botocore.session import Session
-from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock
 from eip_agent.aws.errors import ErrorCode, classify_aws_error
 from eip_agent.aws.http import AwsError, HttpConnection

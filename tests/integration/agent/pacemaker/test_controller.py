@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from eip_agent.pacemaker import monitor
-from eip_agent.pacemaker.monitor import Controller
+from eip_agent.pacemaker import cluster_monitor
+from eip_agent.pacemaker.cluster_monitor import Controller
 
 from tests.support.agent.fake_node import wait_until
 
@@ -25,7 +25,7 @@ sys.stdin.read()
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "crmd"
-    monkeypatch.setattr(monitor, "_CONTROLLER_SOCKETS", (b"\0unused-socket", bytes(path)))
+    monkeypatch.setattr(cluster_monitor, "_CONTROLLER_SOCKETS", (b"\0unused-socket", bytes(path)))
     return path
 
 

@@ -10,12 +10,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from eip_agent.arbiter import StatusPoller, StatusTracker
+from eip_agent.arbiter_client import StatusPoller, StatusTracker
 from eip_agent.config import Settings
+from eip_agent.node_state import NEVER, ClusterView, LastAction, NodeState
 from eip_agent.ownership import get_resource_state, is_view_current
 from eip_agent.pacemaker import corosync
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError, is_corosync_stopped
-from eip_agent.state import NEVER, ClusterView, LastAction, NodeState, StateStore
+from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult
 
 from tests.support.agent.builders import ME, PEER, status, with_view

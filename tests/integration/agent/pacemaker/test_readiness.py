@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
+from eip_agent.node_state import Placement
 from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
-from eip_agent.pacemaker.readiness import ReadinessCheck, copy_cib
-from eip_agent.report import PLACEMENT_MAX_AGE_SECONDS, with_placement
-from eip_agent.state import Placement, StateStore
+from eip_agent.pacemaker.forecast.updater import ReadinessCheck, copy_cib
+from eip_agent.report_rules import PLACEMENT_MAX_AGE_SECONDS, with_placement
+from eip_agent.state_store import StateStore
 from eip_agent.system import CommandError, CommandResult
 from eip_contract.report import MissingService, ReasonCode, ResourceState
 
@@ -35,15 +36,21 @@ class Harness:
         self.error_type: type[CommandError] = CommandError
         self.forecast_times: list[float] = []
         monkeypatch.setattr(time, "monotonic", lambda: self.now)
-        monkeypatch.setattr("eip_agent.pacemaker.readiness.predict_placements", self._predict)
+        monkeypatch.setattr(
+            "eip_agent.pacemaker.forecast.updater.predict_placements", self._predict
+        )
         monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
-        monkeypatch.setattr("eip_agent.pacemaker.readiness.find_followed_resources", lambda _: {})
+        monkeypatch.setattr(
+            "eip_agent.pacemaker.forecast.updater.find_followed_resources", lambda _: {}
+        )
         self.missing: dict[str, MissingService] = {}
         monkeypatch.setattr(
-            "eip_agent.pacemaker.readiness.find_missing_services", lambda _: self.missing
+            "eip_agent.pacemaker.forecast.updater.find_missing_services", lambda _: self.missing
         )
-        monkeypatch.setattr("eip_agent.pacemaker.readiness.find_enabled_parts", lambda _: {})
-        monkeypatch.setattr("eip_agent.pacemaker.readiness.find_services", lambda _: SERVICES)
+        monkeypatch.setattr("eip_agent.pacemaker.forecast.updater.find_enabled_parts", lambda _: {})
+        monkeypatch.setattr(
+            "eip_agent.pacemaker.forecast.updater.find_services", lambda _: SERVICES
+        )
         self.quorum, self.quorum_polls = TWO_NODES, 0
         self.cib, self.updates = "<cib/>", 0
         self.placements, self.holders = READY, dict[str, str]()

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
-from eip_agent.state import ClusterView
 
 from tests.unit.agent.pacemaker.test_crm_mon import build_view, primitive
 

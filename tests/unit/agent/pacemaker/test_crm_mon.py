@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 
 import pytest
+from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.corosync import CommandLinks, parse_cfgtool
 from eip_agent.pacemaker.crm_mon import parse_crm_mon, parse_quorum_mode
-from eip_agent.state import ClusterView
 
 SAMPLES = Path(__file__).parents[3] / "support/agent/samples"
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent.pacemaker.monitor import CrmMonCache
-from eip_agent.state import ClusterView
+from eip_agent.node_state import ClusterView
+from eip_agent.pacemaker.cluster_monitor import CrmMonCache
 from eip_agent.system import System
 
 INTERVAL_SECONDS = 10.0

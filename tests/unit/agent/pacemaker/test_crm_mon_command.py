@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.pacemaker.monitor import CrmMonCommand
-from eip_agent.state import ClusterView
+from eip_agent.node_state import ClusterView
+from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
 
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.log import capture_log

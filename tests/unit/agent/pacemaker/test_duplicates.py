@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from typing import Any
 
 import pytest
-from eip_agent.pacemaker.duplicates import DuplicateCleanup
-from eip_agent.pacemaker.merge_bans import MergeBans
-from eip_agent.state import Grant, LastAction
+from eip_agent.node_state import Grant, LastAction
+from eip_agent.pacemaker.actions.duplicates import DuplicateCleanup
+from eip_agent.pacemaker.actions.merge_bans import MergeBans
 
 from tests.support.agent.builders import ME, PEER, FakePacemaker, build_node_state, status
 from tests.support.agent.requests import BUSY

@@ -6,7 +6,7 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.state import NodeState, Placement
+from eip_agent.node_state import NodeState, Placement
 
 from tests.support.agent.builders import ME, PEER, status
 from tests.support.agent.records import with_fields

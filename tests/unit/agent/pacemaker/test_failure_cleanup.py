@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from unittest.mock import Mock
 
-from eip_agent.pacemaker.cib_writer import WriteResult
-from eip_agent.state import LastAction, NodeState
+from eip_agent.node_state import LastAction, NodeState
+from eip_agent.pacemaker.actions.cib_writer import WriteResult
 
 from tests.support.agent.builders import PEER, status, with_view
 from tests.support.agent.records import with_fields

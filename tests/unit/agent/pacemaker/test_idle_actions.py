@@ -7,8 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.pacemaker.source import PacemakerSource
-from eip_agent.state import ClusterView, RuntimeFiles, StateStore
+from eip_agent.node_state import ClusterView
+from eip_agent.pacemaker.tasks import PacemakerSource
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 from eip_agent.system import CommandResult, System
 
 NOW = 1000.0

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from eip_agent.pacemaker.qdevice import Lease
-from eip_agent.state import (
+from eip_agent.node_state import (
     VOTE_PENDING,
     ArbiterView,
     ClusterHistory,
@@ -12,6 +11,7 @@ from eip_agent.state import (
     LastAction,
     NodeState,
 )
+from eip_agent.pacemaker.actions.qdevice import Lease
 from eip_contract.state import UNKNOWN_NODE, ClusterStatus
 from eip_contract.vote import LENT, REFUSED, Vote
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from eip_agent.state import NodeState
+from eip_agent.node_state import NodeState
 
 from tests.support.agent.builders import PEER, status
 from tests.support.agent.requests import (

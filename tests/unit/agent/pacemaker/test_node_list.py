@@ -5,8 +5,8 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
+from eip_agent.node_state import NodeState
 from eip_agent.pacemaker.corosync import find_unconfigured
-from eip_agent.state import NodeState
 from eip_agent.system import CommandResult
 from eip_contract.state import ClusterStatus, NodeStatus
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from eip_agent.config import Settings
-from eip_agent.pacemaker.actions import NodeAttribute
-from eip_agent.state import (
+from eip_agent.node_state import (
     ArbiterView,
     CallErrors,
     ClusterView,
@@ -15,6 +14,7 @@ from eip_agent.state import (
     QuorumVote,
     ResourceStatus,
 )
+from eip_agent.pacemaker.actions.node_attribute import NodeAttribute
 from eip_contract.vote import REFUSED
 
 from tests.support.agent.builders import FakePacemaker

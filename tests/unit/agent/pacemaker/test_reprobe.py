@@ -6,8 +6,8 @@ import dataclasses
 from typing import Any
 
 import pytest
-from eip_agent.pacemaker.actions import Reprobe, StaleProbeCleanup
-from eip_agent.state import LastAction, NodeState
+from eip_agent.node_state import LastAction, NodeState
+from eip_agent.pacemaker.actions.cleanup import Reprobe, StaleProbeCleanup
 
 from tests.support.agent.builders import (
     ME,

@@ -7,9 +7,11 @@ from unittest.mock import MagicMock
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.pacemaker.monitor import is_uninstalled
-from eip_agent.pacemaker.source import PacemakerSource
-from eip_agent.state import ClusterView, NodeState, RuntimeFiles, StateStore
+from eip_agent.node_state import ClusterView, NodeState
+from eip_agent.pacemaker.cluster_monitor import is_uninstalled
+from eip_agent.pacemaker.tasks import PacemakerSource
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
 
 from tests.support.agent.fake_commands import FakeCommands
 

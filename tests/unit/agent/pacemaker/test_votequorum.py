@@ -9,8 +9,8 @@ from unittest.mock import MagicMock
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.pacemaker.qdevice import Lease, QuorumDevice, Votequorum
-from eip_agent.state import QuorumVote
+from eip_agent.node_state import QuorumVote
+from eip_agent.pacemaker.actions.qdevice import Lease, QuorumDevice, Votequorum
 
 from tests.support.agent.builders import build_node_state, with_view
 

@@ -29,7 +29,7 @@ from urllib.parse import urlsplit
 
 from eip_contract.state import ClusterStatus
 
-from eip_agent.arbiter import AwsArbiterClient
+from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, CredentialProvider, Credentials, ServiceClient
 from eip_agent.aws.errors import ErrorCode
 from eip_agent.aws.http import (

@@ -15,12 +15,11 @@ from collections.abc import Iterator, Mapping
 
 from eip_contract.vote import SYNC_TIMEOUTS_MS
 
-from eip_agent.pacemaker.actions import HEALTH_ATTRIBUTE
+from eip_agent.node_state import ClusterView
+from eip_agent.pacemaker.actions.node_attribute import HEALTH_ATTRIBUTE
 from eip_agent.pacemaker.cib import (
     Cib,
     ClusterTooLargeError,
-    Scenario,
-    Simulation,
     check_cib_complete,
     get_fencing_option_name,
 )
@@ -31,8 +30,8 @@ from eip_agent.pacemaker.crm_mon import (
     find_top_level,
     get_cluster_options,
 )
-from eip_agent.pacemaker.scheduler import FencingForecast
-from eip_agent.state import ClusterView
+from eip_agent.pacemaker.forecast.fencing import FencingForecast
+from eip_agent.pacemaker.forecast.simulation import Scenario, Simulation
 from eip_agent.system import CommandError
 from eip_agent.tools.doctor.findings import (
     TEST_WITH_SWITCHOVER,

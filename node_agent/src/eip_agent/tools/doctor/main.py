@@ -14,10 +14,10 @@ from collections.abc import Mapping
 from eip_agent import system
 from eip_agent.aws.client import Credentials
 from eip_agent.config import Settings, SettingsError, load_settings
+from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.cib import Cib
+from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
 from eip_agent.pacemaker.crm_mon import OUTVOTED_CONSTRAINT, get_cluster_options
-from eip_agent.pacemaker.monitor import CrmMonCommand
-from eip_agent.state import ClusterView
 from eip_agent.tools.doctor import aws, cluster, node
 from eip_agent.tools.doctor.findings import (
     LEVELS,

@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from eip_agent import __version__, health, system
+from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.cib import Cib, parse_xml
 from eip_agent.pacemaker.multiple_active import STOP_UNEXPECTED_MIN_VERSION
-from eip_agent.state import ClusterView
 from eip_agent.tools.doctor.findings import (
     DYNAMODB,
     ENABLE_AGENT,

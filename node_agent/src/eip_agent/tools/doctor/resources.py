@@ -19,6 +19,7 @@ from collections.abc import Collection, Iterator, Mapping
 from eip_contract.report import ReasonCode
 
 from eip_agent.config import Settings
+from eip_agent.node_state import Placement
 from eip_agent.pacemaker.cib import Cib, get_fencing_option_name
 from eip_agent.pacemaker.constraints import FALSE_VALUES
 from eip_agent.pacemaker.crm_mon import (
@@ -35,11 +36,11 @@ from eip_agent.pacemaker.crm_mon import (
     get_base_name,
     get_cluster_options,
 )
+from eip_agent.pacemaker.forecast.placement import build_unknown_placements, predict_placements
+from eip_agent.pacemaker.forecast.takeover import EventKind, Takeovers
 from eip_agent.pacemaker.multiple_active import STOP_UNEXPECTED_MIN_VERSION
 from eip_agent.pacemaker.promotion_order import LOOP_REMEDIATION, find_missing_orders
-from eip_agent.pacemaker.scheduler import ServiceGraph, build_unknown_placements, predict_placements
-from eip_agent.pacemaker.takeover import EventKind, Takeovers
-from eip_agent.state import Placement
+from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.system import CommandError
 from eip_agent.tools.doctor.findings import (
     TEST_WITH_SWITCHOVER,

@@ -50,7 +50,7 @@ from eip_agent.pacemaker.crm_mon import (
     list_cluster_nodes,
     parse_crm_mon,
 )
-from eip_agent.pacemaker.takeover import Verdict, compare_takeovers
+from eip_agent.pacemaker.forecast.takeover import Verdict, compare_takeovers
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
 from eip_agent.tools.break_glass import ALLOCATION_ID_REGEX, IP_OR_PREFIX_LIST_REGEX
 from eip_agent.tools.doctor.cluster import (

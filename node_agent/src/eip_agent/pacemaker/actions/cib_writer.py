@@ -23,8 +23,8 @@ from dataclasses import dataclass
 from typing import Callable
 
 from eip_agent.log import Logger
+from eip_agent.node_state import NEVER, NodeState
 from eip_agent.ownership import find_lost_peers, is_view_current
-from eip_agent.state import NEVER, NodeState
 from eip_agent.system import CHANGE_TIMEOUT_SECONDS, System
 
 logger = Logger(__name__)

@@ -35,22 +35,22 @@ from eip_contract.vote import RECALLED
 
 from eip_agent.config import Settings
 from eip_agent.log import CallStatus
+from eip_agent.node_state import NEVER, NodeState, Placement
 from eip_agent.ownership import SETTLED_STATES, SETTLING_SECONDS
 from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError
 from eip_agent.pacemaker.corosync import parse_votes
 from eip_agent.pacemaker.crm_mon import MERGE_BAN_PREFIX, MOVE_BAN_PREFIX
+from eip_agent.pacemaker.forecast.placement import build_unknown_placements, predict_placements
 from eip_agent.pacemaker.multiple_active import find_members_inheriting_block
 from eip_agent.pacemaker.promotion_order import find_missing_orders
-from eip_agent.pacemaker.scheduler import (
-    build_unknown_placements,
+from eip_agent.pacemaker.service_graph import (
     find_enabled_parts,
     find_followed_resources,
     find_missing_services,
     find_services,
-    predict_placements,
 )
-from eip_agent.report import to_report_text
-from eip_agent.state import NEVER, NodeState, Placement, StateStore
+from eip_agent.report_rules import to_report_text
+from eip_agent.state_store import StateStore
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError
 
 _ACTIVE_STEP_SECONDS = 1.0

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from eip_agent.pacemaker.cib import Cib, build_ban_attributes
+from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.constraints import PROMOTED_ROLES, parse_score
 from eip_agent.pacemaker.crm_mon import (
     find_primitives,
@@ -25,7 +25,8 @@ from eip_agent.pacemaker.crm_mon import (
     find_unpromoted,
     get_base_name,
 )
-from eip_agent.pacemaker.scheduler import ServiceGraph
+from eip_agent.pacemaker.forecast.simulation import build_ban_attributes
+from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.system import CommandError
 
 _TIME_LIMIT_SECONDS = 120.0

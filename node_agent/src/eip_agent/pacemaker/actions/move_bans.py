@@ -18,11 +18,11 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from eip_agent.log import Logger
+from eip_agent.node_state import NEVER, MoveBan, NodeState
 from eip_agent.ownership import is_view_current
-from eip_agent.pacemaker.ban_xml import build_ban, build_patch_command
-from eip_agent.pacemaker.cib_writer import CibWriter, DcState, WriteResult
+from eip_agent.pacemaker.actions.ban_xml import build_ban, build_patch_command
+from eip_agent.pacemaker.actions.cib_writer import CibWriter, DcState, WriteResult
 from eip_agent.pacemaker.crm_mon import MOVE_BAN_PREFIX
-from eip_agent.state import NEVER, MoveBan, NodeState
 from eip_agent.system import System
 
 logger = Logger(__name__)

@@ -25,11 +25,11 @@ from eip_contract.state import AddressStatus
 from eip_contract.vote import REFUSED
 
 from eip_agent.log import Logger
+from eip_agent.node_state import NodeState, Placement, ResourceStatus
 from eip_agent.ownership import get_resource_state, is_view_current
-from eip_agent.pacemaker.cib_writer import CibWriter, DcState
+from eip_agent.pacemaker.actions.cib_writer import CibWriter, DcState
+from eip_agent.pacemaker.actions.move_bans import Move, MoveBans, find_failed_start
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
-from eip_agent.pacemaker.move_bans import Move, MoveBans, find_failed_start
-from eip_agent.state import NodeState, Placement, ResourceStatus
 
 logger = Logger(__name__)
 

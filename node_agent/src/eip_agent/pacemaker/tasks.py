@@ -21,25 +21,14 @@ from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import Logger
 from eip_agent.ownership import is_view_current
-from eip_agent.pacemaker.actions import (
-    FailureCleanup,
-    HealthAttribute,
-    NodeAttribute,
-    Reprobe,
-    StaleProbeCleanup,
-)
-from eip_agent.pacemaker.cib_writer import CibWriter
-from eip_agent.pacemaker.corosync import (
-    CommandLinks,
-    LibraryLinks,
-    MessageCounter,
-    find_unconfigured,
-    read_qdevice_node_count,
-)
-from eip_agent.pacemaker.duplicates import DuplicateCleanup
-from eip_agent.pacemaker.failover_requests import FailoverRequests
-from eip_agent.pacemaker.merge_bans import MergeBans
-from eip_agent.pacemaker.monitor import (
+from eip_agent.pacemaker.actions.cib_writer import CibWriter
+from eip_agent.pacemaker.actions.cleanup import FailureCleanup, Reprobe, StaleProbeCleanup
+from eip_agent.pacemaker.actions.duplicates import DuplicateCleanup
+from eip_agent.pacemaker.actions.failover_requests import FailoverRequests
+from eip_agent.pacemaker.actions.merge_bans import MergeBans
+from eip_agent.pacemaker.actions.move_bans import MoveBans
+from eip_agent.pacemaker.actions.node_attribute import HealthAttribute, NodeAttribute
+from eip_agent.pacemaker.cluster_monitor import (
     ClusterMonitor,
     Controller,
     ControllerProcess,
@@ -49,11 +38,17 @@ from eip_agent.pacemaker.monitor import (
     Links,
     is_uninstalled,
 )
-from eip_agent.pacemaker.move_bans import MoveBans
-from eip_agent.pacemaker.readiness import CibCopy, ReadinessCheck, copy_cib
-from eip_agent.report import get_seconds_until_unreachable
+from eip_agent.pacemaker.corosync import (
+    CommandLinks,
+    LibraryLinks,
+    MessageCounter,
+    find_unconfigured,
+    read_qdevice_node_count,
+)
+from eip_agent.pacemaker.forecast.updater import CibCopy, ReadinessCheck, copy_cib
+from eip_agent.report_rules import get_seconds_until_unreachable
 from eip_agent.source import Task
-from eip_agent.state import StateStore
+from eip_agent.state_store import StateStore
 
 logger = Logger(__name__)
 
@@ -277,7 +272,7 @@ class PacemakerSource:
         # the device until its thread ends, so it also shows whether the device is running.
         is_running = self._store.peek().quorum_vote.ballot is not None
         if not is_running and self._environment.quorum_device_nodes():
-            from eip_agent.pacemaker.qdevice import QuorumDevice  # noqa: PLC0415
+            from eip_agent.pacemaker.actions.qdevice import QuorumDevice  # noqa: PLC0415
 
             device = QuorumDevice(self._store, self._settings, self._reporter)
             self._system.start_thread(device.run)

@@ -27,10 +27,11 @@ from eip_contract.vote import DEVICE_TIMEOUT_MS, LEASE_MS, LENT, RECALLED, REFUS
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import CallStatus, Logger
+from eip_agent.node_state import NEVER, VOTE_PENDING, NodeState, QuorumVote
 from eip_agent.ownership import find_lost_peers, is_view_current
 from eip_agent.pacemaker import corosync
-from eip_agent.report import is_arbiter_receiving
-from eip_agent.state import NEVER, VOTE_PENDING, NodeState, QuorumVote, StateStore
+from eip_agent.report_rules import is_arbiter_receiving
+from eip_agent.state_store import StateStore
 
 logger = Logger(__name__)
 

@@ -45,16 +45,10 @@ from eip_agent.aws.errors import ErrorCode, classify_aws_error
 from eip_agent.aws.http import AwsError
 from eip_agent.config import Settings
 from eip_agent.log import Logger
+from eip_agent.node_state import NEVER, VOTE_PENDING, ArbiterView, NodeState
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS, is_any_resource_starting
-from eip_agent.state import (
-    NEVER,
-    REAL_FILES,
-    VOTE_PENDING,
-    ArbiterView,
-    Files,
-    NodeState,
-    StateStore,
-)
+from eip_agent.runtime_files import REAL_FILES, Files
+from eip_agent.state_store import StateStore
 from eip_agent.system import CHANGE_TIMEOUT_SECONDS
 
 logger = Logger(__name__)

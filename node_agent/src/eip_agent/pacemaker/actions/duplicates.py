@@ -20,10 +20,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from eip_agent.log import Logger
+from eip_agent.node_state import NodeState
 from eip_agent.ownership import decide_monitor, is_view_current
-from eip_agent.pacemaker.cib_writer import CibWriter
-from eip_agent.pacemaker.merge_bans import MergeBans
-from eip_agent.state import NodeState
+from eip_agent.pacemaker.actions.cib_writer import CibWriter
+from eip_agent.pacemaker.actions.merge_bans import MergeBans
 
 logger = Logger(__name__)
 

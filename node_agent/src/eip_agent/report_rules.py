@@ -25,8 +25,8 @@ from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.config import Settings
+from eip_agent.node_state import NEVER, VOTE_PENDING, NodeState
 from eip_agent.ownership import SETTLED_STATES, get_resource_state, is_running_on_holder
-from eip_agent.state import NEVER, VOTE_PENDING, NodeState
 
 NEW_CLAIM_SECONDS = 30.0
 """Up to this age, a pending claim is repeated at the shortest interval, `claim_seconds`."""

@@ -17,15 +17,15 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from eip_agent.log import Logger
+from eip_agent.node_state import NEVER, NodeState
 from eip_agent.ownership import is_view_current
-from eip_agent.pacemaker.ban_xml import (
+from eip_agent.pacemaker.actions.ban_xml import (
     BAN_LIFETIME_SECONDS,
     build_merge_ban,
     build_patch_command,
     get_merge_ban_id,
 )
-from eip_agent.pacemaker.cib_writer import MAX_WAIT_SECONDS, CibWriter, DcState, WriteResult
-from eip_agent.state import NEVER, NodeState
+from eip_agent.pacemaker.actions.cib_writer import MAX_WAIT_SECONDS, CibWriter, DcState, WriteResult
 from eip_agent.system import System
 
 logger = Logger(__name__)

@@ -1,0 +1,249 @@
+"""Shares this node's EC2 instance ID, status and grants with its peers, in a node attribute."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from eip_contract.vote import RECALLED, REFUSED
+
+from eip_agent.config import Settings
+from eip_agent.health import GREEN, RED
+from eip_agent.log import CallStatus, Logger
+from eip_agent.node_state import NEVER, Grant, NodeState
+from eip_agent.ownership import (
+    get_own_grant,
+    is_view_current,
+)
+from eip_agent.pacemaker.actions.cib_writer import CibWriter, WriteResult
+from eip_agent.pacemaker.crm_mon import (
+    INSTANCE_ATTRIBUTE,
+    OUTVOTED_VALUE,
+    UNREACHABLE_SUFFIX,
+)
+from eip_agent.report_rules import is_arbiter_receiving
+from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System
+
+logger = Logger(__name__)
+
+
+HEALTH_ATTRIBUTE = "#health-eip-agent"
+
+# How long to wait before rewriting an instance ID attribute that Pacemaker still does not show.
+_ATTRIBUTE_RETRY_SECONDS = 30.0
+# The time allowed for a node to finish rejoining the cluster after a partition.
+_REJOIN_SECONDS = 10.0
+# If an ACL denies writing the attribute during a join, Pacemaker 2.1.5 leaves a CIB section without
+# an ID. That section hides all attributes of the node from the scheduler, even a shutdown request.
+_MALFORMED_SECTION = "//transient_attributes[not(@id)]"
+_CIB_REPAIR_COMMAND = ("cibadmin", "--delete-all", "--force", "--xpath", _MALFORMED_SECTION)
+
+# The health attribute is rewritten at this interval, because a restart of Pacemaker erases it.
+_HEALTH_REFRESH_SECONDS = 60.0
+# All versions of `attrd_updater --query` print this text for an unset attribute. The exit status is
+# ambiguous: it is 78 or 105 for an unset attribute, but also 105 for a failed connection.
+_ATTRIBUTE_UNSET_MESSAGE = "attribute does not exist"
+
+
+class NodeAttribute:
+    """Maintains the node attribute that shows this node's EC2 instance ID and status to its peers.
+
+    The attribute is transient, so only current Corosync members see it, and it is never copied
+    into a machine image. Its value is one of the following:
+
+    - `<instance ID>@<time>` while the arbiter receives this node's reports. For each IP that the
+      arbiter has moved here, `,<resource>:<table ID>:<term>` follows. After a merge, that shows a
+      former active node that it has lost the IP, even if it cannot reach the arbiter.
+    - The same text followed by `UNREACHABLE_SUFFIX` while the arbiter does not receive them.
+    - `OUTVOTED_VALUE` while the arbiter, as the quorum device, votes for the other partition.
+      A location constraint then stops this node's resources, which `no-quorum-policy=freeze`
+      would leave running.
+    """
+
+    def __init__(self, settings: Settings, writer: CibWriter) -> None:
+        self._settings, self._writer = settings, writer
+        # When a Pacemaker poll last failed, and the last such time that `step` has followed up on.
+        self._poll_error_at = self._handled_poll_error_at = NEVER
+        # The last time that the quorum device voted for the other node, or that the attribute still
+        # said so.
+        self._outvoted_at = NEVER
+        # The last write attempt: its time, whether the arbiter was receiving this node's reports
+        # then, the grants, and its error message (empty on success).
+        self._attempted_at = NEVER
+        self._was_reporting = False
+        self._attempted_grants: Mapping[str, Grant] = {}
+        self._last_error = ""
+        # The phase at the last successful write: "outvoted", "rejoining" or "normal".
+        self._written_phase = "normal"
+
+    def record_poll_error(self, now: float) -> None:
+        """Remember a failed Pacemaker poll, because the error can end before the next `step`."""
+        self._poll_error_at = max(self._poll_error_at, now)
+
+    def step(self, snapshot: NodeState) -> None:
+        """Write the attribute if Pacemaker does not show the correct value."""
+        is_reporting = is_arbiter_receiving(snapshot, self._settings)
+        # This node is outvoted if the arbiter, as the quorum device, votes for the other node.
+        # A recall has the same effect, because the services must stop before the vote can move.
+        is_outvoted = is_reporting and snapshot.quorum_vote.state in (REFUSED, RECALLED)
+        phase = self._update_vote_phase(snapshot.now, is_outvoted=is_outvoted)
+        # Determine what the attribute's current value in Pacemaker says about this node.
+        shows_id = snapshot.instance_id in snapshot.membership.instance_ids
+        shows_reporting = snapshot.node_name in snapshot.membership.reporting
+
+        # If the attribute is missing after failed polls, an ACL may have denied access to the CIB.
+        # That can leave a malformed CIB section that hides this node's attributes, so delete it.
+        # An error that is newer than the snapshot is left for the next step.
+        error_at = self._poll_error_at
+        if snapshot.errors.cluster_poll:
+            self.record_poll_error(snapshot.now)
+        elif is_view_current(snapshot) and self._handled_poll_error_at < error_at <= snapshot.now:
+            if shows_id or shows_reporting:
+                self._handled_poll_error_at = error_at
+            elif not self._writer.write("CIB repair", _CIB_REPAIR_COMMAND).is_postponed:
+                self._handled_poll_error_at = error_at
+                self._attempted_at = NEVER  # The repair may have deleted the last write.
+
+        should_show_id = not is_outvoted  # `OUTVOTED_VALUE` replaces the instance ID.
+        grants = self._get_grants(snapshot) if should_show_id else {}
+        is_correct = (
+            shows_id == should_show_id
+            and shows_reporting == is_reporting
+            and not _list_unpublished(snapshot, grants)
+            and not _shows_ended_manual_failover(snapshot, grants)
+        )
+        if not is_view_current(snapshot) or (is_correct and phase == self._written_phase):
+            self._attempted_at = NEVER  # The next write does not have to wait.
+        elif (
+            phase != self._written_phase
+            or is_reporting != self._was_reporting
+            or grants != self._attempted_grants
+            or snapshot.now - self._attempted_at >= _ATTRIBUTE_RETRY_SECONDS
+        ):
+            # A new value is written immediately. The same value is retried only after a delay.
+            self._write(snapshot, phase, grants, is_reporting=is_reporting)
+
+    def _get_grants(self, snapshot: NodeState) -> dict[str, Grant]:
+        """Return the grants to publish, by resource."""
+        return {
+            name: grant
+            for name in self._settings.resources
+            if name in snapshot.resources.ip_resources and (grant := get_own_grant(snapshot, name))
+        }
+
+    def _update_vote_phase(self, now: float, *, is_outvoted: bool) -> str:
+        """Return this node's phase in losing and regaining the quorum device's vote.
+
+        The phase is "outvoted" while the device votes for the other node. It is then "rejoining"
+        for `_REJOIN_SECONDS`, and "normal" after that.
+
+        `step` writes the attribute at each change of phase, so "rejoining" causes a second write of
+        the instance ID. Pacemaker's designated controller (DC) can miss the first write during the
+        join, even though this node shows the new value.
+        """
+        # The rejoin period starts only after a write has replaced `OUTVOTED_VALUE`.
+        if is_outvoted or self._written_phase == "outvoted":
+            self._outvoted_at = now
+        if is_outvoted:
+            return "outvoted"
+        return "rejoining" if now - self._outvoted_at < _REJOIN_SECONDS else "normal"
+
+    def _write(
+        self, snapshot: NodeState, phase: str, grants: Mapping[str, Grant], *, is_reporting: bool
+    ) -> None:
+        if phase == "outvoted":
+            value = OUTVOTED_VALUE
+        else:
+            # The time makes each value unique. Pacemaker does not write an unchanged value to the
+            # CIB, even if the CIB lost that value during a join.
+            suffix = "" if is_reporting else UNREACHABLE_SUFFIX
+            terms = "".join(f",{name}:{table}:{term}" for name, (table, term) in grants.items())
+            value = f"{snapshot.instance_id}@{snapshot.now:.0f}{terms}{suffix}"
+        command = ["attrd_updater", "--name", INSTANCE_ATTRIBUTE, "--update", value]
+        # The quorum vote decides whether this node may run resources at all, so it never waits.
+        is_vote = "outvoted" in (phase, self._written_phase)
+        is_awaited = bool(
+            snapshot.resources.duplicates.keys() & _list_unpublished(snapshot, grants)
+        )
+        result = self._writer.write(
+            "instance attribute", command, urgent=is_vote, ends_duplicate=is_awaited
+        )
+        if result.is_postponed:
+            return
+        self._attempted_at, self._was_reporting = snapshot.now, is_reporting
+        self._attempted_grants = grants
+        if not result.error:
+            self._written_phase = phase
+        elif not self._last_error:  # Log only the first of consecutive failures.
+            logger.warning("Cannot set the instance ID node attribute", reason=result.error)
+        self._last_error = result.error
+
+
+def _list_unpublished(snapshot: NodeState, grants: Mapping[str, Grant]) -> list[str]:
+    """Return the resources whose grant this node's attribute does not show."""
+    shown, node = snapshot.membership.grants, snapshot.node_name
+    return [name for name, grant in grants.items() if shown.get((name, node)) != grant]
+
+
+def _shows_ended_manual_failover(snapshot: NodeState, grants: Mapping[str, Grant]) -> bool:
+    """Return True if the attribute shows a term that the arbiter never granted and that has ended.
+
+    Other outdated grants are not worth a CIB change, because the current holder's term is higher.
+    """
+    return any(
+        (address := snapshot.get_address(name)) and shown.term > address.term
+        for (name, node), shown in snapshot.membership.grants.items()
+        if node == snapshot.node_name and name not in grants
+    )
+
+
+class HealthAttribute:
+    """Stores this node's health in the node attribute `#health-eip-agent`.
+
+    Pacemaker acts on the attribute according to `node-health-strategy`. The attribute outlives
+    the agent, so that a restart of the agent changes nothing.
+    """
+
+    def __init__(self, writer: CibWriter, system: System = REAL_SYSTEM) -> None:
+        self._writer, self._system = writer, system
+        self._has_logged_wait = False
+        self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
+        self._written_value, self._written_at = "", NEVER
+        self._write_status = CallStatus("set_health_attribute", system.monotonic)
+
+    def read(self) -> str | None:
+        """Return the attribute's value, `GREEN` or `RED`.
+
+        Return "" if the attribute is unset or has any other value. Return None if the query fails.
+        """
+        result = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
+        output = result.combined_output
+        if result.status != 0 and _ATTRIBUTE_UNSET_MESSAGE not in output:
+            if not self._has_logged_wait:
+                reason = result.describe_error()
+                logger.info("Waiting for Pacemaker to return the health attribute", reason=reason)
+            self._has_logged_wait = True
+            return None
+        return next((value for value in (RED, GREEN) if f'value="{value}"' in output), "")
+
+    def write(self, value: str) -> bool:
+        """Set the attribute, unless it was just set to this value. Return False if postponed."""
+        now = self._system.monotonic()
+        if value == self._written_value and now - self._written_at < _HEALTH_REFRESH_SECONDS:
+            return True
+        result = self._update("--update", value, "--delay", "0")
+        if result.status == 0:
+            self._written_value, self._written_at = value, now
+        return not result.is_postponed
+
+    def delete(self) -> bool:
+        """Delete the attribute. Return False if that was postponed."""
+        return not self._update("--delete").is_postponed
+
+    def _update(self, *arguments: str) -> WriteResult:
+        """Run `attrd_updater`, and record the outcome."""
+        result = self._writer.write("health attribute", [*self._command, *arguments])
+        if result.status == 0:
+            self._write_status.record_success()
+        elif result.error:
+            self._write_status.record_failure(str(result.status), result.error)
+        return result

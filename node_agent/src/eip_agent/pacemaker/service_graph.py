@@ -1,0 +1,212 @@
+"""Determines which resources make up the service of a floating IP, and which are missing."""
+
+from __future__ import annotations
+
+from eip_contract.report import MissingService, ReasonCode
+
+from eip_agent.pacemaker.cib import (
+    Cib,
+)
+from eip_agent.pacemaker.constraints import (
+    INFINITY,
+    PROMOTED_ROLES,
+    UNPROMOTED_ROLES,
+    expand,
+    find_reachable,
+    is_mandatory_order,
+    is_symmetrical_order,
+    list_pairs,
+)
+from eip_agent.pacemaker.crm_mon import (
+    find_assigned_nodes,
+    find_duplicates,
+    find_failed_starts,
+    find_primitives,
+    find_running_nodes,
+    find_top_level,
+    find_unpromoted,
+    get_base_name,
+    is_unpromoted,
+)
+from eip_agent.pacemaker.reasons import (
+    explain_stopped,
+)
+from eip_agent.report_rules import to_report_text
+
+
+def find_followed_resources(cib: Cib) -> dict[str, tuple[str, ...]]:
+    """Map each watched resource to the resources that determine its node through colocation.
+
+    For example, an IP that is colocated with a database follows that database. Direct colocations
+    come before indirect ones. A failover request must move these resources too.
+    """
+    graph = ServiceGraph(cib)
+    return {name: graph.find_followed(name) for name in cib.settings.resources}
+
+
+def find_services(cib: Cib) -> dict[str, list[str]]:
+    """Map each watched resource to all parts of its service, nearest first."""
+    graph = ServiceGraph(cib)
+    return {name: graph.find_service(name) for name in cib.settings.resources}
+
+
+def find_enabled_parts(cib: Cib) -> dict[str, list[str]]:
+    """Map each watched resource to the parts of its service whose absence here would be a fault."""
+    graph = ServiceGraph(cib)
+    return {
+        name: [p for p in graph.find_service(name) if _explain_missing(cib, graph, p).is_fault]
+        for name in cib.settings.resources
+    }
+
+
+def find_missing_services(cib: Cib) -> dict[str, MissingService]:
+    """Find the watched resources that run on this node without a part of their service.
+
+    The result names one part for each such resource. A fault takes precedence over a resource that
+    an operator disabled, and a cause over the resources that are stopped because of it. The result
+    also covers a watched resource that cannot run because another resource is disabled.
+    """
+    graph, node = ServiceGraph(cib), cib.settings.node_name
+    result = {}
+    for name in cib.settings.resources:
+        parts = graph.find_service(name) if node in find_assigned_nodes(cib.status, name) else []
+        stopped = [part for part in parts if node not in find_running_nodes(cib.status, part)]
+        # A resource has fewer prerequisites than the resources that depend on it.
+        stopped.sort(key=lambda part: len(graph.find_prerequisites(part)))
+        # A resource that runs nowhere matters more than one that runs on another node.
+        stopped.sort(key=lambda part: bool(find_running_nodes(cib.status, part)))
+        if missing := [_explain_missing(cib, graph, part) for part in stopped]:
+            result[name] = max(missing, key=lambda part: part.is_fault)
+        # An IP that is colocated with its service stops when an operator disables that service.
+        if (disabled := graph.find_disabled(name)) and disabled not in graph.expand(name):
+            result[name] = MissingService(to_report_text(disabled), "disabled")
+    return result
+
+
+def _explain_missing(cib: Cib, graph: ServiceGraph, name: str) -> MissingService:
+    """Return the state of a resource that is not running on this node.
+
+    If it waits for a prerequisite that is disabled or unmanaged, return that resource's state.
+    """
+    status, node = cib.status, cib.settings.node_name
+    if disabled := graph.find_disabled(name):
+        return MissingService(to_report_text(disabled), "disabled")
+    for part in graph.find_prerequisites(name):
+        for instance in find_primitives(status, part):
+            # Pacemaker also shows a resource as unmanaged if it is blocked after a failure.
+            is_unmanaged = instance.get("managed") == "false" and instance.get("blocked") != "true"
+            if is_unmanaged and node not in find_running_nodes(status, part):
+                return MissingService(to_report_text(part), "unmanaged")
+    state = "unpromoted" if (name, node) in find_unpromoted(status) else "stopped"
+    code, _, subject = explain_stopped(status, name, node)
+    has_failed = code is ReasonCode.RESOURCE_FAILED and subject == name
+    has_failed |= (name, node) in find_failed_starts(status)
+    return MissingService(to_report_text(name), "failed" if has_failed else state)
+
+
+class ServiceGraph:
+    """The dependencies between resources that follow from groups and constraints.
+
+    The *service* of an IP consists of its group, everything that is colocated with it at INFINITY
+    (in either direction, also indirectly), and the promoted instances that these resources follow.
+    For a promoted instance, any positive score counts, because an IP is useless without the
+    database behind it.
+
+    All results are names of primitives and bundles. The constraints are read from the CIB, because
+    `crm_resource --stack` follows each chain in only one direction and omits order constraints.
+
+    Attributes:
+        _together: Pairs (a, b) in which b belongs on the node that runs a.
+        _needs: Pairs (a, b) in which Pacemaker does not run a without b.
+        _restarts: Pairs (a, b) in which Pacemaker restarts a whenever it starts b.
+        _follows: Pairs (a, b) in which b must move for a to move.
+    """
+
+    def __init__(self, cib: Cib) -> None:
+        self._cib = cib
+        self._together: list[tuple[str, str]] = []
+        self._needs: list[tuple[str, str]] = []
+        for group in cib.root.iterfind("configuration/resources//group"):
+            members = self.expand(group.get("id", ""))
+            self._needs += zip(members[1:], members)
+            self._together += (*zip(members[1:], members), *zip(members, members[1:]))
+        self._restarts = list(self._needs)
+        for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
+            if is_mandatory_order(rule) and rule.get("first-action") not in ("stop", "demote"):
+                pairs = [(a, b) for (a, _), (b, _), _ in list_pairs(cib.root, rule)]
+                self._needs += pairs
+                self._restarts += pairs if is_symmetrical_order(rule) else []
+        self._follows = list(self._together)
+        self._add_colocations()
+
+    def find_service(self, name: str) -> list[str]:
+        """Return a resource and the rest of its service, nearest first."""
+        return find_reachable(self.expand(name), self._together)
+
+    def find_prerequisites(self, name: str) -> list[str]:
+        """Return a resource and everything without which Pacemaker does not run it."""
+        return find_reachable(self.expand(name), self._needs)
+
+    def find_restart_causes(self, name: str) -> list[str]:
+        """Return a resource and everything whose start makes Pacemaker restart it."""
+        return find_reachable(self.expand(name), self._restarts)
+
+    def find_disabled(self, name: str) -> str | None:
+        """Return the resource, or a prerequisite of it, that an operator has stopped or demoted."""
+        status = self._cib.status
+        disabled = {
+            get_base_name(part)
+            for part in (*status.iter("resource"), *status.iter("bundle"))
+            for instance in part.iter("resource")
+            if instance.get("target_role", "").capitalize() in ("Stopped", *UNPROMOTED_ROLES)
+        }
+        prerequisites = self.find_prerequisites(name) if disabled else ()
+        return next((part for part in prerequisites if part in disabled), None)
+
+    def find_followed(self, name: str) -> tuple[str, ...]:
+        """Return the other top-level resources that determine a resource's node, nearest first."""
+        parts = find_reachable(self.expand(name), self._follows)
+        elements = dict.fromkeys(find_top_level(self._cib.status, part) for part in parts)
+        return tuple(get_base_name(element) for element in elements if element is not None)[1:]
+
+    def _add_colocations(self) -> None:
+        """Record the colocations that place resources on the same node."""
+        colocations = [
+            (score >= INFINITY, *dependent, *primary)
+            for rule in self._cib.root.iterfind("configuration/constraints/rsc_colocation")
+            # With another attribute, the resources only share a site or a similar set of nodes.
+            if rule.get("node-attribute", "#uname") == "#uname"
+            for dependent, primary, score in list_pairs(self._cib.root, rule)
+            if score > 0
+        ]
+        status = self._cib.status
+        cloned = set(map(get_base_name, status.iterfind("resources/clone//resource")))
+        duplicates = find_duplicates(status)
+        # A read-only IP prefers a replica, and uses the promoted instance only as a fallback.
+        readers = {name for _, name, _, _, role in colocations if role in UNPROMOTED_ROLES}
+        for is_mandatory, dependent, dependent_role, primary, role in colocations:
+            if is_mandatory:
+                self._needs.append((dependent, primary))
+            follows_promoted = role in PROMOTED_ROLES and dependent not in readers
+            if self._allows_replica(primary, role) or not (is_mandatory or follows_promoted):
+                continue
+            self._together.append((dependent, primary))
+            # Resources that depend on the same clone can use different instances of it.
+            is_shared = len(find_running_nodes(status, primary)) > 1 and primary not in duplicates
+            is_shared |= primary in cloned and role not in PROMOTED_ROLES
+            if not is_shared:
+                self._follows.append((dependent, primary))
+            if is_mandatory and not (is_shared or self._allows_replica(dependent, dependent_role)):
+                self._together.append((primary, dependent))
+
+    def _allows_replica(self, name: str, role: str) -> bool:
+        """Return True if an unpromoted instance can satisfy a constraint that names this role."""
+        promotable = self._cib.status.iterfind("resources/clone[@multi_state='true']//resource")
+        # `crm_mon` does not mark a bundle as promotable, so check the roles of its replicas.
+        replicas = self._cib.status.iterfind(f"resources/bundle[@id='{name}']//resource")
+        is_promotable = name in map(get_base_name, promotable) or any(map(is_unpromoted, replicas))
+        return is_promotable and role not in PROMOTED_ROLES
+
+    def expand(self, name: str) -> list[str]:
+        """Return the primitives and bundles that a resource, a tag or a template stands for."""
+        return expand(self._cib.root, name)
