@@ -230,7 +230,7 @@ BUGS = (
     Bug(
         id="N7",
         name="The instance attribute interrupts an administrator's move",
-        file=f"{_AGENT}/pacemaker/actions/cleanup.py",
+        file=f"{_AGENT}/pacemaker/actions/node_attribute.py",
         original="urgent=is_vote",
         faulty="urgent=True",
         test=f"{_ACTIONS}/test_outvoted.py::test_loss_of_aws_is_written_only_after_the_transition",

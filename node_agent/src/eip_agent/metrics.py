@@ -25,7 +25,7 @@ from typing import Callable, Optional
 
 from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES, ResourceState
 
-from eip_agent import __version__, ownership
+from eip_agent import __version__, ownership, report_rules
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.log import CallStatus
