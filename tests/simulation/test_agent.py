@@ -92,7 +92,7 @@ def test_scenario_can_change_the_view_that_an_agent_reports() -> None:
 
     sim.advance(12)
 
-    assert sim.world.observer.last_reports[node.instance_id].report.followed == ("eip",)
+    assert sim.world.observer.last_reports[node.instance_id].report.externally_managed == ("eip",)
 
 
 def test_report_that_cannot_be_sent_is_repeated_within_a_second(seed: int) -> None:

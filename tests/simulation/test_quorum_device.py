@@ -19,7 +19,7 @@ from functools import partial
 import pytest
 from eip_contract.report import NodeReport, ReasonCode, Suspect
 from eip_contract.state import ClusterStatus, read_plain_status
-from eip_contract.vote import DEVICE_TIMEOUT_MS, LENT, RECALLED, REFUSED
+from eip_contract.vote import DEVICE_TIMEOUT_MS, GRANTED, RECALLED, REFUSED
 
 from tests.simulation.model.memory_store import MemoryStore
 from tests.simulation.product import (
@@ -306,7 +306,7 @@ def test_random_faults_never_give_two_votes_and_one_node_has_quorum_afterward() 
         world.run(RECOVERY_SECONDS)
         assert len(world.quorate) == 1, seed
         vote_states += world.vote_states
-    assert vote_states.keys() >= {LENT, RECALLED, REFUSED}
+    assert vote_states.keys() >= {GRANTED, RECALLED, REFUSED}
 
 
 def make_healthy_world() -> World:

@@ -75,8 +75,8 @@ def last_report(
         members=members,
         suspects={},
         resources={"eip": resource_state},
-        awaiting=(),
-        failing=(),
+        pending_claims=(),
+        health_failures=(),
         public_ips=None,
     )
     return replace(report, **changes)
@@ -148,7 +148,7 @@ def claiming(
         "next_report_within_ms": 500,
         "members": tuple(n for n in ("n1", "n2") if n not in lost),
         "suspects": dict.fromkeys(lost, challenge_ms),
-        "awaiting": ("eip",),
+        "pending_claims": ("eip",),
     }
     report = last_report(number, **(defaults | changes))
     return node(number, report, challenge_since_ms=NOW - challenge_ms)

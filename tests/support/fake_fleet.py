@@ -128,7 +128,7 @@ def build_split_brain(name: str) -> ClusterRecord:
     return build_cluster(
         name,
         active_node(**lost),
-        standby_node(state="starting", for_ms=94_000, awaiting=("eip",), **alone),
+        standby_node(state="starting", for_ms=94_000, pending_claims=("eip",), **alone),
         at={"replies": build_refusal(N2, NOW - 93_000)},
     )
 
@@ -151,7 +151,9 @@ def build_unhealthy_clusters() -> list[ClusterRecord]:
             active_node(ago_ms=140_000),
             standby_node(suspects={"n1": 139_000}, members=("n2",), **banned),
         ),
-        build_cluster("search", active_node(), standby_node(failing=("/srv is read-only",))),
+        build_cluster(
+            "search", active_node(), standby_node(health_failures=("/srv is read-only",))
+        ),
         build_cluster(
             "wiki",
             active_node(),

@@ -33,7 +33,7 @@ from eip_contract.report import RequestProgress, ResourceState
 TEXT_FIELDS: dict[type, tuple[str, ...]] = {
     ResourceState: ("reason",),
     RequestProgress: ("detail",),
-    LastReport: ("failing",),
+    LastReport: ("health_failures",),
     HistoryEntry: ("message",),
     HistoryFacts: ("reason",),
     RequestEnd: ("reason",),

@@ -28,7 +28,7 @@ KINDS: dict[str, tuple[str, ReportOverrides, ReportOverrides]] = {
     # Each value is the suffix of the alert key ("" for no page), then n1's and n2's reports.
     "standby dead": ("n2/node", {"lost": ("n2",)}, None),
     "standby banned": ("n2/node", {}, _BANNED),
-    "standby sick": ("n2/node", {}, {"failing": ("/data is full",)}),
+    "standby sick": ("n2/node", {}, {"health_failures": ("/data is full",)}),
     "holder's agent ended": ("n1/node", None, {}),
     "no fencing": (
         "eip/failover",

@@ -169,7 +169,10 @@ class Reporter:
             interval_ms = int(self._settings.report_seconds * 1000)
             report = self._build_report(self._store.snapshot())
             report = dataclasses.replace(
-                report, cause="shutdown", next_report_within_ms=interval_ms, left=is_uninstalled
+                report,
+                cause="shutdown",
+                next_report_within_ms=interval_ms,
+                is_uninstalled=is_uninstalled,
             )
             self._send(report, urgent=False)
         self._publisher.wait_sent(report.seq, _SHUTDOWN_TIMEOUT_SECONDS)
@@ -248,7 +251,7 @@ class Reporter:
                 seq=report.seq,
                 resources=",".join(states),
                 suspects=",".join(suspect.node_name for suspect in report.suspects),
-                awaiting=",".join(report.awaiting),
+                awaiting=",".join(report.pending_claims),
             )
 
     def _build_report(self, snapshot: NodeState) -> NodeReport:
@@ -301,8 +304,8 @@ class Reporter:
                 name: self._build_resource_state(snapshot, name, state, pacemaker_age_ms)
                 for name, state in states.items()
             },
-            awaiting=pending_claims,
-            failing=report_rules.list_health_failures(snapshot),
+            pending_claims=pending_claims,
+            health_failures=report_rules.list_health_failures(snapshot),
             public_ips=_list_public_ips(snapshot),
             request=self._get_request_progress(),
             peers=peers,
@@ -311,7 +314,7 @@ class Reporter:
             agent_version=__version__,
             corosync_cluster=snapshot.readiness.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.
-            followed=snapshot.resources.externally_managed,
+            externally_managed=snapshot.resources.externally_managed,
             # This node's request for the arbiter's vote, if the arbiter is the quorum device.
             ballot=report_rules.get_current_ballot(snapshot),
         )

@@ -318,12 +318,12 @@ def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:
             (name, dataclasses.replace(entry, for_ms=0, reason=""))
             for name, entry in sorted(report.resources.items())
         ),
-        report.awaiting,  # The resources that wait for their floating IP.
-        bool(report.failing),
+        report.pending_claims,  # The resources that wait for their floating IP.
+        bool(report.health_failures),
         report.public_ips,
         _get_request_state(report),
         report.peers,
-        report.followed,  # The resources whose IP is moved by another resource agent.
+        report.externally_managed,  # The resources whose IP is moved by another resource agent.
         report.ballot and report.ballot._replace(ring_age_ms=0),
         report.next_report_within_ms,
     )
@@ -333,11 +333,11 @@ def classify_cause(previous: NodeReport | None, report: NodeReport) -> str:
     """Return the report's `cause`: the most important change since the previous report.
 
     `previous` is None for the agent's first report. The cause is "claim" if a resource has begun to
-    wait for its floating IP (it is new in `awaiting`), and "release" if a resource has stopped.
+    wait for its floating IP (see `pending_claims`), and "release" if a resource has stopped.
     """
     if previous is None:
-        return "claim" if report.awaiting else "membership"
-    if set(report.awaiting) - set(previous.awaiting):
+        return "claim" if report.pending_claims else "membership"
+    if set(report.pending_claims) - set(previous.pending_claims):
         return "claim"
     running = ("started", "starting")
     for name, entry in report.resources.items():
@@ -351,7 +351,7 @@ def classify_cause(previous: NodeReport | None, report: NodeReport) -> str:
         ("membership", report.pacemaker != previous.pacemaker),
         ("membership", {entry.node_name for entry in report.suspects} != previous_suspects),
         ("resource", _get_resource_states(report) != _get_resource_states(previous)),
-        ("health", bool(report.failing) != bool(previous.failing)),
+        ("health", bool(report.health_failures) != bool(previous.health_failures)),
         ("health", report.public_ips != previous.public_ips),
     )
     return next((name for name, changed in checks if changed), "heartbeat")

@@ -36,7 +36,7 @@ def test_agent_handles_start_monitor_stop_and_exits_cleanly(tmp_path: Path, pyth
         assert node.run_action("start").returncode == 0
         node.write_cluster(resource_state="Started")
         assert node.run_action("monitor").returncode == 0
-        wait_until(lambda: not node.region.reports[-1].awaiting, "the claim has completed")
+        wait_until(lambda: not node.region.reports[-1].pending_claims, "the claim has completed")
         assert node.run_status_command()["publishing"] == "ok"
         command = [python, "-m", "eip_agent", "doctor", "--json", "--config", str(node.config)]
         result = subprocess.run(

@@ -45,7 +45,7 @@ def wait_until_followed(migration: Migration, *resources: str) -> None:
 
     def is_reported() -> bool:
         nodes = snapshot.nodes.values() if (snapshot := store.read(CLUSTER_ID)) else []
-        return [node.report and node.report.followed for node in nodes] == [resources] * 2
+        return [node.report and node.report.externally_managed for node in nodes] == [resources] * 2
 
     migration.env.cluster.wait_until(is_reported, f"the arbiter follows {resources}", 90)
 

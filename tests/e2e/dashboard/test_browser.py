@@ -209,7 +209,7 @@ def test_markup_from_node_is_shown_as_text_in_browser(browser: Chrome, tmp_path:
     with AwsEmulator(ROOT / "template.yaml", work_dir=tmp_path / "aws", minute_seconds=0) as aws:
         world = World(aws, tmp_path / "metadata", cluster_id="web", node_names=("n1",))
         node = world.nodes["n1"]
-        detail = node_report(1, failing=(XSS_PAYLOAD[:48], XSS_PAYLOAD[48:])).to_detail()
+        detail = node_report(1, health_failures=(XSS_PAYLOAD[:48], XSS_PAYLOAD[48:])).to_detail()
         detail["instance_id"] = node.instance_id
         invocations: list[Any] = []
         aws.subscribe_to_invocations(invocations.append)

@@ -95,7 +95,12 @@ class ExampleCluster:
     def _claim_until_moved(self, name: str, has_routes: Callable[[str], bool]) -> None:
         """Repeat a node's claim as its agent would, because calls time out on a busy machine."""
         deadline = time.monotonic() + CLAIM_TIMEOUT_SECONDS
-        claim = {"state": "starting", "for_ms": 0, "awaiting": self._resources, "cause": "claim"}
+        claim = {
+            "state": "starting",
+            "for_ms": 0,
+            "pending_claims": self._resources,
+            "cause": "claim",
+        }
         while self.world.holder() != name or not has_routes(name):
             assert time.monotonic() < deadline, f"the floating IPs did not move to {name}"
             self.send_report(name, public_ips=(), **claim)

@@ -21,7 +21,7 @@ from eip_arbiter.decision.quorum_device import decide_vote
 from eip_arbiter.health.models import CheckResult
 from eip_arbiter.reconciler.alerts import update_alerts
 from eip_contract.report import ReasonCode, RequestProgress
-from eip_contract.vote import LENT, RECALLED, Vote
+from eip_contract.vote import GRANTED, RECALLED, Vote
 
 from tests.support.builders import N1, N2, NOW, POLICY, address, snapshot, standing_by
 from tests.support.noise import VARIANTS, Noise, rebuild, strip_text
@@ -105,7 +105,7 @@ def test_failback_after_a_failover_request_is_unchanged_by_noise(noise: Noise) -
 def build_partition(**reason: Any) -> ClusterState:
     """Return a partition whose active node has the quorum vote but cannot run the service."""
     active = standing_by(1, could_run=False, ballot=votes_examples.ALONE, **reason)
-    votes = {N1: Vote(LENT, 12, 0, NOW - 60_000)}
+    votes = {N1: Vote(GRANTED, 12, 0, NOW - 60_000)}
     return replace(snapshot(active, votes_examples.vote_requester()), votes=votes)
 
 

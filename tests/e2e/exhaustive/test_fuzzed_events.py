@@ -88,7 +88,7 @@ def corrupted_reports(draw: st.DrawFn) -> Any:
         number,
         seq=draw(st.integers(0, 200)),
         state=draw(st.sampled_from(["started", "starting", "stopped", "failed"])),
-        awaiting=draw(st.sampled_from([(), ("eip",)])),
+        pending_claims=draw(st.sampled_from([(), ("eip",)])),
         lost=draw(st.sampled_from([(), ("n1",), ("n2",)])),
     )
     instance = OF_CLUSTER[cluster_id][number - 1]
@@ -169,7 +169,7 @@ def test_schema_valid_report_from_tagged_node_is_accepted(detail: dict[str, Any]
     region.telemetry.records.clear()
     region.handle(envelope(instance, detail))
     if region.telemetry.get_labels("rejected"):
-        # The parser adds one rule to the schema: `awaiting` may name only reported resources.
+        # The parser adds one rule to the schema: `pending_claims` may name only reported resources.
         assert set(detail["awaiting"]) - set(detail["resources"]), region.telemetry
         return
     cluster_state = region.store.read("web")

@@ -104,7 +104,7 @@ class StorePair:
             seq=rng.randint(0, 12),
             incarnation=rng.randint(1, 2),
             lost=rng.choice(((), ("n2",))),
-            awaiting=rng.choice(((), ("eip",))),
+            pending_claims=rng.choice(((), ("eip",))),
             state=rng.choice(("started", "starting", "stopped", "failed")),
             public_ips=rng.choice((None, (), ("203.0.113.1",))),
         )

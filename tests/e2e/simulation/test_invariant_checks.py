@@ -77,7 +77,9 @@ class FaultyRun(ScriptedRun):
         """Return a report in which the standby node is starting the resource."""
         report = self.observer.last_reports[self.other.instance_id].report
         resources = {resource: ResourceState("starting", for_ms)}
-        return replace(report, resources=resources, awaiting=(resource,), next_report_within_ms=250)
+        return replace(
+            report, resources=resources, pending_claims=(resource,), next_report_within_ms=250
+        )
 
     def receive(self, report: NodeReport) -> None:
         self.observer.on_report_sent(self.other, report)

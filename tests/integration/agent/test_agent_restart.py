@@ -28,7 +28,7 @@ def test_agent_restart_keeps_the_resource_started(node: FakeNode, signal_number:
     wait_until(lambda: node.region.reports[-1].incarnation > incarnation, "the agent reports")
     new_reports = [report for report in node.region.reports if report.incarnation > incarnation]
     assert {report.resources["eip"].state for report in new_reports} == {"started"}
-    assert not any(report.awaiting for report in new_reports)
+    assert not any(report.pending_claims for report in new_reports)
     assert node.run_action("monitor").returncode == 0
 
 
@@ -75,11 +75,11 @@ def test_a_start_survives_a_restart_of_the_agent(node: FakeNode) -> None:
     node.region.grant(PEER)
     node.start()
     start = start_in_background(node)
-    wait_until(lambda: node.region.reports[-1].awaiting, "the node claims the IP")
+    wait_until(lambda: node.region.reports[-1].pending_claims, "the node claims the IP")
     node.stop(signal.SIGKILL)
     time.sleep(0.5)
     node.start()
-    wait_until(lambda: node.region.reports[-1].awaiting, "the node claims again")
+    wait_until(lambda: node.region.reports[-1].pending_claims, "the node claims again")
     node.region.grant(ME)
     assert start.wait(10) == 0
 

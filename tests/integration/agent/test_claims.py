@@ -31,7 +31,7 @@ def start_in_partition(node: FakeNode, timeout_ms: int = 20_000) -> subprocess.P
     node.write_cluster(peer_online=False, links_up=False)
     node.start()
     start = start_in_background(node, timeout_ms)
-    wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "the node claims the IP")
+    wait_until(lambda: node.region.reports[-1].pending_claims == ("eip",), "the node claims the IP")
     return start
 
 
@@ -49,12 +49,12 @@ def test_start_claims_the_ip_and_stop_releases_it(node: FakeNode) -> None:
             break
         assert node.run_action("stop").returncode == 0
     assert claim is not None
-    assert (claim.awaiting, claim.resources["eip"].state) == (("eip",), "starting")
+    assert (claim.pending_claims, claim.resources["eip"].state) == (("eip",), "starting")
     assert claim.next_report_within_ms == 200
     node.write_cluster(resource_state="Started")
     assert node.run_action("monitor").returncode == 0
     assert node.run_action("start").returncode == 0
-    wait_until(lambda: not node.region.reports[-1].awaiting, "the claim is over")
+    wait_until(lambda: not node.region.reports[-1].pending_claims, "the claim is over")
     wait_until(lambda: node.region.reports[-1].public_ips == (PUBLIC_IP,), "the IP is reported")
     reports_before_stop = len(node.region.reports)
     assert node.run_action("stop").returncode == 0
@@ -113,9 +113,11 @@ def test_claim_is_withdrawn_when_pacemaker_dies(node: FakeNode) -> None:
     executor = "import subprocess, sys; subprocess.run(sys.argv[1:])"
     command = [sys.executable, "-c", executor, str(RESOURCE_AGENT), "start"]
     with subprocess.Popen(command, env=node.ocf_environment()) as pacemaker:
-        wait_until(lambda: node.region.reports[-1].awaiting == ("eip",), "the node claims the IP")
+        wait_until(
+            lambda: node.region.reports[-1].pending_claims == ("eip",), "the node claims the IP"
+        )
         pacemaker.kill()
-    wait_until(lambda: not node.region.reports[-1].awaiting, "the claim ends", 5)
+    wait_until(lambda: not node.region.reports[-1].pending_claims, "the claim ends", 5)
     time.sleep(1)  # Leave time for a retry, which must not happen.
     assert node.region.reports[-1].resources["eip"].state == "stopped"
 

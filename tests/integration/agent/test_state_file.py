@@ -62,7 +62,7 @@ def test_corrupt_state_file_does_not_start_resource_on_standby_node(
         ).returncode
         == 7
     )
-    assert not any(report.awaiting for report in node.region.reports)
+    assert not any(report.pending_claims for report in node.region.reports)
 
 
 def test_stale_state_file_does_not_make_stopped_resource_run(

@@ -119,7 +119,7 @@ class TestPlan:
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        local.deliver(cluster.stands_by("n2", failing=("disk full",)))
+        local.deliver(cluster.stands_by("n2", health_failures=("disk full",)))
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
         assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]

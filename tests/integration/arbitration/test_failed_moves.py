@@ -194,13 +194,17 @@ def test_two_addresses_move_together_to_separate_private_ips(
 
     awaiting = ("eip", "vip")
     local.deliver(
-        cluster.claims("n1", lost=(), resources=resource_states("starting"), awaiting=awaiting)
+        cluster.claims(
+            "n1", lost=(), resources=resource_states("starting"), pending_claims=awaiting
+        )
     )
     local.deliver(cluster.stands_by("n2", resources=resource_states("stopped")))
     since = aws.journal.now()
     local.deliver(cluster.report("n1", cause="release", resources=resource_states("stopped")))
     local.deliver(
-        cluster.claims("n2", lost=(), resources=resource_states("starting"), awaiting=awaiting)
+        cluster.claims(
+            "n2", lost=(), resources=resource_states("starting"), pending_claims=awaiting
+        )
     )
     n2 = cluster.world.nodes["n2"]
     moves = aws.journal.moves(since=since)

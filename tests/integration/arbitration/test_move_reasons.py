@@ -58,7 +58,7 @@ def test_move_names_its_cause_although_the_forecast_predates_the_stop(
     local.arbiter = replace(local.arbiter, notifier=notifier)
 
     resources = {"eip": with_placement(agent, "eip", ResourceState("stopped", 0))}
-    release = cluster.report("n1", resources=resources, failing=list_health_failures(agent))
+    release = cluster.report("n1", resources=resources, health_failures=list_health_failures(agent))
     local.deliver(with_fields(release, pacemaker__state=agent.pacemaker.state))
     local.deliver(cluster.claims("n2", lost=()))
 

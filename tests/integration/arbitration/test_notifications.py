@@ -151,7 +151,7 @@ def test_simultaneous_moves_are_published_after_both_have_settled(
     cluster = new_cluster(resources=("eip", "vip"))
     overrides = {
         "resources": {name: ResourceState("started", 0) for name in ("eip", "vip")},
-        "awaiting": ("eip", "vip"),
+        "pending_claims": ("eip", "vip"),
     }
     since = aws.journal.now()
     publishing_arbiter.deliver(cluster.claims("n1", lost=(), **overrides))

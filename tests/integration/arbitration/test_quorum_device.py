@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from eip_arbiter.api.requests import RefusedError
 from eip_contract.state import BALLOT, REPORTS, VOTES, read_status
-from eip_contract.vote import LENT, RECALLED, REFUSED, Ballot
+from eip_contract.vote import GRANTED, RECALLED, REFUSED, Ballot
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -53,4 +53,4 @@ def test_forced_failover_request_recalls_the_vote(cluster: Cluster, local: Local
     assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (RECALLED, REFUSED)
     returned = PARTITIONED._replace(votes_returned=1)
     local.deliver(cluster.stands_by("n1", lost=("n2",), ballot=returned))
-    assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (REFUSED, LENT)
+    assert (vote_state(cluster, "n1"), vote_state(cluster, "n2")) == (REFUSED, GRANTED)

@@ -11,7 +11,7 @@ from eip_agent.node_state import VOTE_PENDING, ArbiterView, ClusterView, NodeSta
 from eip_agent.pacemaker.actions.qdevice import Lease
 from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.state import UNKNOWN_NODE, ClusterStatus
-from eip_contract.vote import LENT, RECALLED, Ballot, Vote
+from eip_contract.vote import GRANTED, RECALLED, Ballot, Vote
 
 from tests.support.builders import N1, N2, NOW, POLICY, holding, snapshot, standing_by
 
@@ -27,15 +27,15 @@ def update(lease: Lease, vote: Vote, acked_seq: int) -> bool:
 
 
 def test_voter_keeps_the_vote_when_its_new_agent_reports_a_later_ring() -> None:
-    lease, vote = Lease(), Vote(LENT, RING - 4, 0, NOW - 5_000)
+    lease, vote = Lease(), Vote(GRANTED, RING - 4, 0, NOW - 5_000)
     update(lease, vote, acked_seq=0)
     assert lease.state == VOTE_PENDING  # Corosync still counts the previous agent's vote.
     cluster = snapshot(holding(ballot=Ballot(RING, 8)), standing_by(ballot=lease.ballot))
     cluster = replace(cluster, votes={N2: vote}, votes_known_since_ms=NOW - 60_000)
     decision = decide_vote(cluster, POLICY, NOW)
     assert decision is not None
-    assert decision.votes[N2].state == LENT
-    assert decision.votes[N1].state != LENT
+    assert decision.votes[N2].state == GRANTED
+    assert decision.votes[N1].state != GRANTED
 
 
 def test_new_agent_withdraws_the_vote_from_corosync_when_it_obeys_a_recall() -> None:
@@ -46,9 +46,9 @@ def test_new_agent_withdraws_the_vote_from_corosync_when_it_obeys_a_recall() -> 
 
 
 def test_stale_response_to_the_previous_agent_does_not_revive_a_returned_vote() -> None:
-    lease, old_vote = Lease(), Vote(LENT, RING, 1)
+    lease, old_vote = Lease(), Vote(GRANTED, RING, 1)
     update(lease, old_vote, acked_seq=0)
     update(lease, Vote(RECALLED, RING, 0), acked_seq=1)
     assert old_vote.is_for_ballot(lease.ballot)
     assert not update(lease, old_vote, acked_seq=1)
-    assert update(lease, Vote(LENT, RING, 1), acked_seq=2)
+    assert update(lease, Vote(GRANTED, RING, 1), acked_seq=2)

@@ -168,7 +168,7 @@ class Fleet(FakeEc2, MemoryFleetStore):
             availability_zone=f"eu-central-1{cluster.zones[node]}",
             pacemaker=replace(report.pacemaker, members=members),
             resources={key: replace(resource, state=state) for key, state in states.items()},
-            awaiting=tuple(key for key, state in states.items() if state == "starting"),
+            pending_claims=tuple(key for key, state in states.items() if state == "starting"),
             next_report_within_ms=30_000,
             request=progress,
             public_ips=tuple(
@@ -262,7 +262,7 @@ def test_thirty_clusters_move_in_under_a_minute(
 
 
 def test_services_move_only_to_healthy_nodes_outside_the_zone(fleet: Fleet, evacuate: Run) -> None:
-    unhealthy = {"n2": {"failing": ("disk full",)}}
+    unhealthy = {"n2": {"health_failures": ("disk full",)}}
     banned = {"n2": {"could_run": False, "reason_code": ReasonCode.BANNED_BY_COMMAND}}
     fleet.add("elsewhere", "ba")
     fleet.add("neighbor", "aab")
@@ -285,7 +285,7 @@ def test_services_move_only_to_healthy_nodes_outside_the_zone(fleet: Fleet, evac
 
 def test_cluster_that_still_uses_awseip_is_moved_by_pacemaker(fleet: Fleet, evacuate: Run) -> None:
     web = fleet.add("web")
-    web.changes = {node: {"followed": ("eip",)} for node in web.instances}
+    web.changes = {node: {"externally_managed": ("eip",)} for node in web.instances}
     fleet.sleep(30)
     assert fleet.invoke("status", {"cluster": "web"})["state"] == "not_set_up"
     assert get_states(evacuate()) == {"web": "moved"}

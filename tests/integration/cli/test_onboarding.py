@@ -158,7 +158,7 @@ def test_join_tags_existing_resources_and_no_address_moves(run: Run, mixed: Clus
     enable_overlay_ips(mixed.aws, mixed.local)
     runs = mixed.runs("n1")
     resources = dict.fromkeys(("eip", "vip"), runs.resources["eip"])
-    mixed.local.deliver(replace(runs, resources=resources, awaiting=("eip", "vip")))
+    mixed.local.deliver(replace(runs, resources=resources, pending_claims=("eip", "vip")))
     mixed.local.deliver(mixed.stands_by("n2"))
     assert {a.holder for a in mixed.snapshot.addresses.values()} == {mixed.instance("n1")}
     assert mixed.snapshot.nodes[mixed.instance("n2")].source_dest_check_off
@@ -524,7 +524,9 @@ def join_and_settle(run: Run, cluster: Cluster) -> Cluster:
 
 def report_left(cluster: Cluster, *nodes: str) -> None:
     for node in nodes:
-        cluster.local.deliver(replace(cluster.stands_by(node, cause="shutdown"), left=True))
+        cluster.local.deliver(
+            replace(cluster.stands_by(node, cause="shutdown"), is_uninstalled=True)
+        )
 
 
 def list_clusters_for_stack_removal(aws: AwsEmulator) -> list[str]:
@@ -587,7 +589,7 @@ def test_leave_removes_the_cluster_resolves_its_alerts_and_allows_rejoining(
         frozenset(),
     )
     assert run(*join_args(web)).status == ExitCode.OK
-    web.local.deliver(web.runs("n1", awaiting=("eip",)))
+    web.local.deliver(web.runs("n1", pending_claims=("eip",)))
     assert (web.holder, web.address.term, web.snapshot.paused_until_ms) == ("n1", 1, 0)
     assert web.snapshot.table_id != table_id, "the terms restart, so the table ID must change"
     assert [m for m in web.moves(since) if m.from_interface != m.to_interface] == []

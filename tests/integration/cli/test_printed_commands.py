@@ -132,7 +132,7 @@ def test_silence_requires_an_existing_problem_and_can_be_ended(
 def test_text_from_a_node_is_sanitized_and_attributed_on_every_channel(
     channels: AlertChannels, run: Run
 ) -> None:
-    channels.simulate_reports({}, {"failing": HOSTILE})
+    channels.simulate_reports({}, {"health_failures": HOSTILE})
     texts = (
         channels.mailbox.receive()[0].text,
         channels.get_payload("chat")["content"]["description"],
@@ -151,7 +151,9 @@ def test_text_from_a_node_is_sanitized_and_attributed_on_every_channel(
 def test_markup_from_a_node_does_not_crash_watch_mode_or_become_a_link(
     channels: AlertChannels, command: str
 ) -> None:
-    channels.simulate_reports({}, {"failing": ("[/data] is full", "[link=x]runbook[/link]")})
+    channels.simulate_reports(
+        {}, {"health_failures": ("[/data] is full", "[link=x]runbook[/link]")}
+    )
     channels.aws.invoke("Reconciler", {})
     # `list` explains only the worst problems, so leave out the clusters of other tests.
     channels.cluster.local.fleet.save_cluster_ids(frozenset({channels.cluster.id}))

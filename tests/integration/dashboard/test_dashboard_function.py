@@ -114,12 +114,12 @@ def test_switchover_button_is_shown_only_for_eligible_node(
     assert "Fail over to n2" in render_page(dashboard, cluster), (
         "n1 cannot reach AWS, but n2 can reach n1"
     )
-    local.deliver(cluster.stands_by("n2", failing=("disk full",)))
+    local.deliver(cluster.stands_by("n2", health_failures=("disk full",)))
     assert "over to n2" not in render_page(dashboard, cluster)
 
 
 def test_markup_from_node_is_shown_as_text(steady_cluster: Cluster) -> None:
-    steady_cluster.send(steady_cluster.stands_by("n2", failing=(XSS_PAYLOAD,)))
+    steady_cluster.send(steady_cluster.stands_by("n2", health_failures=(XSS_PAYLOAD,)))
     page = invoke_widget(steady_cluster)
     assert "<img" not in page
     assert "n2 is unhealthy: its agent reports “(img src=x onerror=alert(1))" in page

@@ -98,7 +98,7 @@ class TestReadiness:
     ) -> None:
         for _ in range(4):
             local_reconciler.local.wait(60)
-            local_reconciler.send_heartbeats(failing=("disk full",))
+            local_reconciler.send_heartbeats(health_failures=("disk full",))
             assert local_reconciler.run_once(0) == {"clusters": 1, "not_ready": 1}
         assert local_reconciler.gauges[-1] == {**HEALTHY_GAUGES, "AtRisk": 1}
         local_reconciler.send_heartbeats()
@@ -143,7 +143,7 @@ class TestReadiness:
         local_reconciler.send_heartbeats()
         local_reconciler.run_once(1)
         first_findings = local_reconciler.last_check.ec2["eip"]
-        local_reconciler.send_heartbeats(failing=("disk full",))
+        local_reconciler.send_heartbeats(health_failures=("disk full",))
         local_reconciler.run_once(1)
         later_findings = local_reconciler.last_check.ec2["eip"]
         assert later_findings.dry_run_errors == first_findings.dry_run_errors
@@ -170,7 +170,7 @@ class TestReadiness:
     def test_unhealthy_standby_node_gets_no_dry_run(
         self, aws: AwsEmulator, local_reconciler: LocalReconciler
     ) -> None:
-        local_reconciler.send_heartbeats(failing=("disk full",))
+        local_reconciler.send_heartbeats(health_failures=("disk full",))
         since = aws.journal.now()
         local_reconciler.run_once(1)
         operations = [call.operation for call in local_reconciler.cluster.calls(since, "local")]

@@ -122,7 +122,7 @@ def test_zone_outage_across_three_runs_sends_one_alert_and_one_resolution() -> N
     assert f"Run:\neip-arbiter list --problems --zone {ZONE_B}\n" in fleet.emails[0]
     assert sorted(each["cluster_id"] for each in fleet.events if each.get("zone")) == NAMES
     # A booting node is reachable before it is healthy.
-    fleet.faults = {key: {"failing": ("booting",)} for key in fleet.faults}
+    fleet.faults = {key: {"health_failures": ("booting",)} for key in fleet.faults}
     for wave in waves:
         assert fleet.run(1) == []
         for name in wave:
@@ -138,7 +138,7 @@ def test_outages_and_unrelated_problems_keep_their_own_emails() -> None:
     fleet.fail(["c01"], node=1)
     fleet.fail(["c00", "c04"])
     fleet.take_down(["c02", "c03"])
-    fleet.faults["c05", 2] = {"failing": ("disk is full",)}
+    fleet.faults["c05", 2] = {"health_failures": ("disk is full",)}
     assert sorted(fleet.run(4)) == [
         OPENED.format(2),
         "DOWN: no node is serving c02 (203.0.113.10).",

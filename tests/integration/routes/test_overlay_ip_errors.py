@@ -115,7 +115,7 @@ def move_routes_as_old_agent(ec2: Any, cluster: Cluster, node: str) -> None:
 
 @pytest.mark.parametrize(
     ("report_changes", "expected_node"),
-    [({}, "n1"), ({"left": True}, "n2"), ({"followed": ("eip",)}, "n2")],
+    [({}, "n1"), ({"is_uninstalled": True}, "n2"), ({"externally_managed": ("eip",)}, "n2")],
 )
 def test_reconciler_does_not_undo_the_old_agents_move_during_a_migration(
     ec2: Any,
@@ -144,7 +144,7 @@ def test_stuck_move_is_not_resumed_after_the_cluster_has_left(
     assert overlay_cluster.address.phase is Phase.MOVING
     for node, state in (("n2", "started"), ("n1", "stopped")):
         routing.deliver(
-            replace(overlay_cluster.report(node, state=state), left=True), after_seconds=5
+            replace(overlay_cluster.report(node, state=state), is_uninstalled=True), after_seconds=5
         )
     move_routes_as_old_agent(ec2, overlay_cluster, "n1")
     routing.wait(3600)
@@ -189,8 +189,8 @@ def test_stack_with_overlay_ips_disabled_logs_that_and_still_moves_elastic_ips(
 
     def with_both_resources(report: NodeReport) -> NodeReport:
         state = report.resources["eip"]
-        awaiting = ("eip", "vip") if report.awaiting else ()
-        return replace(report, resources={"eip": state, "vip": state}, awaiting=awaiting)
+        awaiting = ("eip", "vip") if report.pending_claims else ()
+        return replace(report, resources={"eip": state, "vip": state}, pending_claims=awaiting)
 
     routing.deliver(with_both_resources(cluster.stands_by("n2")))
     routing.deliver(with_both_resources(cluster.claims("n1", lost=())))
@@ -244,9 +244,9 @@ def test_deleted_routes_are_restored_by_one_reconciler_run(
     cluster = new_cluster(resources=(), overlays=vips)
 
     def with_all_resources(report: NodeReport) -> NodeReport:
-        awaiting = tuple(vips) if report.awaiting else ()
+        awaiting = tuple(vips) if report.pending_claims else ()
         resources = dict.fromkeys(vips, report.resources["eip"])
-        return replace(report, resources=resources, awaiting=awaiting)
+        return replace(report, resources=resources, pending_claims=awaiting)
 
     routing.deliver(with_all_resources(cluster.stands_by("n2")))
     routing.deliver(with_all_resources(cluster.claims("n1", lost=())))
@@ -300,7 +300,7 @@ def test_routes_are_left_to_the_old_agent_until_setup_replaces_it(
     route_to_n1(routing, overlay_cluster)
     routing.deliver(overlay_cluster.stands_by("n1"), after_seconds=5)
     started = overlay_cluster.report("n2", state="started")
-    routing.deliver(replace(started, followed=("eip",), awaiting=("eip",)))
+    routing.deliver(replace(started, externally_managed=("eip",), pending_claims=("eip",)))
     assert overlay_cluster.address.holder == started.instance_id
     assert set(overlay_cluster.world.route_targets("eip").values()) == {"n1"}
     routing.deliver(overlay_cluster.report("n2", state="started"), after_seconds=5)

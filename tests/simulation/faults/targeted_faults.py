@@ -66,7 +66,7 @@ def _send_forged_claim(
             cause="claim",
             suspects=(Suspect(holder.reported_name, HOUR_MS),),
             resources={**last_report.resources, resource: ResourceState("starting", HOUR_MS)},
-            awaiting=(resource,),
+            pending_claims=(resource,),
         )
     )
 

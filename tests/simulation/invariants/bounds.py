@@ -97,15 +97,15 @@ class ReportChecker:
         """Check that an agent lowers its report rate if its claim and the grants do not change."""
         terms = tuple(
             queries.get_address(self._observer, node.cluster_id, name).term
-            for name in report.awaiting
+            for name in report.pending_claims
         )
         suspects = tuple(suspect.node_name for suspect in report.suspects)
         status = node.agent.status if node.agent else None
         # An agent that reads a changed state may return to the urgent rate.
         known_addresses = (
-            None if status is None else tuple(map(status.addresses.get, report.awaiting))
+            None if status is None else tuple(map(status.addresses.get, report.pending_claims))
         )
-        claim = (report.awaiting, suspects, report.incarnation, terms, known_addresses)
+        claim = (report.pending_claims, suspects, report.incarnation, terms, known_addresses)
         now = self._observer.now
         previous_claim, since, last_sent_at = self._unchanged_claims.get(
             node.instance_id, (None, now, now)
@@ -115,21 +115,28 @@ class ReportChecker:
             since = now
         self._unchanged_claims[node.instance_id] = (claim, since, now)
         # Between two reports, the start may have failed and been retried.
-        youngest_ms = min((report.resources[name].for_ms for name in report.awaiting), default=0)
+        youngest_ms = min(
+            (report.resources[name].for_ms for name in report.pending_claims), default=0
+        )
         duration = min(now - since, youngest_ms / 1000)
-        urgent = report.awaiting and report.next_report_within_ms < 1000 * Limit.FAST_REPORT.seconds
+        urgent = (
+            report.pending_claims
+            and report.next_report_within_ms < 1000 * Limit.FAST_REPORT.seconds
+        )
         if urgent and duration > Limit.URGENT_CLAIM.seconds:
             self._record_violation(
                 "urgent_claim_slows_down",
                 node,
-                f"claims {report.awaiting} urgently for {duration:.0f} s",
+                f"claims {report.pending_claims} urgently for {duration:.0f} s",
             )
 
     def _check_third_party_claim(self, node: Node, report: NodeReport, resource: str) -> None:
         """Check that a node does not claim a third-party resource that it sees on the holder."""
         observer, key = self._observer, (node.instance_id, resource)
         holder = queries.get_address(observer, node.cluster_id, resource).holder
-        is_challenging = holder not in (None, node.instance_id) and resource in report.awaiting
+        is_challenging = (
+            holder not in (None, node.instance_id) and resource in report.pending_claims
+        )
         if (
             not is_challenging
             or not node.is_third_party(resource)

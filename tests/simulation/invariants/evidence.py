@@ -44,7 +44,7 @@ def check_claim_follows_last_grant(observer: Observer, old: Address, after: Addr
     received = observer.last_reports.get(after.holder or "")
     if old.holder is None or received is None:
         return None
-    if after.holder == old.holder or after.resource in received.report.awaiting:
+    if after.holder == old.holder or after.resource in received.report.pending_claims:
         return None
     report = received.report
     sent_at = observer.sent_at[report.instance_id, report.incarnation, report.seq]

@@ -124,7 +124,7 @@ class NodeObserver(Observer):
             node=node.key,
             seq=report.seq,
             resources=",".join(states),
-            claims=",".join(sorted(report.awaiting)),
+            claims=",".join(sorted(report.pending_claims)),
             suspects=",".join(sorted(suspect.node_name for suspect in report.suspects)),
             next_ms=report.next_report_within_ms,
         )
@@ -134,7 +134,7 @@ class NodeObserver(Observer):
         since = self.now - Allowance.STALE_VIEW.seconds
         has_started = node.is_third_party(resource) and node.peer.resources[resource].since > since
         has_recovered = self.recovered_at.get(node.instance_id, 0.0) > since
-        return has_started or bool(report.failing and has_recovered)
+        return has_started or bool(report.health_failures and has_recovered)
 
     def on_reboot(self, node: Node) -> None:
         """Schedule a check that a healthy node reports its stopped resources as it shuts down."""

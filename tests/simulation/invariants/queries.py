@@ -27,7 +27,7 @@ def is_claim(report: NodeReport, resource: str) -> bool:
     cannot read Pacemaker's state.
     """
     state = report.resources.get(resource)
-    if state is None or report.failing:
+    if state is None or report.health_failures:
         return False
     if report.pacemaker.state == "unknown":
         return state.state == "starting" and state.for_ms <= 1000 * Limit.UNCONFIRMED_START.seconds

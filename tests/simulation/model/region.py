@@ -294,7 +294,7 @@ class Region:
             self._held_reports[report.instance_id].append(handle)
         elif report.instance_id not in self._delayed_claims:
             self.publish(handle)
-        elif report.awaiting:
+        elif report.pending_claims:
             self._delayed_claims[report.instance_id] = handle
 
     def invoke_by_url(

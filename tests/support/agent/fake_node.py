@@ -115,7 +115,9 @@ class FakeRegion:
         resource_state = last.resources.get(self.resource)
         if resource_state is None or resource_state.claim is None:
             return {}
-        reason = self.reply_reason if last.awaiting else "partition" if last.suspects else "free"
+        reason = (
+            self.reply_reason if last.pending_claims else "partition" if last.suspects else "free"
+        )
         return {ME: [reason, last.incarnation, last.seq, 0]} if reason else {}
 
     def receive_event(self, entry: Mapping[str, Any]) -> None:
@@ -139,7 +141,7 @@ class FakeRegion:
             return
         with self.lock:
             self.reports.append(report)
-            if self.grants_claims and report.awaiting and self.holder != report.instance_id:
+            if self.grants_claims and report.pending_claims and self.holder != report.instance_id:
                 self.holder, self.term = report.instance_id, self.term + 1
                 self.public_ips = [PUBLIC_IP] if self.phase == "settled" else []
 

@@ -176,7 +176,9 @@ def test_eventbridge_gets_an_urgent_report_only_if_the_url_is_slow_or_fails(
     publisher, url_publisher = start_publishers(via_bus, call)
 
     def claim(seq: int) -> None:
-        publisher.offer(dataclasses.replace(report(), seq=seq, awaiting=("eip",)), urgent=True)
+        publisher.offer(
+            dataclasses.replace(report(), seq=seq, pending_claims=("eip",)), urgent=True
+        )
 
     claim(1)
     wait_until(lambda: (via_bus, via_url) == ([1], [1]), "both transports send report 1")

@@ -24,7 +24,7 @@ from eip_agent.report_rules import (
 )
 from eip_contract.reply import Reply
 from eip_contract.report import PacemakerStatus, RequestProgress, ResourceState, Suspect
-from eip_contract.vote import LENT, REFUSED, Ballot, Vote
+from eip_contract.vote import GRANTED, REFUSED, Ballot, Vote
 
 from tests.support.agent.builders import (
     ME,
@@ -220,7 +220,7 @@ def test_refused_start_causes_fast_reporting_while_the_resource_runs_nowhere(
 def test_lone_voter_reports_only_as_often_as_its_lease_needs(
     ballot: Ballot, requesters: list[str], seconds: float
 ) -> None:
-    votes = {each: Vote(LENT if each == ME else REFUSED, 12, 0) for each in requesters}
+    votes = {each: Vote(GRANTED if each == ME else REFUSED, 12, 0) for each in requesters}
     snapshot = build_node_state(arbiter__status=with_fields(status(ME), votes=votes))
     snapshot = with_fields(snapshot, quorum_vote=QuorumVote(ballot, updated_at=snapshot.now))
     assert choose_report_interval(snapshot, SETTINGS, frozenset({"n2"}), ()) == seconds
@@ -277,15 +277,15 @@ def test_report_interval_depends_on_the_node_state(
     ("changes", "expected"),
     [
         ({}, "heartbeat"),
-        ({"awaiting": ("eip",)}, "claim"),
+        ({"pending_claims": ("eip",)}, "claim"),
         ({"resources": {"eip": ResourceState("stopped", 0)}}, "release"),
         ({"resources": {"eip": ResourceState("failed", 0)}}, "resource"),
         ({"suspects": (Suspect("n2", 0),)}, "membership"),
         ({"pacemaker": PacemakerStatus("online", "n1", True, "two_node", ("n1",))}, "membership"),
         ({"public_ips": ("203.0.113.7",)}, "health"),
-        ({"failing": ("x",)}, "health"),
+        ({"health_failures": ("x",)}, "health"),
         ({"request": RequestProgress("o1", "seen")}, "operator"),
-        ({"request": RequestProgress("o1", "seen"), "awaiting": ("eip",)}, "claim"),
+        ({"request": RequestProgress("o1", "seen"), "pending_claims": ("eip",)}, "claim"),
     ],
 )
 def test_cause_is_the_most_important_change(changes: dict[str, Any], expected: str) -> None:

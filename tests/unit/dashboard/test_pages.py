@@ -138,7 +138,11 @@ def test_overview_is_small_for_300_clusters_and_below_lambda_limit_for_any_numbe
     def long_named_cluster(number: int) -> ClusterRecord:
         name = f"{number:05d}".rjust(64, "x")
         node = f"{number:03d}.{'n' * 60}"
-        unhealthy: dict[str, Any] = {"node_name": node, "failing": ("&" * 48,), "members": (node,)}
+        unhealthy: dict[str, Any] = {
+            "node_name": node,
+            "health_failures": ("&" * 48,),
+            "members": (node,),
+        }
         return build_cluster(name, active_node(**unhealthy), standby_node(**unhealthy))
 
     def response_bytes(count: int) -> int:
@@ -333,7 +337,10 @@ ANY_TEXT = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, m
 def test_text_from_node_or_operator_is_never_rendered_as_markup(untrusted_text: str) -> None:
     def tags(value: str) -> list[str]:
         entry = HistoryEntry("web", 1, "eip", 7, NOW - 5_000, "update", value, "", value)
-        nodes = active_node(failing=(value,)), standby_node(failing=(value,), reason=value)
+        nodes = (
+            active_node(health_failures=(value,)),
+            standby_node(health_failures=(value,), reason=value),
+        )
         record = build_cluster("web", *nodes, paused_until_ms=NOW + 5_000, paused_by=value)
         widget = page(build_fleet(record, lines={"web": (entry,)}))
         assert value.strip() in text(widget)

@@ -59,7 +59,11 @@ class Attack:
         awaiting = tuple(r for r in running if self.state.addresses[r].holder != instance)
         self.now_ms += 10
         report = last_report(
-            number, received_at_ms=self.now_ms, resources=resources, awaiting=awaiting, **changes
+            number,
+            received_at_ms=self.now_ms,
+            resources=resources,
+            pending_claims=awaiting,
+            **changes,
         )
         sender = node(number, report, challenge_since_ms=NOW if awaiting else None)
         self.state = replace(self.state, nodes={**self.state.nodes, instance: sender})

@@ -17,7 +17,7 @@ from eip_arbiter.decision.models import (
 )
 from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.report import MissingService, ReasonCode
-from eip_contract.vote import LENT, RECALLED, REFUSED, Ballot, Vote
+from eip_contract.vote import GRANTED, RECALLED, REFUSED, Ballot, Vote
 
 from tests.support.builders import (
     N1,
@@ -48,11 +48,11 @@ WITH_REQUEST = address(request=FailoverRequest("o-1", N2, False, NOW - 1_000, NO
 
 def vote_requester(**changes: Any) -> Node:
     """Return n2, which lost contact with n1 3.5 s ago and starts nothing without quorum."""
-    return claiming(**{"state": "stopped", "awaiting": (), "ballot": ALONE, **changes})
+    return claiming(**{"state": "stopped", "pending_claims": (), "ballot": ALONE, **changes})
 
 
 def with_n1_vote(
-    cluster: ClusterState, vote_state: str = LENT, vote_age_ms: int = 60_000
+    cluster: ClusterState, vote_state: str = GRANTED, vote_age_ms: int = 60_000
 ) -> ClusterState:
     """Return the cluster in which the arbiter gave n1 its vote `vote_age_ms` before `NOW`."""
     vote = Vote(vote_state, ring=12, votes_returned=0, at_ms=NOW - vote_age_ms)
@@ -75,7 +75,7 @@ CASES = {
         None,
         None,
     ),
-    "partition": (snapshot(holding(ballot=ALONE), vote_requester()), LENT, REFUSED),
+    "partition": (snapshot(holding(ballot=ALONE), vote_requester()), GRANTED, REFUSED),
     "holder has not requested the vote yet": (
         snapshot(holding(ballot=CONNECTED), vote_requester()),
         None,
@@ -86,7 +86,7 @@ CASES = {
         None,
         None,
     ),
-    "holder is silent": (SILENT_HOLDER, None, LENT),
+    "holder is silent": (SILENT_HOLDER, None, GRANTED),
     "holder is silent, but the challenge is only 2.5 s old": (
         snapshot(silent_node(ballot=CONNECTED), vote_requester(challenge_ms=2_500)),
         None,
@@ -110,38 +110,38 @@ CASES = {
     "EC2 reports the holder as stopped": (
         snapshot(with_ec2_state("stopped", holding()), vote_requester()),
         None,
-        LENT,
+        GRANTED,
     ),
     "holder has stopped Pacemaker": (
         snapshot(standing_by(1, pacemaker_state="offline"), vote_requester()),
         None,
-        LENT,
+        GRANTED,
     ),
     "holder has been silent for 30 s": (
         snapshot(silent_node(silent_ms=30_000), vote_requester()),
         None,
-        LENT,
+        GRANTED,
     ),
     "n1's lease is still valid": (
         with_n1_vote(snapshot(silent_node(silent_ms=29_999, ballot=ALONE), vote_requester())),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "n1's lease has expired": (
         with_n1_vote(snapshot(silent_node(silent_ms=30_000, ballot=ALONE), vote_requester())),
         None,
-        LENT,
+        GRANTED,
     ),
     "lease outlasts EC2's report that the voter has stopped": (
         with_n1_vote(
             snapshot(with_ec2_state("stopped", silent_node(ballot=CASTING)), vote_requester())
         ),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "lease outlasts a restart of the voter's agent": (
         with_n1_vote(snapshot(standing_by(1, ballot=Ballot(is_casting=True)), vote_requester())),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "lease ends when the voter reports that Corosync has stopped": (
@@ -149,14 +149,14 @@ CASES = {
             snapshot(standing_by(1, pacemaker_state="offline", ballot=Ballot()), vote_requester())
         ),
         None,
-        LENT,
+        GRANTED,
     ),
     "instance that only has the tag reports a later ring": (
         replace(
             snapshot(holding(ballot=ALONE), standing_by(ballot=Ballot(2**40, 2**40))),
             membership=Membership((N1,), joining=(N2,)),
         ),
-        LENT,
+        GRANTED,
         None,
     ),
     "instance that only has the tag claims to be voting": (
@@ -164,7 +164,7 @@ CASES = {
             snapshot(holding(ballot=ALONE), vote_requester(ballot=CASTING)),
             membership=Membership((N1,), joining=(N2,)),
         ),
-        LENT,
+        GRANTED,
         None,
     ),
     "link has long been down, but the holder's sync_timeout has not ended": (
@@ -201,7 +201,7 @@ CASES = {
                 at=address(phase=Phase.MOVING, denied_term=7, interface_id="eni-00000000000000002"),
             )
         ),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "service has failed behind the running IP": (
@@ -218,12 +218,12 @@ CASES = {
     ),
     "request without force does not recall the vote": (
         with_n1_vote(snapshot(holding(ballot=CASTING), vote_requester(), at=WITH_REQUEST)),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "lease outlasts a later ring that only n2 reports": (
         with_n1_vote(snapshot(silent_node(ballot=CASTING), vote_requester(ballot=Ballot(20, 16)))),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "vote ends when the partition heals": (
@@ -240,12 +240,12 @@ CASES = {
         with_n1_vote(
             snapshot(standing_by(1, **SERVICE_FAILED), vote_requester()), vote_age_ms=14_000
         ),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "service failed on both nodes": (
         with_n1_vote(snapshot(standing_by(1, **SERVICE_FAILED), vote_requester(state="failed"))),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "holder's service failed, and n2 has had the vote before": (
@@ -277,7 +277,7 @@ CASES = {
             paused_until_ms=NOW + 1,
         ),
         None,
-        LENT,
+        GRANTED,
     ),
     "new table knows only the IP's interface": (
         snapshot(
@@ -286,17 +286,17 @@ CASES = {
             at=address(holder=None, interface_id="eni-00000000000000002"),
         ),
         REFUSED,
-        LENT,
+        GRANTED,
     ),
     "EC2 is stopping a winner that still requests the vote": (
         with_n1_vote(snapshot(with_ec2_state("stopping", holding(ballot=ALONE)), vote_requester())),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "service has moved to n2, but the IP has not": (
         snapshot(standing_by(1, ballot=ALONE), claiming(state="started", ballot=ALONE)),
         REFUSED,
-        LENT,
+        GRANTED,
     ),
     "holder is silent, but n2 is in standby mode": (
         snapshot(silent_node(ballot=CONNECTED), vote_requester(pacemaker_state="standby")),
@@ -331,22 +331,22 @@ CASES = {
                 vote_requester(),
             )
         ),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "slow winner that can still run the service keeps the vote": (
         with_n1_vote(
             snapshot(standing_by(1, **SERVICE_FAILED | {"could_run": True}), vote_requester())
         ),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "ring numbers restarted on a new disk": (
         replace(
             snapshot(holding(ballot=Ballot(4, 0)), vote_requester()),
-            votes={N1: Vote(LENT, 4, 0, NOW)},
+            votes={N1: Vote(GRANTED, 4, 0, NOW)},
         ),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "forced request for another IP recalls the vote": (
@@ -359,13 +359,13 @@ CASES = {
     ),
     "winner is only restarting the service": (
         with_n1_vote(snapshot(standing_by(1, ballot=ALONE), vote_requester())),
-        LENT,
+        GRANTED,
         REFUSED,
     ),
     "n1 returned the recalled vote": (
         with_n1_vote(snapshot(standing_by(1, ballot=Ballot(12, 8, 1)), vote_requester()), RECALLED),
         REFUSED,
-        LENT,
+        GRANTED,
     ),
 }
 
@@ -405,7 +405,7 @@ def test_winner_does_not_depend_on_request_order_when_each_node_holds_an_ip() ->
         replace(snapshot(holding(ballot=ALONE), vote_requester()), addresses=addresses), POLICY, NOW
     )
     assert decision is not None
-    assert decision.votes[N1].state == LENT
+    assert decision.votes[N1].state == GRANTED
 
 
 def test_reassigning_an_expired_vote_is_conditional_on_its_nodes_last_report() -> None:
@@ -446,7 +446,7 @@ def test_vote_stays_if_forced_requests_for_two_ips_name_both_nodes() -> None:
     request = FailoverRequest("o-2", N1, True, NOW - 1_000, NOW + 60_000)
     cluster = snapshot(holding(ballot=CASTING), vote_requester(), at=WITH_FORCED_REQUEST)
     cluster = cluster.with_addresses(address(resource="other", request=request))
-    assert get_vote_states(with_n1_vote(cluster))[N1] == LENT
+    assert get_vote_states(with_n1_vote(cluster))[N1] == GRANTED
 
 
 def test_serving_voter_is_not_recalled_after_it_is_registered_again() -> None:
@@ -454,15 +454,15 @@ def test_serving_voter_is_not_recalled_after_it_is_registered_again() -> None:
     decision = decide_vote(cluster.without_nodes([N1]), POLICY, NOW)
     assert decision is not None
     assert not decision.votes[N1].is_for_ballot(CASTING)
-    assert get_vote_states(replace(cluster, votes=decision.votes))[N1] == LENT
+    assert get_vote_states(replace(cluster, votes=decision.votes))[N1] == GRANTED
 
 
 @pytest.mark.parametrize(
     ("group", "code", "expected"),
     [
         ("web", ReasonCode.BANNED_BY_COMMAND, RECALLED),
-        ("web", ReasonCode.RESOURCE_DISABLED, LENT),
-        ("", ReasonCode.BANNED_BY_COMMAND, LENT),
+        ("web", ReasonCode.RESOURCE_DISABLED, GRANTED),
+        ("", ReasonCode.BANNED_BY_COMMAND, GRANTED),
     ],
 )
 def test_fault_of_a_second_ip_recalls_the_vote_only_if_it_is_part_of_the_running_service(

@@ -36,7 +36,7 @@ def get_reply_reason(cluster: ClusterState) -> str | None:
 
 def banned_claimant(**changes: Any) -> Node:
     """Return n2 after a refused start: its claim is still open, but its resource is stopped."""
-    return claiming(state="stopped", awaiting=(), claim=90, ago_ms=0, **changes)
+    return claiming(state="stopped", pending_claims=(), claim=90, ago_ms=0, **changes)
 
 
 def previous_reply(reason: str, ago_ms: int = 1_000) -> dict[str, Reply]:

@@ -26,7 +26,7 @@ NEVER_GRANTED = {"holder": None, "term": 0, "rule": ""}
 
 def with_old_agent(node: Node) -> Node:
     assert node.report is not None
-    return replace(node, report=replace(node.report, followed=("eip",)))
+    return replace(node, report=replace(node.report, externally_managed=("eip",)))
 
 
 NOT_SET_UP = {

@@ -12,7 +12,7 @@ from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.text import quote_untrusted
 from eip_contract.report import ReasonCode, ResourceState
-from eip_contract.vote import LENT, Ballot, Vote
+from eip_contract.vote import GRANTED, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -145,7 +145,8 @@ DOWN = {
     "silent node keeps the quorum device's vote": (
         assess(n1(ago_ms=35_000, ballot=Ballot(12, 8, is_casting=True)),
                n2(**LOST_N1, next_node=""),
-           votes={N1: Vote(LENT, 12, 0)}), DOCTOR, "reach n1, which has the quorum device's vote",
+           votes={N1: Vote(GRANTED, 12, 0)}),
+        DOCTOR, "reach n1, which has the quorum device's vote",
     ),
     "resource starting": (assess(n1(state="starting"), n2()), "status web", "n1 is starting eip."),
     "resource runs only on the node without the IP": (
@@ -204,7 +205,9 @@ SERVED = {
         assess(n1(), with_ec2_state("stopping", n2())), NODE_2, "warning", "no", "according to EC2",
     ),
     "standby node never reported": (assess(n1(), node(2, None)), NODE_2, "warning", "no", "never"),
-    "unhealthy n2": (assess(n1(), n2(failing=("/a full",))), NODE_2, "warning", "no", "“/a full”"),
+    "unhealthy n2": (
+        assess(n1(), n2(health_failures=("/a full",))), NODE_2, "warning", "no", "“/a full”",
+    ),
     "failed standby node": (
         assess(n1(), n2(state="failed")), NODE_2, "warning", "no", "failed to run",
     ),
@@ -290,7 +293,8 @@ SERVED = {
         f"{N3}/unverified", "info", "yes", "Corosync cluster drill",
     ),
     "one of two standby nodes unhealthy": (
-        assess(n1(), n2(), n2(3, failing=("x",))), NODE_3, "info", "yes", "n3 cannot take over",
+        assess(n1(), n2(), n2(3, health_failures=("x",))),
+        NODE_3, "info", "yes", "n3 cannot take over",
     ),
     "one of two standby nodes dead": (
         assess(n1(), n2(), n2(3, ago_ms=60_000)), NODE_3, "warning", "yes", "n3 stopped reporting",
@@ -299,7 +303,7 @@ SERVED = {
         assess(n1(), n2(next_node=""), n2(3, ago_ms=60_000)), NODE_3, "warning", "no", "n3 stopped",
     ),
     "Pacemaker would choose the unhealthy standby node": (
-        assess(n1(), n2(next_node="n3"), n2(3, next_node="n3", failing=("x",))),
+        assess(n1(), n2(next_node="n3"), n2(3, next_node="n3", health_failures=("x",))),
         NODE_3, "warning", "no", "n3 is unhealthy",
     ),
     "only eligible standby node dead": (

@@ -28,7 +28,10 @@ def block(code: ReasonCode, subject: str) -> dict[str, Any]:
 
 FAILED = block(ReasonCode.RESOURCE_FAILED, "nginx")
 BANNED = block(ReasonCode.BANNED_BY_COMMAND, "web")
-UNHEALTHY = {**block(ReasonCode.NODE_UNHEALTHY, "a@1.service"), "failing": ("unit a@1.service",)}
+UNHEALTHY = {
+    **block(ReasonCode.NODE_UNHEALTHY, "a@1.service"),
+    "health_failures": ("unit a@1.service",),
+}
 CAUSES = [
     (FAILED, "nginx failed on", "crm_resource --cleanup --resource nginx"),
     ({**FAILED, "pacemaker_state": "standby"}, "failed", "crm_resource --cleanup --resource nginx"),
@@ -42,7 +45,7 @@ CAUSES = [
     ({"pacemaker_state": "standby"}, "n2 is in standby mode", "crm_standby --delete"),
     ({"pacemaker_state": "offline"}, "does not run Pacemaker", "systemctl start pacemaker"),
     (UNHEALTHY, "“unit a@1.service”", "systemctl restart a@1.service"),
-    ({"failing": ("tcp db:5432",)}, "“tcp db:5432”", "eip-agent status"),
+    ({"health_failures": ("tcp db:5432",)}, "“tcp db:5432”", "eip-agent status"),
     ({"ago_ms": 90_000}, "its agent is stopped", "systemctl restart eip-agent"),
 ]
 

@@ -129,7 +129,7 @@ TAKEOVER: list[Step] = [
     (2, {"request": progress("seen")}),
     (2, {"request": progress("moving")}),
     (1, {}),
-    (2, {"request": progress("moving"), "state": "starting", "awaiting": ("eip",)}),
+    (2, {"request": progress("moving"), "state": "starting", "pending_claims": ("eip",)}),
     (2, {"request": progress("done"), "state": "started"}),
 ]
 SCENARIOS = {

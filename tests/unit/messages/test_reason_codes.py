@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from eip_arbiter.decision.quorum_device import decide_vote
 from eip_contract.report import ReasonCode
-from eip_contract.vote import LENT, RECALLED
+from eip_contract.vote import GRANTED, RECALLED
 
 from tests.e2e.exhaustive.test_control_plane_noise import CODES, build_partition
 from tests.support.builders import N1, N3, NOW, POLICY
@@ -21,10 +21,10 @@ FORCE = "eip-arbiter failover web --to n2 --force"
     [
         (ReasonCode.RESOURCE_FAILED, "db has failed (fail count 1)", RECALLED),
         (ReasonCode.RESOURCE_FAILED, "db reached its migration threshold", RECALLED),
-        (ReasonCode.RESOURCE_DISABLED, "target-role of mail-jobs is Stopped", LENT),
-        (ReasonCode.RESOURCE_DISABLED, "target-role of failed-jobs is Stopped", LENT),
-        (ReasonCode.UNKNOWN, "db has failed (fail count 1)", LENT),
-        (None, "db has failed (fail count 1)", LENT),
+        (ReasonCode.RESOURCE_DISABLED, "target-role of mail-jobs is Stopped", GRANTED),
+        (ReasonCode.RESOURCE_DISABLED, "target-role of failed-jobs is Stopped", GRANTED),
+        (ReasonCode.UNKNOWN, "db has failed (fail count 1)", GRANTED),
+        (None, "db has failed (fail count 1)", GRANTED),
     ],
 )
 def test_active_nodes_vote_is_recalled_only_if_the_code_is_a_failure(

@@ -39,7 +39,7 @@ class Pattern:
 
     state: str
     pacemaker: str = "online"
-    failing: tuple[str, ...] = ()
+    health_failures: tuple[str, ...] = ()
     quorate: bool = True
     quorum_mode: str = "two_node"
     members: tuple[str, ...] = ("n1", "n2")
@@ -50,7 +50,7 @@ class Pattern:
     def claims(self) -> bool:
         """Whether this report is a claim, according to the definition in `decision.rules`."""
         running = self.pacemaker in ("online", "standby", "maintenance", "pending")
-        return self.state in ("started", "starting") and running and not self.failing
+        return self.state in ("started", "starting") and running and not self.health_failures
 
 
 def _generate_holders() -> Iterator[Pattern | None]:
@@ -170,17 +170,17 @@ class PatternRunner:
             Pattern("stopped", within_ms=10_000),
             Pattern("started", within_ms=10_000),
         )
-        for name, pattern, awaiting in (
+        for name, pattern, is_claiming in (
             ("n2", stopped, False),
             ("n1", started, True),
             ("n1", started, False),
             ("n2", stopped, False),
         ):
-            self._send_report(name, pattern, 99_000, awaiting=awaiting)
+            self._send_report(name, pattern, 99_000, is_claiming=is_claiming)
             self.now += 2_500
         self._begin, self._steady_state = self.now, self._state
 
-    def _send_report(self, name: str, pattern: Pattern, for_ms: int, *, awaiting: bool) -> None:
+    def _send_report(self, name: str, pattern: Pattern, for_ms: int, *, is_claiming: bool) -> None:
         self._seq += 1
         known = pattern.state != "missing"
         pacemaker_status = PacemakerStatus(
@@ -199,8 +199,8 @@ class PatternRunner:
             pacemaker_status,
             tuple(Suspect(peer, for_ms) for peer in pattern.suspects),
             {"eip": ResourceState(pattern.state, for_ms)} if known else {},
-            ("eip",) if awaiting and known else (),
-            pattern.failing,
+            ("eip",) if is_claiming and known else (),
+            pattern.health_failures,
             None,
         )
         self._arbiter.on_report(report, self.now)
@@ -218,7 +218,7 @@ class PatternRunner:
                 return None
             pattern = holder if name == "n1" else claimant
             assert pattern is not None
-            self._send_report(name, pattern, self.now - begin, awaiting=name == "n2")
+            self._send_report(name, pattern, self.now - begin, is_claiming=name == "n2")
             due[name] += pattern.within_ms + (HOLDER_DELAY_MS if name == "n1" else 0)
             address = self._state.addresses["eip"]
             if address.holder == IDS["n2"] and address.phase is Phase.SETTLED:

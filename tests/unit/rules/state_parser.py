@@ -87,11 +87,11 @@ def _parse_report(
         resources={
             r: _parse_state(f"{section.path}.resources.{r}", t) for r, t in resources.items()
         },
-        awaiting=section.take_strings("awaiting"),
-        failing=section.take_strings("failing"),
+        pending_claims=section.take_strings("awaiting"),
+        health_failures=section.take_strings("failing"),
         public_ips=None if ips == "unknown" else tuple(ips),
         delay_ms=section.take_duration_ms("late", "0 s"),
-        followed=section.take_strings("moved_externally"),
+        externally_managed=section.take_strings("moved_externally"),
         request=_parse_progress(section.take_section("progress"))
         if section.has("progress")
         else None,

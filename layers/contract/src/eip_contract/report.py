@@ -336,10 +336,10 @@ class NodeReport:
         pacemaker: The node's state in Pacemaker.
         suspects: The nodes that this node cannot reach.
         resources: The state of each floating IP's resource on this node, by resource name.
-        awaiting: The resources that are starting or running here, but whose IP has not been granted
-            to this node as far as the agent knows.
-        failing: The reasons why Pacemaker considers this node unhealthy, for display. They are the
-            names of the agent's failing health checks, if there are any.
+        pending_claims: The resources that are starting or running here, but whose IP has not been
+            granted to this node as far as the agent knows.
+        health_failures: The reasons why Pacemaker considers this node unhealthy, for display. They
+            are the names of the agent's failing health checks, if there are any.
         public_ips: The instance's public IPs according to the instance metadata service, or None
             if that service did not respond.
         request: The progress of a failover request to this node, if there is one.
@@ -349,9 +349,10 @@ class NodeReport:
         unconfigured: The IDs of the registered instances that are not in this node's Corosync node
             list. It is empty if the agent cannot determine them.
         corosync_cluster: The cluster's name in Corosync, or "" if it is unknown.
-        left: The node has stopped using the arbiter: the agent is shutting down, and has just
-            confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
-        followed: The resources whose IP is moved by another resource agent, such as `awseip`.
+        is_uninstalled: The node has stopped using the arbiter: the agent is shutting down, and has
+            just confirmed that Pacemaker has no `ocf:eip-arbiter:eip` resource.
+        externally_managed: The resources whose IP is moved by another resource agent, such as
+            `awseip`.
         ballot: The state of the node's quorum device, or None if the device is not configured.
         agent_version: The release of the agent, for display. It is "" if the agent omits it.
     """
@@ -368,14 +369,14 @@ class NodeReport:
     pacemaker: PacemakerStatus
     suspects: tuple[Suspect, ...] = ()
     resources: Mapping[str, ResourceState] = dataclasses.field(default_factory=dict)
-    awaiting: tuple[str, ...] = ()
-    failing: tuple[str, ...] = ()
+    pending_claims: tuple[str, ...] = ()
+    health_failures: tuple[str, ...] = ()
     public_ips: tuple[str, ...] | None = None
     request: RequestProgress | None = None
     peers: tuple[str, ...] = ()
     corosync_cluster: str = ""
-    left: bool = False
-    followed: tuple[str, ...] = ()
+    is_uninstalled: bool = False
+    externally_managed: tuple[str, ...] = ()
     ballot: Ballot | None = None
     absent_peers: tuple[str, ...] = ()
     unconfigured: tuple[str, ...] = ()
@@ -388,12 +389,20 @@ class NodeReport:
         Such a report suggests that the active node might have failed, so it starts a challenge. A
         challenge is a period in which the active node must report in order to keep its IP.
         """
-        return bool(self.suspects or self.awaiting)
+        return bool(self.suspects or self.pending_claims)
 
     def to_detail(self) -> dict[str, Any]:
         """Return the report as a JSON object, for use as the `detail` of an EventBridge event."""
         # These properties are omitted if they are empty or false.
-        optional = {name: list(getattr(self, name)) for name in _OPTIONAL_LISTS}
+        optional = {
+            "peers": list(self.peers),
+            "absent_peers": list(self.absent_peers),
+            "unconfigured": list(self.unconfigured),
+            "followed": list(self.externally_managed),
+            "left": self.is_uninstalled,
+            "corosync_cluster": self.corosync_cluster,
+            "agent_version": self.agent_version,
+        }
         return {
             "schema_version": SCHEMA_VERSION,
             "cluster_id": self.cluster_id,
@@ -411,13 +420,11 @@ class NodeReport:
             },
             "suspects": [dataclasses.asdict(suspect) for suspect in self.suspects],
             "resources": {name: state.to_detail() for name, state in self.resources.items()},
-            "awaiting": list(self.awaiting),
-            "health": {"ok": not self.failing, "failing": list(self.failing)},
+            "awaiting": list(self.pending_claims),
+            "health": {"ok": not self.health_failures, "failing": list(self.health_failures)},
             "public_ips": None if self.public_ips is None else list(self.public_ips),
             "request": None if self.request is None else dataclasses.asdict(self.request),
-            **{name: value for name, value in {**optional, "left": self.left}.items() if value},
-            **({"corosync_cluster": self.corosync_cluster} if self.corosync_cluster else {}),
-            **({"agent_version": self.agent_version} if self.agent_version else {}),
+            **{name: value for name, value in optional.items() if value},
             **({"ballot": self.ballot._asdict()} if self.ballot else {}),
         }
 
@@ -452,8 +459,8 @@ def parse_report(detail: Any) -> NodeReport:
         pacemaker=_read_pacemaker(reader.read_object("pacemaker", MAX_PROPERTIES)),
         suspects=_read_suspects(reader.read_list("suspects", MAX_NODES)),
         resources=_read_resources(reader),
-        awaiting=reader.read_strings("awaiting", NAME_PATTERN, MAX_RESOURCES),
-        failing=_read_failing_checks(reader.read_object("health", MAX_PROPERTIES)),
+        pending_claims=reader.read_strings("awaiting", NAME_PATTERN, MAX_RESOURCES),
+        health_failures=_read_failing_checks(reader.read_object("health", MAX_PROPERTIES)),
         public_ips=_read_public_ips(reader),
         request=_read_request(reader) if reader.has("request") else None,
         peers=reader.read_strings("peers", INSTANCE_ID_PATTERN, MAX_NODES),
@@ -461,11 +468,11 @@ def parse_report(detail: Any) -> NodeReport:
         unconfigured=reader.read_strings("unconfigured", INSTANCE_ID_PATTERN, MAX_NODES),
         corosync_cluster=reader.read_string("corosync_cluster") if has_corosync_cluster else "",
         agent_version=reader.read_string("agent_version") if reader.has("agent_version") else "",
-        left=reader.read_boolean("left"),
-        followed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
+        is_uninstalled=reader.read_boolean("left"),
+        externally_managed=reader.read_strings("followed", NAME_PATTERN, MAX_RESOURCES),
         ballot=_read_ballot(reader) if "ballot" in detail else None,
     )
-    for resource in report.awaiting:
+    for resource in report.pending_claims:
         if resource not in report.resources:
             reader.add_error("awaiting", f"{resource!a} is not listed in resources")
     if reader.errors:

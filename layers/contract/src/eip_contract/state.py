@@ -62,7 +62,7 @@ SEQ = "s"
 DELAY = "l"
 """How long the report took to reach the arbiter, in milliseconds."""
 NODE_NAME, BALLOT, RECEIVED_AT = "n", "b", "t"
-FOLLOWED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
+EXTERNALLY_MANAGED, PACEMAKER_STATE, REASON_CODES = "fo", "p", "rc"
 _SETUP_CODES = {ReasonCode.RESOURCE_MISSING.value, ReasonCode.MAINTENANCE_MODE.value}
 """The reason codes that a node reports before and during `eip-agent setup`."""
 
@@ -349,7 +349,7 @@ def read_plain_status(item: Mapping[str, Any]) -> ClusterStatus:
             last_report=_read_report_number(record),
             is_late=record.get(DELAY, 0) > MAX_DELAY_MS,
             is_voter=BALLOT in record and bool(addresses) and record[RECEIVED_AT] >= votes_from_ms,
-            predates_setup=bool(record.get(FOLLOWED))
+            predates_setup=bool(record.get(EXTERNALLY_MANAGED))
             or record.get(PACEMAKER_STATE) == "maintenance"
             or not _SETUP_CODES.isdisjoint(record.get(REASON_CODES, {}).values()),
         )

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 # The values of `Vote.state`.
-LENT = "lent"
+GRANTED = "lent"
 """The node is allowed to cast the vote as long as its reports reach the arbiter."""
 RECALLED = "recalled"
 """The node must stop its services and then return the vote. It keeps voting until then."""
@@ -79,7 +79,7 @@ class Vote(NamedTuple):
     """The arbiter's reply to a node that requested the vote.
 
     Attributes:
-        state: `LENT`, `RECALLED` or `REFUSED`.
+        state: `GRANTED`, `RECALLED` or `REFUSED`.
         ring: The `ring` of the ballot that this reply is for, or 0 if the arbiter no longer renews
             the lease because the node is not a member. `at_ms` is then when the renewals ended.
         votes_returned: How many times the node had returned the vote when it sent that ballot.

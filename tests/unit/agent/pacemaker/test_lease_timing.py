@@ -13,7 +13,7 @@ from eip_agent.node_state import (
 )
 from eip_agent.pacemaker.actions.qdevice import Lease
 from eip_contract.state import UNKNOWN_NODE, ClusterStatus
-from eip_contract.vote import LENT, REFUSED, Vote
+from eip_contract.vote import GRANTED, REFUSED, Vote
 
 from tests.support.builders import N1, N2
 
@@ -22,7 +22,7 @@ RING = 16
 
 @pytest.mark.parametrize(
     ("response", "seconds", "expected"),
-    [(REFUSED, 0.1, REFUSED), (LENT, 0.9, VOTE_PENDING), (LENT, 1.0, LENT)],
+    [(REFUSED, 0.1, REFUSED), (GRANTED, 0.9, VOTE_PENDING), (GRANTED, 1.0, GRANTED)],
 )
 def test_refusal_applies_immediately_and_vote_after_a_delay(
     response: str, seconds: float, expected: str
@@ -45,7 +45,7 @@ def test_refusal_applies_immediately_and_vote_after_a_delay(
 def test_voter_without_pacemaker_keeps_the_vote_only_if_it_serves(
     action: str, role: str, *, keeps_vote: bool
 ) -> None:
-    lease, votes = Lease(), {N1: Vote(LENT, RING, 0), N2: Vote(REFUSED, RING, 0)}
+    lease, votes = Lease(), {N1: Vote(GRANTED, RING, 0), N2: Vote(REFUSED, RING, 0)}
     for second in range(30):
         nodes = {N1: UNKNOWN_NODE._replace(last_report=(1, second))}
         state = NodeState(

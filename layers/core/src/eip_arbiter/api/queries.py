@@ -400,7 +400,7 @@ def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
         "members": list(report.members),
         "suspects": sorted(report.suspects),
         "resources": {name: resource.state for name, resource in report.resources.items()},
-        "failing": list(report.failing),
+        "failing": list(report.health_failures),
         "ec2": node.ec2_event.state if node.ec2_event else None,
     }
 
@@ -533,7 +533,7 @@ def _simulate_claims(
             suspects={failed_node.name: at_ms - context.now_ms},
             # A resource that is starting (for 0 ms so far) and awaiting its IP makes this a claim.
             resources={**report.resources, resource: ResourceState("starting", 0)},
-            awaiting=(resource,),
+            pending_claims=(resource,),
         )
         nodes[node.instance_id] = replace(node, report=claim, challenge_since_ms=context.now_ms)
     return replace(context.state, nodes=nodes)

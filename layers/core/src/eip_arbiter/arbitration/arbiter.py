@@ -240,7 +240,9 @@ class Arbiter:
         only once a minute, and a failover should not wait that long.
         """
         node = state.nodes.get(report.instance_id)
-        claimed = [address for name in report.awaiting if (address := state.addresses.get(name))]
+        claimed = [
+            address for name in report.pending_claims if (address := state.addresses.get(name))
+        ]
         return node is not None and any(
             node.nofailover  # The node is excluded from automatic failover.
             or address.is_foreign  # The address was last seen outside of the cluster.

@@ -136,7 +136,7 @@ class ArbitrationHandler:
 
 def _has_new_claim(report: NodeReport) -> bool:
     """Return True if the node has just begun to wait for an IP, so a delay would slow its start."""
-    awaited = (status for name, status in report.resources.items() if name in report.awaiting)
+    awaited = (status for name, status in report.resources.items() if name in report.pending_claims)
     return any(status.for_ms < OUTAGE_GRACE_MS for status in awaited)
 
 

@@ -147,7 +147,7 @@ def build_evidence(state: ClusterState) -> str:
                 "received_at_ms": node.report.received_at_ms,
                 "late_ms": node.report.delay_ms,
                 "pacemaker": node.report.pacemaker_state,
-                "healthy": not node.report.failing,
+                "healthy": not node.report.health_failures,
                 "members": node.report.members,
                 "suspects": sorted(node.report.suspects),
                 "resources": {name: status.state for name, status in node.report.resources.items()},

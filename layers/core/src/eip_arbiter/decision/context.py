@@ -100,7 +100,7 @@ class RuleContext:
         report = node.report
         return (
             report is not None
-            and self.address.resource in report.awaiting
+            and self.address.resource in report.pending_claims
             and report.sent_at_ms > self.address.changed_at_ms
         )
 
@@ -267,7 +267,11 @@ class RuleContext:
             return f"stopped reporting {format_age(self.now_ms - report.sent_at_ms)}"
         if report.pacemaker_state not in states:
             return liveness.NOT_ONLINE_REASONS[report.pacemaker_state]
-        return liveness.describe_failing_checks(report.failing) if report.failing else None
+        return (
+            liveness.describe_failing_checks(report.health_failures)
+            if report.health_failures
+            else None
+        )
 
     @cached_property
     def holder_release_reason(self) -> str | None:
@@ -326,7 +330,7 @@ class RuleContext:
         durations_ms = []
         if self.holder and self.holder.name in report.suspects:
             durations_ms.append(report.suspects[self.holder.name])
-        if self.address.resource in report.awaiting and self.is_claiming(node):
+        if self.address.resource in report.pending_claims and self.is_claiming(node):
             durations_ms.append(report.resources[self.address.resource].for_ms)
         if not durations_ms:
             return None

@@ -117,7 +117,7 @@ def has_claimed(node: Node, resource: str) -> bool:
     if (
         report is None
         or resource_state is None
-        or report.failing
+        or report.health_failures
         or resource_state.state not in CLAIMING_STATES
     ):
         return False
@@ -134,8 +134,8 @@ def release_reason(node: Node, resource: str) -> str | None:
     report = node.report
     if report is None:
         return None
-    if report.failing:
-        return describe_failing_checks(report.failing)
+    if report.health_failures:
+        return describe_failing_checks(report.health_failures)
     if report.pacemaker_state == "offline":
         return "is not running Corosync"  # An agent reports "offline" only in that case.
     if get_resource_state(node, resource) in NOT_RUNNING_STATES:
@@ -150,17 +150,17 @@ def release_reason(node: Node, resource: str) -> str | None:
 
 def has_left(node: Node | None) -> bool:
     """Return True if the node last reported that its cluster no longer uses the arbiter."""
-    return bool(node and node.report and node.report.left)
+    return bool(node and node.report and node.report.is_uninstalled)
 
 
 def is_moved_externally(node: Node, resource: str) -> bool:
     """Return True if another resource agent, such as awseip, might be moving the resource's IP.
 
     That is the case if the node's cluster no longer uses the arbiter, or if the node lists the
-    resource in `followed`. An unexpected move of the IP might then be a failover by the other
-    agent, which the arbiter must not undo.
+    resource in `externally_managed`. An unexpected move of the IP might then be a failover by the
+    other agent, which the arbiter must not undo.
     """
-    return has_left(node) or bool(node.report and resource in node.report.followed)
+    return has_left(node) or bool(node.report and resource in node.report.externally_managed)
 
 
 def describe_failing_checks(failing: tuple[str, ...]) -> str:

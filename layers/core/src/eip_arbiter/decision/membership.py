@@ -60,7 +60,7 @@ def update_membership(state: ClusterState, report: NodeReport) -> Membership:
     # A node that has just joined sees the other nodes before it learns their instance IDs, so its
     # list of peers can be incomplete. List the sender as unverified only once it has identified
     # every node that it sees (the + 1 is the sender itself), or is waiting for an IP.
-    is_conclusive = report.awaiting or len(report.peers) + 1 >= len(report.pacemaker.members)
+    is_conclusive = report.pending_claims or len(report.peers) + 1 >= len(report.pacemaker.members)
     is_unlisted = sender_id not in holder_ids and sender_id not in membership.unverified
     if is_conclusive and is_unlisted and report.corosync_cluster:
         unverified = {**membership.unverified, sender_id: report.corosync_cluster}

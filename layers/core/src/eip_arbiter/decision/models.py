@@ -150,15 +150,16 @@ class LastReport:
         members: The names of the nodes in the node's partition.
         resources: The state of each monitored resource on the node, by resource name.
         suspects: For how many milliseconds each lost peer has been unreachable, by node name.
-        awaiting: The resources that the node is starting or running although it does not know of a
-            grant of their IPs to itself.
-        failing: The node's failing health checks.
+        pending_claims: The resources that the node is starting or running although it does not know
+            of a grant of their IPs to itself.
+        health_failures: The node's failing health checks.
         public_ips: The public IPs in the instance metadata, or None if that could not be read.
         request: The node's progress on a failover request that targets it.
         delay_ms: How long the report was in transit, beyond the one-second resolution of its
             timestamp. It is 0 if the report arrived immediately.
-        left: Whether the agent stopped because the cluster no longer uses the arbiter.
-        followed: The resources whose IP is moved by another resource agent, such as awseip.
+        is_uninstalled: Whether the agent stopped because the cluster no longer uses the arbiter.
+        externally_managed: The resources whose IP is moved by another resource agent, such as
+            awseip.
         ballot: The state of the node's quorum device, if it has one.
         unconfigured: The IDs of the instances that are not in the node's Corosync node list.
         agent_version: The release of the agent, for display. It is "" if the agent omits it, and
@@ -176,13 +177,13 @@ class LastReport:
     members: tuple[str, ...]
     resources: Mapping[str, ResourceState]
     suspects: Mapping[str, int] = field(default_factory=dict)
-    awaiting: tuple[str, ...] = ()
-    failing: tuple[str, ...] = ()
+    pending_claims: tuple[str, ...] = ()
+    health_failures: tuple[str, ...] = ()
     public_ips: tuple[str, ...] | None = None
     request: RequestProgress | None = None
     delay_ms: int = 0
-    left: bool = False
-    followed: tuple[str, ...] = ()
+    is_uninstalled: bool = False
+    externally_managed: tuple[str, ...] = ()
     ballot: Ballot | None = None
     unconfigured: tuple[str, ...] = ()
     agent_version: str = ""
@@ -207,15 +208,15 @@ class LastReport:
             members=report.pacemaker.members,
             suspects={suspect.node_name: suspect.for_ms for suspect in report.suspects},
             resources=dict(report.resources),
-            awaiting=report.awaiting,
-            failing=report.failing,
+            pending_claims=report.pending_claims,
+            health_failures=report.health_failures,
             public_ips=report.public_ips,
             request=report.request,
             delay_ms=delay_ms,
-            left=report.left,
+            is_uninstalled=report.is_uninstalled,
             # Claims are the largest and most frequent reports, and each KB costs a write unit.
-            agent_version="" if report.awaiting else report.agent_version,
-            followed=report.followed,
+            agent_version="" if report.pending_claims else report.agent_version,
+            externally_managed=report.externally_managed,
             ballot=report.ballot,
             unconfigured=report.unconfigured,
         )

@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from eip_contract.report import ReasonCode, ResourceState
-from eip_contract.vote import LENT, RECALLED, REFUSED, SYNC_TIMEOUTS_MS, VOTE_EXPIRY_MS, Vote
+from eip_contract.vote import GRANTED, RECALLED, REFUSED, SYNC_TIMEOUTS_MS, VOTE_EXPIRY_MS, Vote
 
 from eip_arbiter.decision import liveness, rules
 from eip_arbiter.decision.context import RuleContext
@@ -57,7 +57,7 @@ _NO_RECALL_CODES = (
 )
 """The reasons that rule out a recall: the service is stopped on purpose or cannot be stopped."""
 _VOTE_MESSAGES = {
-    LENT: "keeps the quorum device's vote: the recall is canceled",
+    GRANTED: "keeps the quorum device's vote: the recall is canceled",
     RECALLED: "must stop its services and return the quorum device's vote",
 }
 """The history message for each change of a vote's state. It follows the node's name."""
@@ -157,7 +157,7 @@ def _continue_lease(
         return None
     if voter not in requesters:
         return vote
-    vote_state = RECALLED if _should_recall_vote(context, voter, vote, requesters) else LENT
+    vote_state = RECALLED if _should_recall_vote(context, voter, vote, requesters) else GRANTED
     return vote._replace(state=vote_state, ring=ballot.ring, votes_returned=ballot.votes_returned)
 
 
@@ -165,7 +165,7 @@ def _give_free_vote(
     state: ClusterState, context: RuleContext, candidates: list[Node]
 ) -> tuple[str, Vote | None, str | None]:
     """Return the new voter's ID, its vote and the history message, or ("", None, None)."""
-    previous = state.votes.get(state.vote_holder, Vote(LENT, _NO_RING, 0))
+    previous = state.votes.get(state.vote_holder, Vote(GRANTED, _NO_RING, 0))
     active_interface = (context.holder or context.address).interface_id
 
     def rank(node: Node) -> tuple[bool, bool, bool]:
@@ -178,7 +178,7 @@ def _give_free_vote(
         reason = "it is still voting" if ballot.is_casting else _reason_to_give_vote(context, node)
         if reason:
             handovers = previous.handovers + (previous.state == RECALLED)
-            vote = Vote(LENT, ballot.ring, ballot.votes_returned, context.now_ms, handovers)
+            vote = Vote(GRANTED, ballot.ring, ballot.votes_returned, context.now_ms, handovers)
             return node.instance_id, vote, f"{node.name} gets the quorum device's vote: {reason}"
     return "", None, None
 

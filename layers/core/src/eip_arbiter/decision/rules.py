@@ -198,12 +198,8 @@ def _should_finish_move(context: RuleContext) -> bool:
     return not isinstance(automatic_decision, Grant) or automatic_decision.holder == address.holder
 
 
-def r050_unclaimed(context: RuleContext) -> Decision | None:
-    """Grant an IP that has no active node to a node that claims it.
-
-    In this rule's name, "unclaimed" means that the IP has no holder. It does not mean that there is
-    no claim: like every grant by a rule, this grant requires a claim.
-    """
+def r050_no_holder(context: RuleContext) -> Decision | None:
+    """Grant an IP that has no active node to a node that claims it."""
     if context.address.holder is not None or context.best_claimant is None:
         return None
     return _build_grant(context, "R050", context.best_claimant, "it had no active node")
@@ -337,7 +333,7 @@ def r999_keep(context: RuleContext) -> Decision:
 
 # The rules that choose a node from the reports alone, in order of evaluation.
 AUTOMATIC_RULES: tuple[Rule, ...] = (
-    r050_unclaimed,
+    r050_no_holder,
     r060_instance_stopping,
     r061_holder_released,
     r070_silent,

@@ -329,9 +329,11 @@ def is_awaiting_setup(context: RuleContext) -> bool:
     cluster that is leaving also uses another resource agent, but it needs no setup.
     """
     reports = list_reachable_reports(context)
-    is_followed = any(context.address.resource in report.followed for report in reports)
-    is_leaving = any(report.left for report in reports) or liveness.has_left(context.holder)
-    return (is_followed and not is_leaving) or _is_resource_uncreated(context)
+    is_external = any(context.address.resource in report.externally_managed for report in reports)
+    is_leaving = any(report.is_uninstalled for report in reports) or liveness.has_left(
+        context.holder
+    )
+    return (is_external and not is_leaving) or _is_resource_uncreated(context)
 
 
 def _is_resource_uncreated(context: RuleContext) -> bool:
@@ -508,7 +510,7 @@ def _may_serve_without_grant(context: RuleContext, node: Node) -> bool:
     report, address = node.report, context.address
     if report is None:
         return False
-    if address.resource in report.followed and not context.is_fresh(node):
+    if address.resource in report.externally_managed and not context.is_fresh(node):
         # The other resource agent works without reports, as long as the node is in Corosync.
         is_member = any(node.name in peer.members for peer in list_reachable_reports(context))
         return is_member and not (context.holder and context.is_claiming(context.holder))
@@ -516,7 +518,7 @@ def _may_serve_without_grant(context: RuleContext, node: Node) -> bool:
     # report from that period is therefore no evidence of a manual move.
     is_current = report.sent_at_ms - address.changed_at_ms >= DESCRIBE_LAG_MS
     is_in_metadata = is_current and address.ip in (report.public_ips or ())
-    has_ip = is_in_metadata or address.resource in report.followed
+    has_ip = is_in_metadata or address.resource in report.externally_managed
     is_running = context.resource_state(node) == "started"
     return has_ip and is_running and not unreachable_reason(context, node)
 
@@ -805,4 +807,4 @@ def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | No
         return advice, command
     # Only the operator knows which program should respond to a TCP or HTTP check.
     advice = "repair the checked service, or remove the check if Pacemaker manages that service"
-    return (advice, "eip-agent status") if node.report.failing else None
+    return (advice, "eip-agent status") if node.report.health_failures else None

@@ -4,7 +4,7 @@ When the two nodes lose contact, each needs the device's vote to keep quorum. A 
 vote by including a ballot in its reports to the arbiter, the service on AWS that decides failovers.
 The node then reads the response from the arbiter's status:
 
-- `LENT`: the node may vote for the duration of a lease, which each acknowledged report renews.
+- `GRANTED`: the node may vote for the duration of a lease, which each acknowledged report renews.
 - `RECALLED`: the same, but the node must stop its services and then return the vote.
 - `REFUSED`: the other node has the vote.
 
@@ -22,7 +22,7 @@ import ctypes
 import select
 import time
 
-from eip_contract.vote import DEVICE_TIMEOUT_MS, LEASE_MS, LENT, RECALLED, REFUSED, Ballot
+from eip_contract.vote import DEVICE_TIMEOUT_MS, GRANTED, LEASE_MS, RECALLED, REFUSED, Ballot
 
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
@@ -220,7 +220,7 @@ class Lease:
         # status than the previous read, so ignore a status that lacks the report on which the lease
         # is based.
         if response and acked_report >= self._lease_report:
-            is_granted = response in (LENT, RECALLED)
+            is_granted = response in (GRANTED, RECALLED)
             self._expires_at = self._lease_report_sent_at + LEASE_MS / 1000 if is_granted else NEVER
         # A node that can send but not receive would renew a vote that it cannot use. It therefore
         # returns the vote, even one that it does not know about, after a lease without a response.
