@@ -24,7 +24,6 @@ Heartbeats:
 Inputs:
     source: The interface to the cluster manager.
     pacemaker/: The implementation of that interface for Pacemaker and Corosync.
-    health: Optional local health checks.
 
 Support:
     node_state, state_store: The node state that all threads share.

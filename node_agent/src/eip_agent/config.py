@@ -35,13 +35,10 @@ _ENDPOINTS = ("auto", "ipv4", "dualstack")
 _LOG_LEVELS = ("debug", "info", "warning", "error")
 _BUS = re.compile(r"(arn:[a-z-]+:events:[a-z0-9-]+:[0-9]{12}:event-bus/)?[A-Za-z0-9._/-]{1,256}\Z")
 _TABLE = re.compile(r"[A-Za-z0-9._-]{3,255}\Z", re.ASCII)
-_UNIT = re.compile(r"[A-Za-z0-9_][A-Za-z0-9:_.\\@-]*\.[a-z]+\Z", re.ASCII)
 _PORT = r"([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
 _HOST = r"([A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
-_TCP = re.compile(rf"{_HOST}:{_PORT}\Z", re.ASCII)
 _URL = re.compile(rf"https?://{_HOST}(:{_PORT})?/?\Z", re.ASCII)
 _PROXY = re.compile(rf"http://{_HOST}:{_PORT}/?\Z", re.ASCII)
-_HTTP = re.compile(rf"http://{_HOST}(:{_PORT})?(/[!-~]*)?\Z", re.ASCII)
 _METRICS = re.compile(r"/.+\.prom\Z")  # node_exporter ignores files with other extensions.
 
 _EXPECTED_NAME = "1 to 64 letters, digits, dots, dashes and underscores with no leading dot or dash"
@@ -58,7 +55,6 @@ _AWS_VARIABLES = {
 }
 """Standard AWS environment variables, and the settings for which they provide a default."""
 
-_MAX_HEALTH_CHECKS = 16
 _MAX_SOCKET_PATH_BYTES = 107  # Linux allows 108 bytes, including the terminating NUL.
 _MIN_CLAIM_SECONDS = 0.1
 _MAX_DURATION_SECONDS = 300  # The longest report deadline that the report format allows.
@@ -121,13 +117,6 @@ class Settings:
         state_dir: The directory for state that must survive a reboot.
         metadata_endpoint: The URL of IMDS.
         corosync_cfgtool: A command line that shows Corosync's links. If empty, libcfg is used.
-        health_units: The systemd units that must be active.
-        health_tcp: The `host:port` pairs that must accept a connection.
-        health_http: The URLs that must return a 2xx or 3xx status.
-        health_seconds: The interval between health checks.
-        health_timeout_seconds: The timeout of one health check.
-        health_failures: The number of consecutive failures that mark the node as unhealthy.
-        health_successes: The number of consecutive successes that mark the node as healthy again.
         unreachable_command: A command line to run when the arbiter becomes unreachable or recovers.
         metrics_file: A file for Prometheus metrics. If empty, no file is written.
         metrics_port: A port on 127.0.0.1 for Prometheus metrics. If empty, no port is opened.
@@ -159,24 +148,10 @@ class Settings:
     state_dir: str = _setting("/var/lib/eip-agent", os.path.isabs, "an absolute path")
     metadata_endpoint: str = _setting("http://169.254.169.254", _URL.match, _EXPECTED_URL)
     corosync_cfgtool: str = _setting("", _is_command, _EXPECTED_COMMAND)
-    health_units: tuple[str, ...] = _setting(
-        (), _UNIT.match, "the name of a unit such as a.service"
-    )
-    health_tcp: tuple[str, ...] = _setting((), _TCP.match, "host:port")
-    health_http: tuple[str, ...] = _setting((), _HTTP.match, "an http URL")
-    health_seconds: float = 5.0
-    health_timeout_seconds: float = 2.0
-    health_failures: int = 3
-    health_successes: int = 2
     unreachable_command: str = _setting("", _is_command, _EXPECTED_COMMAND)
     metrics_file: str = _setting("", _METRICS.match, "an absolute path that ends in .prom")
     metrics_port: str = _setting("", re.compile(rf"{_PORT}\Z", re.ASCII).match, "a port")
     log_level: str = _setting("info", _LOG_LEVELS.__contains__, f"one of {', '.join(_LOG_LEVELS)}")
-
-    @property
-    def health_targets(self) -> tuple[str, ...]:
-        """All systemd units, `host:port` pairs and URLs that the health checks monitor."""
-        return self.health_units + self.health_tcp + self.health_http
 
     def get_endpoint_url(self, service: str) -> str:
         """Return the configured URL for an AWS service, or "" to use its standard endpoints."""
@@ -201,7 +176,9 @@ def load_settings(path: str, environ: Mapping[str, str]) -> Settings:
     fields = {field.name: field for field in dataclasses.fields(Settings)}
     values: dict[str, Any] = {}
     for name, text in _merge_environment(file_values, environ).items():
-        if name not in fields:
+        if name.startswith("health_"):
+            errors.append(f"{name}: no longer supported (see NODE HEALTH in eip-agent.conf(5))")
+        elif name not in fields:
             errors.append(f"{name}: no such setting")
         elif name == "function_url" and text.strip() == NO_URL:
             # The arbiter's CloudFormation stack outputs "none" if its function URL is disabled.
@@ -251,17 +228,12 @@ def _merge_environment(
 def _parse_value(field: dataclasses.Field[Any], text: str, errors: list[str]) -> object:
     """Parse the text of one setting, and append any errors to `errors`.
 
-    The type of the field's default selects the format. A float is a duration, an int is a count,
-    and a tuple is a list separated by commas or spaces. An invalid number is replaced with 1, so
-    that validation can continue.
+    The type of the field's default selects the format. A float is a duration, and a tuple is a list
+    separated by commas or spaces. An invalid duration is replaced with 1, so that validation can
+    continue.
     """
     if isinstance(field.default, float):
         return _parse_seconds(field.name, text, errors)
-    if isinstance(field.default, int):
-        if re.match(r"[1-9][0-9]?\Z", text, re.ASCII):
-            return int(text)
-        errors.append(f"{field.name}: {text!r} is not a whole number from 1 to 99")
-        return 1
     # `_setting` stored the validator and a description of valid values in the field's metadata.
     is_valid, expected = field.metadata["is_valid"], field.metadata["expected"]
     is_list = isinstance(field.default, tuple)
@@ -324,6 +296,3 @@ def _check_limits(settings: Settings) -> Iterator[str]:
             yield f"resources: {name!r} is listed more than once"
     if len(os.fsencode(settings.socket)) > _MAX_SOCKET_PATH_BYTES:
         yield f"socket: {settings.socket!r} is longer than {_MAX_SOCKET_PATH_BYTES} bytes"
-    check_count = len(settings.health_targets)
-    if check_count > _MAX_HEALTH_CHECKS:
-        yield f"health_*: {check_count} checks exceed the limit of {_MAX_HEALTH_CHECKS}"

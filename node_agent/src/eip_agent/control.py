@@ -416,7 +416,6 @@ class RequestHandler:
             },
             # The resources whose refused start or lost IP still needs a cleanup in Pacemaker.
             "refused_starts": self._source.list_pending_cleanups(),
-            "failing_checks": list(self._store.peek().failing_checks),
         }
 
 

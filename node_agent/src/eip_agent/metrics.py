@@ -46,7 +46,7 @@ METRICS = {
     "pacemaker_state": "This node's state in Pacemaker: 1 for the current state, otherwise 0.",
     "quorate": "Whether this node's partition has quorum.",
     "peer_reachable": "Whether Pacemaker and Corosync reach the peer. Absent if it left cleanly.",
-    "node_healthy": "Whether Pacemaker's node health lets resources run here.",
+    "node_healthy": "Whether this node's health in Pacemaker is green or yellow, and not red.",
     "resource_state": "The resource's state on this node: 1 for the current state, otherwise 0.",
     "resource_could_run": "Whether Pacemaker could run the resource here.",
     "failover_possible": "Whether Pacemaker would move the resource if the active node failed.",

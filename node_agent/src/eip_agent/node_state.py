@@ -333,8 +333,6 @@ class Readiness:
     Attributes:
         placements: The scheduler's prediction for each watched resource.
         checked_at: When the predictions were last known to be current.
-        ignored_health_problems: The messages in `ClusterView.health_problems` that do not prevent
-            Pacemaker from running a watched resource on this node.
         cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
         missing_services: By watched resource, the value of `ResourceState.missing_service`.
         starts_before_promotion: The watched resources that lack a promotion order.
@@ -344,7 +342,6 @@ class Readiness:
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
     checked_at: float = NEVER
-    ignored_health_problems: tuple[str, ...] = ()
     cluster_name: str = ""
     missing_services: Mapping[str, MissingService] = dataclasses.field(default_factory=dict)
     starts_before_promotion: frozenset[str] = frozenset()
@@ -449,7 +446,6 @@ class NodeState:
         pending_cleanups: The resources whose start the daemon refused, or whose IP it found lost.
             Pacemaker records both as failures, which the daemon has yet to clean up.
         unconfigured: The IDs of the arbiter's instances that are not in Corosync's node list.
-        failing_checks: The names of the local health checks that are failing.
     """
 
     node_name: str
@@ -467,7 +463,6 @@ class NodeState:
     last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)
     pending_cleanups: frozenset[str] = frozenset()
     unconfigured: tuple[str, ...] = ()
-    failing_checks: tuple[str, ...] = ()
 
     def replace(self, **changes: Any) -> NodeState:
         """Return a shallow copy with some fields changed.

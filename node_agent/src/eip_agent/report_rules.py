@@ -19,7 +19,7 @@ import dataclasses
 import re
 from collections.abc import Mapping
 
-from eip_contract.report import MAX_RESOURCES, NodeReport, ReasonCode, ResourceState
+from eip_contract.report import NodeReport, ResourceState
 from eip_contract.state import SETTLED, AddressStatus
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
@@ -83,22 +83,11 @@ def is_running_here_and_on_holder(
 
 
 def list_health_failures(snapshot: NodeState) -> tuple[str, ...]:
-    """Return the reasons why this node is unhealthy: its failing checks, or Pacemaker's reason.
+    """Return why Pacemaker considers this node unhealthy, even if it runs resources here anyway.
 
-    The result is empty if the last cluster poll failed, because the data is then outdated. It is
-    also empty if Pacemaker tolerates the failures, through `allow-unhealthy-nodes` or
-    `node-health-base`. Pacemaker may then run the service here, and the service needs its IP.
+    The result is empty if the last cluster poll failed, because the data is then outdated.
     """
-    failures = () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_problems
-    # The periodic readiness check asks Pacemaker's scheduler which failures it tolerates. Use that
-    # result only if it is recent and covers exactly the current failures.
-    is_tolerated = (
-        snapshot.now - snapshot.readiness.checked_at <= PLACEMENT_MAX_AGE_SECONDS
-        and failures == snapshot.readiness.ignored_health_problems
-    )
-    # A URL's query string can contain a secret, and a report allows 120 characters for each name.
-    names = tuple(name.partition("?")[0][:120] for name in snapshot.failing_checks[:MAX_RESOURCES])
-    return () if is_tolerated or not failures else names or failures
+    return () if snapshot.errors.cluster_poll else snapshot.pacemaker.health_problems
 
 
 def choose_report_interval(
@@ -288,13 +277,6 @@ def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> 
         placement = dataclasses.replace(placement, reason_code=code, reason=message)
     missing = snapshot.readiness.missing_services.get(resource)
     subject = placement.reason_subject
-    if placement.reason_code is ReasonCode.NODE_UNHEALTHY:
-        checks = (name.partition(" ") for name in snapshot.failing_checks)
-        subject = next((target for kind, _, target in checks if kind == "unit"), "")
-        # Alerts suggest restarting this unit, which could run a Pacemaker resource on two nodes.
-        service = re.escape(subject.removesuffix(".service"))
-        if re.search(rf'resource_agent="[^"]*:{service}(\.service)?"', snapshot.poll.crm_mon_xml):
-            subject = ""
     return dataclasses.replace(
         state,
         could_run=placement.could_run,

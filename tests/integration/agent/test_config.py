@@ -106,13 +106,7 @@ def test_service_endpoints_come_from_the_file_or_from_aws_variables(tmp_path: Pa
         (f"socket = /{'x' * 120}", "xx' is longer than 107 bytes"),
         ("state_dir = var", "state_dir: 'var' is not an absolute path"),
         ("unreachable_command = mail 'x", 'unreachable_command: "mail \'x" is not a command'),
-        ("health_units = web.service web", "health_units: 'web' is not the name of a unit"),
-        ("health_tcp = a:1 a", "health_tcp: 'a' is not host:port"),
-        ("health_http = https://x", "health_http: 'https://x' is not an http URL"),
-        (
-            f"health_units = {' '.join(f'u{n}.service' for n in range(17))}",
-            "17 checks exceed the limit of 16",
-        ),
+        ("health_tcp = a:1", "health_tcp: no longer supported (see NODE HEALTH in"),
         ("metrics_file = /run/eip-agent/metrics", "/metrics' is not an absolute path that ends in"),
         ("metrics_port = 0.0.0.0:80", "metrics_port: '0.0.0.0:80' is not a port"),
     ],
@@ -124,20 +118,6 @@ def test_error_names_the_setting_and_its_value(tmp_path: Path, line: str, messag
         load(tmp_path, "\n".join([*lines, line]))
     assert message in str(caught.value)
     assert ": required" not in str(caught.value), "an invalid setting is not also missing"
-
-
-def test_health_check_settings_are_parsed(tmp_path: Path) -> None:
-    settings = load(
-        tmp_path,
-        MINIMAL_CONFIG + "health_units = postgresql@15-main.service, dev-disk-by\\x2did.mount\n"
-        "health_tcp = [::1]:5432 db.local:65535\n"
-        "health_http = http://127.0.0.1:8080/healthz?full=1 http://localhost\n"
-        "health_failures = 5\n",
-    )
-    assert settings.health_units == ("postgresql@15-main.service", "dev-disk-by\\x2did.mount")
-    assert settings.health_tcp == ("[::1]:5432", "db.local:65535")
-    assert len(settings.health_http) == 2
-    assert (settings.health_failures, settings.health_successes) == (5, 2)
 
 
 @pytest.mark.parametrize(
@@ -154,15 +134,6 @@ def test_health_check_settings_are_parsed(tmp_path: Path) -> None:
         "claim_seconds = 0.01",
         "read_seconds = 9.9",
         f"socket = /{'x' * 120}",
-        "health_units = --user.service",
-        "health_units = nginx",
-        "health_tcp = 127.0.0.1",
-        "health_tcp = 127.0.0.1:65536",
-        "health_http = https://127.0.0.1/",
-        "health_http = http://127.0.0.1:0/",
-        "health_failures = 0",
-        "health_successes = 1.5",
-        f"health_units = {' '.join(f'u{n}.service' for n in range(17))}",
     ],
 )
 def test_invalid_or_conflicting_settings_are_rejected(tmp_path: Path, line: str) -> None:

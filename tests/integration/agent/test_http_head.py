@@ -7,11 +7,11 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
+from urllib.parse import urlsplit
 
 import pytest
-from eip_agent import health
 from eip_agent.aws.http import HttpConnection
-from eip_agent.config import Settings
+from eip_agent.system import HttpHeadReader
 
 EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n"
 SUCCESSES = {
@@ -51,21 +51,19 @@ def fake_server(*responses: list[bytes]) -> Iterator[tuple[str, list[bytes]]]:
         yield f"http://127.0.0.1:{server.getsockname()[1]}/", requests
 
 
-def is_healthy(url: str) -> bool | None:
-    return health.build_checks(Settings(health_http=(url,)))[url](30.0)
+def is_success(url: str) -> bool:
+    with socket.create_connection(("127.0.0.1", urlsplit(url).port or 0)) as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        try:
+            return HttpHeadReader(connection, 30.0, 65536).read_status() in (200, 204)
+        except OSError:
+            return False
 
 
 @pytest.mark.parametrize("name", [*SUCCESSES, *FAILURES])
-def test_health_check_follows_the_final_status(name: str) -> None:
+def test_reader_returns_the_final_status(name: str) -> None:
     with fake_server({**SUCCESSES, **FAILURES}[name]) as (url, _):
-        assert is_healthy(url) is (name in SUCCESSES)
-
-
-def test_health_check_sends_http_1_1_and_does_not_keep_the_connection() -> None:
-    with fake_server(SUCCESSES["no reason"]) as (url, requests):
-        is_healthy(url)
-    assert requests[0].startswith(b"GET / HTTP/1.1\r\n")
-    assert b"\r\nConnection: close\r\n" in requests[0]
+        assert is_success(url) is (name in SUCCESSES)
 
 
 @pytest.mark.parametrize("name", SUCCESSES)

@@ -33,7 +33,7 @@ UNEXPLAINED = "n1 is not running the resource"
         pytest.param("", FAILURE.format("nginx", 1), "nginx has failed", id="crash"),
         pytest.param("", BAN.format("nginx"), "cli-ban-nginx-on-n1 bans nginx", id="ban"),
         pytest.param('standby="true"', "", "n1 is in standby mode", id="standby mode"),
-        pytest.param('health="red"', "", "unit proxy.service", id="health check"),
+        pytest.param('health="red"', "", "Pacemaker node health is red", id="node health"),
         pytest.param('shutdown="true"', "", "n1 is shutting down Pacemaker", id="shutdown"),
         pytest.param("", '<status code="102"/>', "n1 is not running Corosync", id="Corosync"),
         pytest.param("", FAILURE.format("nginx", 3), UNEXPLAINED, id="recovered failure"),
@@ -47,7 +47,6 @@ def test_move_names_its_cause_although_the_forecast_predates_the_stop(
     xml = CRM_MON.format(attribute, section)
     agent = build_node_state(
         pacemaker=parse_crm_mon(xml, "n1", ["eip"]),
-        failing_checks=("unit proxy.service",),
         arbiter__status=status(ME),
         readiness__placements={"eip": Placement(True, "n2", service=("eip", "nginx"))},
         readiness__checked_at=99.0,

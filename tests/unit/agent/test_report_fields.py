@@ -14,7 +14,6 @@ from eip_agent.node_state import (
 )
 from eip_agent.ownership import find_lost_peers, get_resource_state
 from eip_agent.report_rules import (
-    PLACEMENT_MAX_AGE_SECONDS,
     choose_report_interval,
     classify_cause,
     extract_significant_fields,
@@ -230,22 +229,6 @@ def test_health_failures_are_omitted_after_a_failed_poll() -> None:
     red = build_node_state(pacemaker=with_view(health_problems=("Pacemaker node health is red",)))
     assert list_health_failures(red) == ("Pacemaker node health is red",)
     assert list_health_failures(with_fields(red, errors__cluster_poll="no response")) == ()
-
-
-def test_health_failures_are_omitted_while_pacemaker_tolerates_them() -> None:
-    failures = ("Pacemaker node health is red",)
-    tolerated = build_node_state(
-        pacemaker=with_view(health_problems=failures),
-        readiness__checked_at=99.0,
-        readiness__ignored_health_problems=failures,
-    )
-    assert list_health_failures(tolerated) == ()
-    assert (
-        list_health_failures(with_fields(tolerated, readiness__ignored_health_problems=()))
-        == failures
-    )
-    long_ago = tolerated.now - PLACEMENT_MAX_AGE_SECONDS - 1
-    assert list_health_failures(with_fields(tolerated, readiness__checked_at=long_ago)) == failures
 
 
 @pytest.mark.parametrize(

@@ -38,7 +38,6 @@ def build_response(**changes: Any) -> dict[str, Any]:
         "addresses": {"eip": address},
         "node_names": {"i-2": "n2"},
         "refused_starts": ["eip"],
-        "failing_checks": ["unit web.service"],
     }
     failing = changes.keys() & {"publishing", "state_reads", "cluster_polls", "metadata"}
     return response | {"error_codes": dict.fromkeys(failing, "timeout")} | changes
@@ -48,7 +47,6 @@ def test_status_lists_problems_before_the_other_sections() -> None:
     assert format_status(build_response(), NOW).splitlines() == [
         "agent        version 1.0",
         "problems     this node cannot reach n2 (for 4 s)",
-        "             health check is failing: unit web.service",
         "             a start of eip was refused; the agent will clean up the failure",
         "cluster      Pacemaker online, quorate (two_node), members: n1",
         "             eip: starting",
@@ -60,7 +58,7 @@ def test_status_lists_problems_before_the_other_sections() -> None:
 
 
 def test_status_of_a_healthy_node_lists_no_problems() -> None:
-    response = build_response(refused_starts=[], failing_checks=[])
+    response = build_response(refused_starts=[])
     response["report"] |= {"suspects": []}
     assert "problems     none detected on this node" in format_status(response, NOW)
 

@@ -17,7 +17,6 @@ from eip_contract.report import RequestProgress
 
 from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
-from eip_agent.health import HealthMonitor
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import Logger
 from eip_agent.ownership import is_view_current
@@ -27,7 +26,8 @@ from eip_agent.pacemaker.actions.duplicates import DuplicateCleanup
 from eip_agent.pacemaker.actions.failover_requests import FailoverRequests
 from eip_agent.pacemaker.actions.merge_bans import MergeBans
 from eip_agent.pacemaker.actions.move_bans import MoveBans
-from eip_agent.pacemaker.actions.node_attribute import HealthAttribute, NodeAttribute
+from eip_agent.pacemaker.actions.node_attribute import NodeAttribute
+from eip_agent.pacemaker.actions.obsolete_health import ObsoleteHealthCleanup
 from eip_agent.pacemaker.cluster_monitor import (
     ClusterMonitor,
     Controller,
@@ -158,6 +158,7 @@ class PacemakerSource:
         self._move_bans = MoveBans(writer, system)
         self._failover_requests = FailoverRequests(writer, self._move_bans)
         self._node_attribute = NodeAttribute(settings, writer)
+        self._obsolete_health = ObsoleteHealthCleanup(writer, system)
 
         self._monitor = ClusterMonitor(
             store,
@@ -166,7 +167,6 @@ class PacemakerSource:
             controller=environment.controller,
             links=environment.links,
         )
-        self._health = HealthMonitor(settings, HealthAttribute(writer, system))
         self._readiness = ReadinessCheck(
             store, settings, environment.copy_cib, environment.get_message_count
         )
@@ -193,7 +193,6 @@ class PacemakerSource:
         """Return the tasks that change Pacemaker's state or query its scheduler."""
         return [
             Task(self._run_actions, self._store.action_wake),
-            Task(self._check_health),
             Task(self._readiness.step, self._store.readiness_wake),
         ]
 
@@ -248,13 +247,6 @@ class PacemakerSource:
             self._store.action_wake.set()
         return delay_seconds
 
-    def _check_health(self) -> float:
-        """Run the health checks, store the failing ones, and return the seconds to the next run."""
-        delay_seconds = self._health.step()
-        if (failing := tuple(self._health.failing)) != self._store.peek().failing_checks:
-            self._store.update(failing_checks=failing)
-        return delay_seconds
-
     def get_request_progress(self) -> RequestProgress | None:
         """Return the progress of a failover request that targets this node, if there is one."""
         return self._failover_requests.progress
@@ -304,6 +296,7 @@ class PacemakerSource:
             self._store.update()  # Wakes the reporter, so that it sends the new progress.
         self._node_attribute.step(snapshot)
         self._move_bans.step(snapshot)
+        self._obsolete_health.step(snapshot)
         if snapshot.failover_requests:
             # An operator is waiting for a move. `claim_seconds` is the shortest report interval.
             return self._settings.claim_seconds

@@ -326,11 +326,6 @@ def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
     yield from describe_problems(
         response, "endangered_ip", "metadata", "credentials", "cache_writes"
     )
-    # `_find_cluster_problems` lists the failing health checks that are in the node's report. List
-    # only the remaining failing checks here.
-    reported_checks = set(response["report"]["health"]["failing"])
-    for check in sorted(set(response["failing_checks"]) - reported_checks):
-        yield f"health check is failing: {check}"
     # If the eip-agent daemon refuses a resource start, Pacemaker records a failed start. The daemon
     # cleans up that failure later.
     for resource in response["refused_starts"]:

@@ -1,4 +1,4 @@
-"""The doctor's checks of access to the CIB and of the node health strategy."""
+"""The doctor's checks of access to the CIB."""
 
 from __future__ import annotations
 
@@ -6,23 +6,6 @@ import pytest
 
 from tests.support.agent.doctor_cibs import BAN_FROM_N2, build_cib
 from tests.support.agent.doctor_runner import DoctorRunner, format_problems
-
-
-@pytest.mark.parametrize(
-    ("options", "is_effective"),
-    [
-        ("node-health-strategy=only-green", True),
-        ("node-health-strategy=none", False),
-        ("", False),
-    ],
-)
-def test_health_checks_require_a_node_health_strategy(
-    doctor: DoctorRunner, options: str, is_effective: bool
-) -> None:
-    cib = build_cib(options=options, transient={"n2": "#health-eip-agent=green"})
-    output = format_problems(doctor.run(cib, health_units="nginx.service"))
-    assert ("Pacemaker ignores their result" not in output) == is_effective
-
 
 ACLS = (
     "<acls><acl_target id='eip-agent'>{}</acl_target><acl_role id='eip-role'>"

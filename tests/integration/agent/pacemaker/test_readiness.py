@@ -266,21 +266,6 @@ def test_failed_forecast_is_reported_as_unknown_and_retried(harness: Harness) ->
     assert harness.log_lines[1:] == ["Operation recovered  operation=query_scheduler"]
 
 
-@pytest.mark.parametrize("could_run", [True, False, None])
-def test_bad_health_is_ignored_only_if_resource_could_run(
-    harness: Harness, could_run: bool | None
-) -> None:
-    red = ("Pacemaker node health is red",)
-    harness.run_for(10)
-    harness.placements = {"eip": Placement(could_run)}
-    harness.set_crm_mon("red", health_problems=red)
-    assert harness.store.snapshot().readiness.ignored_health_problems == (), (
-        "a forecast from before the health failure must not count"
-    )
-    harness.run_for(10)
-    assert harness.store.snapshot().readiness.ignored_health_problems == (red if could_run else ())
-
-
 def test_forecast_of_oversized_cluster_is_retried_only_every_minute(harness: Harness) -> None:
     harness.error_message, harness.error_type = "400 resources", ClusterTooLargeError
     harness.run_for(10)

@@ -7,26 +7,22 @@ from collections.abc import Mapping
 from eip_contract.vote import RECALLED, REFUSED
 
 from eip_agent.config import Settings
-from eip_agent.health import GREEN, RED
-from eip_agent.log import CallStatus, Logger
+from eip_agent.log import Logger
 from eip_agent.node_state import NEVER, Grant, NodeState
 from eip_agent.ownership import (
     get_own_grant,
     is_view_current,
 )
-from eip_agent.pacemaker.actions.cib_writer import CibWriter, WriteResult
+from eip_agent.pacemaker.actions.cib_writer import CibWriter
 from eip_agent.pacemaker.crm_mon import (
     INSTANCE_ATTRIBUTE,
     OUTVOTED_VALUE,
     UNREACHABLE_SUFFIX,
 )
 from eip_agent.report_rules import is_arbiter_receiving
-from eip_agent.system import QUERY_TIMEOUT_SECONDS, REAL_SYSTEM, System
 
 logger = Logger(__name__)
 
-
-HEALTH_ATTRIBUTE = "#health-eip-agent"
 
 # How long to wait before rewriting an instance ID attribute that Pacemaker still does not show.
 _ATTRIBUTE_RETRY_SECONDS = 30.0
@@ -36,12 +32,6 @@ _REJOIN_SECONDS = 10.0
 # an ID. That section hides all attributes of the node from the scheduler, even a shutdown request.
 _MALFORMED_SECTION = "//transient_attributes[not(@id)]"
 _CIB_REPAIR_COMMAND = ("cibadmin", "--delete-all", "--force", "--xpath", _MALFORMED_SECTION)
-
-# The health attribute is rewritten at this interval, because a restart of Pacemaker erases it.
-_HEALTH_REFRESH_SECONDS = 60.0
-# All versions of `attrd_updater --query` print this text for an unset attribute. The exit status is
-# ambiguous: it is 78 or 105 for an unset attribute, but also 105 for a failed connection.
-_ATTRIBUTE_UNSET_MESSAGE = "attribute does not exist"
 
 
 class NodeAttribute:
@@ -194,56 +184,3 @@ def _shows_ended_manual_failover(snapshot: NodeState, grants: Mapping[str, Grant
         for (name, node), shown in snapshot.membership.grants.items()
         if node == snapshot.node_name and name not in grants
     )
-
-
-class HealthAttribute:
-    """Stores this node's health in the node attribute `#health-eip-agent`.
-
-    Pacemaker acts on the attribute according to `node-health-strategy`. The attribute outlives
-    the agent, so that a restart of the agent changes nothing.
-    """
-
-    def __init__(self, writer: CibWriter, system: System = REAL_SYSTEM) -> None:
-        self._writer, self._system = writer, system
-        self._has_logged_wait = False
-        self._command = ["attrd_updater", "--name", HEALTH_ATTRIBUTE]
-        self._written_value, self._written_at = "", NEVER
-        self._write_status = CallStatus("set_health_attribute", system.monotonic)
-
-    def read(self) -> str | None:
-        """Return the attribute's value, `GREEN` or `RED`.
-
-        Return "" if the attribute is unset or has any other value. Return None if the query fails.
-        """
-        result = self._system.run([*self._command, "--query"], QUERY_TIMEOUT_SECONDS)
-        output = result.combined_output
-        if result.status != 0 and _ATTRIBUTE_UNSET_MESSAGE not in output:
-            if not self._has_logged_wait:
-                reason = result.describe_error()
-                logger.info("Waiting for Pacemaker to return the health attribute", reason=reason)
-            self._has_logged_wait = True
-            return None
-        return next((value for value in (RED, GREEN) if f'value="{value}"' in output), "")
-
-    def write(self, value: str) -> bool:
-        """Set the attribute, unless it was just set to this value. Return False if postponed."""
-        now = self._system.monotonic()
-        if value == self._written_value and now - self._written_at < _HEALTH_REFRESH_SECONDS:
-            return True
-        result = self._update("--update", value, "--delay", "0")
-        if result.status == 0:
-            self._written_value, self._written_at = value, now
-        return not result.is_postponed
-
-    def delete(self) -> bool:
-        """Delete the attribute. Return False if that was postponed."""
-        return not self._update("--delete").is_postponed
-
-    def _update(self, *arguments: str) -> WriteResult:
-        """Run `attrd_updater`, and record the outcome."""
-        result = self._writer.write("health attribute", [*self._command, *arguments])
-        if result.status == 0:
-            self._write_status.record_success()
-        elif result.error:
-            self._write_status.record_failure(str(result.status), result.error)
-        return result

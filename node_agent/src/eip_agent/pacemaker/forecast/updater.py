@@ -419,7 +419,6 @@ class ReadinessCheck:
     def _update_forecast(self) -> None:
         """Run the scheduler and store its predictions. If a tool fails, store them as unknown."""
         started_at = self._system.monotonic()
-        health_problems = self._store.peek().pacemaker.health_problems
         self._forecast_node_state = self._store.peek().pacemaker.state
         # An unreadable CIB does not show that a service has recovered, so the stored faults remain.
         self._missing = dict(self._store.peek().readiness.missing_services)
@@ -451,15 +450,7 @@ class ReadinessCheck:
         self._forecast_at = started_at
         self._forecast_cib_version = _parse_cib_version(cib_xml)
         self._max_age_seconds = _choose_max_age_seconds(placements.values(), cib_xml)
-        # `health_problems` lists why Pacemaker considers this node unhealthy. If Pacemaker would
-        # run a resource here anyway, the agent omits those problems from its reports.
-        could_run_any = any(placement.could_run for placement in placements.values())
-        self._store.update_record(
-            "readiness",
-            placements=placements,
-            checked_at=started_at,
-            ignored_health_problems=health_problems if could_run_any else (),
-        )
+        self._store.update_record("readiness", placements=placements, checked_at=started_at)
 
 
 def _choose_max_age_seconds(placements: Iterable[Placement], cib_xml: str) -> float:

@@ -16,7 +16,6 @@ from collections.abc import Iterator, Mapping
 from eip_contract.vote import SYNC_TIMEOUTS_MS
 
 from eip_agent.node_state import ClusterView
-from eip_agent.pacemaker.actions.node_attribute import HEALTH_ATTRIBUTE
 from eip_agent.pacemaker.cib import (
     Cib,
     ClusterTooLargeError,
@@ -258,7 +257,6 @@ def check_pacemaker(cib: Cib, view: ClusterView, holders: Mapping[str, str]) -> 
         holders: Maps each resource to the node that has its floating IP. Empty if unknown.
     """
     yield from _warn_on_error("Pacemaker", _check_cluster_options(cib, view))
-    yield from _warn_on_error("Node health", _check_health_strategy(cib))
     yield from _warn_on_error("Pacemaker ACLs", check_acls(cib))
     yield from _check_other_ip_agents(cib)
     # A missing resource whose IP has an active node was deleted, which `check_resource` reports.
@@ -390,21 +388,6 @@ def _check_nodes_can_be_fenced(cib: Cib, view: ClusterView) -> Iterator[Finding]
         yield warning(_FENCING_CHECK, "; ".join(sorted(unknown_reasons)), remediation)
     if members and fenceable_nodes == members:
         yield ok(_FENCING_CHECK, f"every node can be fenced: {', '.join(sorted(members))}")
-
-
-def _check_health_strategy(cib: Cib) -> Iterator[Finding]:
-    """Check that Pacemaker would react if one of the agent's health checks failed."""
-    settings = cib.settings
-    if not settings.health_targets:
-        return  # No health checks are configured.
-    # A failed health check sets `HEALTH_ATTRIBUTE` to "red". Do the same in a copy of the CIB,
-    # named red.xml. `crm_mon` then shows the node as red, unless node-health-strategy ignores it.
-    unhealthy_cib = cib.with_attributes("red", {settings.node_name: {HEALTH_ATTRIBUTE: "red"}})
-    red_node = unhealthy_cib.status.find(f"nodes/node[@name='{settings.node_name}'][@health='red']")
-    if red_node is None:
-        message = "the agent runs health checks, but Pacemaker ignores their result"
-        remediation = "Run: pcs property set node-health-strategy=migrate-on-red"
-        yield warning("Node health", message, remediation)
 
 
 def _check_other_ip_agents(cib: Cib) -> Iterator[Finding]:

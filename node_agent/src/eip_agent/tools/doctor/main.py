@@ -100,7 +100,7 @@ def run_checks(config_path: str, credentials: Credentials | None) -> list[Findin
 
     # Like the agent, the remaining checks prefer Pacemaker's name for this node.
     settings = dataclasses.replace(settings, node_name=view.node_name or settings.node_name)
-    findings += _run_cluster_checks(settings, view, holders, agent_status)
+    findings += _run_cluster_checks(settings, view, holders)
     findings += node.check_node_state(view)
     if is_config_valid:
         findings += aws.check_aws(settings, credentials, agent_status)
@@ -133,7 +133,7 @@ def _run_socket_check(path: str) -> list[Finding]:
 
 
 def _run_cluster_checks(
-    settings: Settings, view: ClusterView, holders: Mapping[str, str], agent_status: AgentStatus
+    settings: Settings, view: ClusterView, holders: Mapping[str, str]
 ) -> list[Finding]:
     """Read the configuration of Corosync and Pacemaker, and check both.
 
@@ -151,7 +151,6 @@ def _run_cluster_checks(
             constraint = cib.root.find(f".//rsc_location[@id='{OUTVOTED_CONSTRAINT}']")
             has_constraint = constraint is not None
             pacemaker_findings = list(cluster.check_pacemaker(cib, view, holders))
-            pacemaker_findings += node.check_health_checks(cib, agent_status)
         except (system.CommandError, OSError) as error:
             message = f"cannot read the CIB: {error}"
             remediation = "Run the doctor as root while Pacemaker is running."

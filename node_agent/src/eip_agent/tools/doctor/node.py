@@ -11,9 +11,8 @@ import re
 import stat
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
-from urllib.parse import urlsplit
 
-from eip_agent import __version__, health, system
+from eip_agent import __version__, system
 from eip_agent.node_state import ClusterView
 from eip_agent.pacemaker.cib import Cib, parse_xml
 from eip_agent.pacemaker.multiple_active import STOP_UNEXPECTED_MIN_VERSION
@@ -56,12 +55,6 @@ _STATE_REMEDIATIONS = {
     "standby": "Clean up any failure with on-fail=standby. Then run: pcs node unstandby",
     "maintenance": "Unless the whole cluster is in maintenance mode, run: pcs node unmaintenance",
 }
-
-_IP_PARAMETERS = ".//primitive[@class='ocf']/instance_attributes/nvpair[@name='ip']"
-# Takes the place of a resource's name, also in messages, if Pacemaker started the process that
-# listens on a checked port. The doctor does not know which resource that process belongs to.
-_UNNAMED_RESOURCE = "the resource that listens on this port"
-_REMOVE_HEALTH_CHECK = f"Remove the check from eip-agent.conf on every node. {RESTART_AGENT}"
 
 _AGENT_USER = "eip-agent"
 _ACL_PERMISSIONS = (
@@ -273,63 +266,10 @@ def check_node_state(view: ClusterView) -> Iterator[Finding]:
         remediation = _STATE_REMEDIATIONS.get(view.state, "Wait until the node is online.")
         yield warning(check, f"this node cannot take over in the state {view.state}", remediation)
     elif view.health_problems:
-        message = "this node cannot take over because a node health attribute is red"
-        yield warning(check, message, "Run: crm_mon -1 -A")
+        message = "a node health attribute is red, so Pacemaker may keep resources off this node"
+        yield warning(check, message, "Run: cibadmin --query | grep '#health'")
     else:
         yield ok(check, "this node is online in Pacemaker")
-
-
-def check_health_checks(cib: Cib, agent_status: AgentStatus) -> Iterator[Finding]:
-    """Check that each local health check passes, and would also pass on a standby node.
-
-    A failing health check sets the node's health attribute to red, and Pacemaker starts no resource
-    on such a node. A health check must therefore not depend on a Pacemaker resource. Once that
-    resource stops, the check fails, which prevents the resource from ever starting there again.
-    This also applies to a clone, although a clone normally runs on every node.
-
-    The doctor reports two kinds of health checks:
-
-    - A check of a systemd unit, an IP or a listening process that Pacemaker manages. This finds the
-      mistake even on the active node, where the check still passes.
-    - Any other check that is failing now. On a standby node, this also finds the dependencies that
-      the doctor cannot identify.
-
-    Raises:
-        CommandError: A Pacemaker command failed.
-    """
-    # The agent "systemd:nginx.service" becomes "nginx".
-    agents = [resource.get("resource_agent", "") for resource in cib.status.iter("resource")]
-    services = [agent.rpartition(":")[2].removesuffix(".service") for agent in agents]
-    ips = [pair.get("value") for pair in cib.root.iterfind(_IP_PARAMETERS)]
-    ips += [address.get("address") for address in agent_status.get("addresses", {}).values()]
-    managed = {*services, *ips, _UNNAMED_RESOURCE}
-    red_checks = agent_status.get("failing_checks", ())
-    for name, run_check in health.build_checks(cib.settings).items():
-        if found := [target for target in _list_dependencies(name) if target in managed]:
-            message = f"{name} cannot pass on a node where Pacemaker has stopped {found[0]}"
-            yield failure("Health checks", message, _REMOVE_HEALTH_CHECK)
-        elif name in red_checks or run_check(cib.settings.health_timeout_seconds) is False:
-            remediation = "Fix the cause, or remove the check if only the active node can pass it."
-            yield failure("Health checks", f"{name} is failing on this node", remediation)
-
-
-def _list_dependencies(check_name: str) -> list[str]:
-    """Return the units (without ".service"), IPs and programs that a health check depends on.
-
-    `check_name` is a key of `health.build_checks`: "unit NAME", "tcp HOST:PORT" or a URL.
-    """
-    kind, _, target = check_name.rpartition(" ")
-    if kind == "unit":
-        return [target.removesuffix(".service")]
-    url = urlsplit(f"//{target}" if kind == "tcp" else target)
-    names = get_output("getent", "ahosts", url.hostname or "").split()[:1] or [url.hostname or ""]
-    if get_output("ip", "route", "get", names[0]).startswith("local"):
-        listeners = get_output("ss", "-ltnp", f"sport = :{url.port or 80}")
-        pids = ",".join(re.findall(r"pid=([0-9]+)", listeners))
-        names += get_output("ps", "-o", "comm=", "-o", "unit:256=", "-p", pids).split()
-    # A daemon that an OCF or LSB agent started stays in Pacemaker's own unit.
-    names = [_UNNAMED_RESOURCE if name == "pacemaker.service" else name for name in names]
-    return [name.removesuffix(".service") for name in names]
 
 
 def get_output(*command: str) -> str:

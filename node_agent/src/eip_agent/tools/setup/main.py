@@ -267,9 +267,6 @@ class Setup:
         commands = []
         if is_agent_running or _is_agent_enabled():
             commands.append(["systemctl", "disable", "--now", "eip-agent"])
-        if settings.health_targets:
-            # With health checks configured, the agent publishes their result in this attribute.
-            commands.append(["attrd_updater", "--name", "#health-eip-agent", "--delete"])
         for name in settings.resources:
             state_file = f"/run/resource-agents/eip-arbiter-{name}.state"
             if os.path.lexists(state_file):
