@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from eip_agent.tools.doctor.resources import MIN_START_TIMEOUT_SECONDS
+from eip_agent.tools.doctor.resource_checks import MIN_START_TIMEOUT_SECONDS
 from eip_arbiter.decision.models import Policy
 
 START_RESERVE_MS = 2_000

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 from eip_agent.tools.doctor.cluster import QDEVICE_UNIT_PATH
-from eip_agent.tools.setup.main import PLACEHOLDER_UNIT
+from eip_agent.tools.setup.quorum_device import PLACEHOLDER_UNIT
 from eip_arbiter_cli import installer
 
 from tests import ROOT

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.tools.doctor.resources import START_TIMEOUT_SECONDS
+from eip_agent.tools.doctor.resource_checks import START_TIMEOUT_SECONDS
 from eip_arbiter.arbitration.mover import TRUST_DESCRIBE_AFTER_MS
 from eip_arbiter.config import EC2_CALL_MS, EC2_READ_SECONDS
 from eip_arbiter.decision.models import Policy

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, parse_xml
-from eip_agent.tools.doctor.resources import check_resource
+from eip_agent.tools.doctor.resource_checks import check_resource
 
 from tests.support.agent.cibs import op_history
 from tests.support.agent.doctor_cibs import build_cib, build_dummy, build_eip

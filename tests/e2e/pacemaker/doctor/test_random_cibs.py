@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.tools.doctor.resources import check_placement, try_predict_placements
+from eip_agent.tools.doctor.resource_checks import check_placement, try_predict_placements
 
 from tests.support.agent.fake_commands import FakeCommands
 from tests.support.agent.random_cibs import VARIATIONS, generate_cluster, render_cib

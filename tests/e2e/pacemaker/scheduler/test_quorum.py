@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from eip_agent.node_state import Placement
 from eip_agent.pacemaker.corosync import is_quorate_without
-from eip_agent.tools.setup.main import _build_outvoted_constraint
+from eip_agent.tools.setup.quorum_device import _build_outvoted_constraint
 from eip_contract.report import ReasonCode
 
 from tests.support.agent.cibs import cib

@@ -16,7 +16,8 @@ from typing import Any
 import pytest
 from eip_agent.pacemaker.cib import parse_xml
 from eip_agent.system import check_command
-from eip_agent.tools.setup.plan import CommandBuilder, Planner
+from eip_agent.tools.setup.configuration import Configuration
+from eip_agent.tools.setup.plan import Planner
 
 OVERLAY_IP = {"address": "10.9.0.1", "allocation_id": "rtb-1,rtb-2:10.9.0.1/32", "active_node": ""}
 CRM_MON = """<crm_mon><resources><resource id="vip" role="Started"><node name="n1"/></resource>
@@ -81,10 +82,10 @@ class CibFile:
         return check_command(*query, environment=environment, timeout_seconds=120).output.strip()
 
     def plan(self, leave: str | None = None) -> list[list[str]]:
-        builder = CommandBuilder(self.read(), ["vip"], {"vip": OVERLAY_IP}, "pcs", "eth0")
+        config = Configuration(self.read(), ["vip"], {"vip": OVERLAY_IP}, "pcs", "eth0")
         arguments = Namespace(service=None, leave=leave, yes=True)
         status: dict[str, Any] = {"node_names": {}}
-        planner = Planner(builder, parse_xml(CRM_MON, "crm_mon"), status, "n1", 1, arguments)
+        planner = Planner(config, parse_xml(CRM_MON, "crm_mon"), status, "n1", 1, arguments)
         plan = planner.plan_join() if leave is None else planner.plan_leave([])
         # Starting and probing need a running cluster.
         return [command for command in plan.commands if command[0] != "crm_resource"]

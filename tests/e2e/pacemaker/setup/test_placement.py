@@ -12,7 +12,9 @@ from pathlib import Path
 
 import pytest
 from eip_agent.pacemaker.crm_mon import find_assigned_nodes
-from eip_agent.tools.setup.plan import CommandBuilder
+from eip_agent.tools.setup.add_resources import add_resources, resolve_service
+from eip_agent.tools.setup.configuration import Configuration
+from eip_agent.tools.setup.remove_resources import build_replacement
 
 from tests.support.agent.cibs import cib, clone, group, primitive
 from tests.support.agent.doctor_cibs import build_meta
@@ -78,8 +80,8 @@ class CibFile:
             self.run("crm_simulate", "-S", "-x", str(self.path), "-O", str(self.path))
 
     def plan(self, name: str, service: str, shell: str) -> list[list[str]]:
-        builder = CommandBuilder(ET.parse(self.path).getroot(), [name], ADDRESSES, shell, "eth0")  # noqa: S314
-        commands = builder.add_resources(builder.resolve_service(service))
+        config = Configuration(ET.parse(self.path).getroot(), [name], ADDRESSES, shell, "eth0")  # noqa: S314
+        commands = add_resources(config, resolve_service(config, service))
         return [command for command in commands if "alert" not in command]
 
     def set_up(self, name: str, service: str = "none", shell: str = "pcs") -> None:
@@ -168,7 +170,7 @@ def test_converted_ip_keeps_meta_attributes_except_live_migration(
     assert cluster.get_meta("eip", "allow-migrate") == "false"
     assert cluster.get_meta("eip", "migration-threshold") == "7"
     assert cluster.get_meta("other", "allow-migrate") == "yes"
-    builder = CommandBuilder(ET.parse(cluster.path).getroot(), ["eip"], ADDRESSES, "pcs")  # noqa: S314
-    restored = builder.build_replacement("eip", "")
+    config = Configuration(ET.parse(cluster.path).getroot(), ["eip"], ADDRESSES, "pcs")  # noqa: S314
+    restored = build_replacement(config, "eip", "")
     assert restored is not None
     assert ET.canonicalize(ET.tostring(restored)) in ET.canonicalize(f"<r>{resources}</r>")

@@ -12,8 +12,9 @@ from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.constraints import find_reachable
 from eip_agent.pacemaker.crm_mon import OUTVOTED_CONSTRAINT, find_running_nodes
 from eip_agent.pacemaker.promotion_order import MissingOrder, find_missing_orders
-from eip_agent.tools.doctor.resources import check_resource
-from eip_agent.tools.setup.plan import CommandBuilder, Plan, Planner
+from eip_agent.tools.doctor.resource_checks import check_resource
+from eip_agent.tools.setup.configuration import Configuration
+from eip_agent.tools.setup.plan import Plan, Planner
 
 from tests.support.agent.cibs import cib, clone, group, primitive
 from tests.support.agent.doctor_cibs import build_eip
@@ -84,9 +85,9 @@ class Cluster:
         self.cib = changed.save_as("live", changed.converge(()).root)
 
     def plan(self, service: str = "", leave: str | None = None, program: str = "pcs") -> Plan:
-        builder = CommandBuilder(self.cib.root, [self.ip], ADDRESSES, program, "eth0")
+        config = Configuration(self.cib.root, [self.ip], ADDRESSES, program, "eth0")
         arguments = Namespace(service=service, leave=leave, yes=True)
-        planner = Planner(builder, self.cib.status, {"node_names": {}}, "n1", 1, arguments)
+        planner = Planner(config, self.cib.status, {"node_names": {}}, "n1", 1, arguments)
         return planner.plan_join() if leave is None else planner.plan_leave([])
 
     def apply(self, plan: Plan) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.tools.setup import main
+from eip_agent.tools.setup import main, procedure, quorum_device
 
 from tests.support.agent.cibs import cib, primitive
 
@@ -106,13 +106,15 @@ def node(
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(main, "COROSYNC_CONF", str(tmp_path / "corosync.conf"))
-    monkeypatch.setattr(main, "QDEVICE_UNIT_PATH", str(tmp_path / "qdevice.service"))
-    monkeypatch.setattr(main, "_LOCK_PATH", str(tmp_path / "lock"))
+    monkeypatch.setattr(quorum_device, "COROSYNC_CONF", str(tmp_path / "corosync.conf"))
+    monkeypatch.setattr(quorum_device, "QDEVICE_UNIT_PATH", str(tmp_path / "qdevice.service"))
+    monkeypatch.setattr(procedure, "_LOCK_PATH", str(tmp_path / "lock"))
     # Setup holds the lock until the process exits, and a test runs setup several times.
-    monkeypatch.setattr(main, "_acquire_lock", lambda _: None)
-    monkeypatch.setattr(main._retry, "__defaults__", (0.0,))  # noqa: SLF001 - do not wait
-    monkeypatch.setattr(main.Setup, "_query_agent_status", lambda _: {"addresses": {"eip": {}}})
+    monkeypatch.setattr(procedure, "_acquire_lock", lambda _: None)
+    monkeypatch.setattr(procedure.retry, "__defaults__", (0.0,))  # Do not wait.
+    monkeypatch.setattr(
+        procedure.Setup, "_query_agent_status", lambda _: {"addresses": {"eip": {}}}
+    )
     return FakeNode(tmp_path, capsys)
 
 
@@ -211,7 +213,7 @@ def test_policy_change_loads_its_sync_timeout_even_after_an_interruption(node: F
 
 def test_corosync_is_not_reloaded_until_both_nodes_vote(node: FakeNode) -> None:
     node.set_members(VOTING, NOT_VOTING)
-    assert node.run_setup()[0] == main.EXIT_RUN_ON_OTHER_NODE
+    assert node.run_setup()[0] == procedure.EXIT_RUN_ON_OTHER_NODE
     quorum = node.directory / "quorum"
     quorum.write_text(quorum.read_text().replace("n2", "n2 (local)"))
     status, output = node.run_setup()
@@ -227,7 +229,7 @@ def test_placeholder_unit_exists_only_while_device_is_enabled(node: FakeNode) ->
     unit = node.directory / "qdevice.service"
     node.run_setup()
     unit.unlink()  # A replacement node does not have the unit.
-    assert (node.run_setup()[0], unit.read_text()) == (0, main.PLACEHOLDER_UNIT)
+    assert (node.run_setup()[0], unit.read_text()) == (0, quorum_device.PLACEHOLDER_UNIT)
     assert (node.run_setup("off")[0], unit.exists()) == (0, False)
     unit.write_text("# A unit that setup did not install")
     assert node.run_setup("off") == (0, "Nothing to change.\n")

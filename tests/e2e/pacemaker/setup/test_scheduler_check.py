@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.system import CommandError
-from eip_agent.tools.setup.main import Setup
+from eip_agent.tools.setup.procedure import Setup
 
 CIB = """<cib validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0"
 have-quorum="1"><configuration><crm_config><cluster_property_set id="options">

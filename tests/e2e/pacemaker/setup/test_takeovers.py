@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib
-from eip_agent.tools.doctor.resources import check_takeovers
-from eip_agent.tools.setup import main
+from eip_agent.tools.doctor.resource_checks import check_takeovers
+from eip_agent.tools.setup import main, procedure
 from eip_agent.tools.setup.plan import Plan
 
 from tests.support.agent.cibs import cib, clone, group, op_history, primitive
@@ -165,11 +165,11 @@ class SetupRunner:
         status = {"addresses": ADDRESSES, "node_names": {}}
         patch.setenv("CIB_file", str(self.live))
         patch.setattr(os, "geteuid", lambda: 0)
-        patch.setattr(main, "_LOCK_PATH", str(folder / "lock"))
-        patch.setattr(main, "_acquire_lock", os.close)
-        patch.setattr(main.Setup, "_query_agent_status", lambda _: status)
-        patch.setattr(main.Setup, "_check_agents_ready", lambda *_: None)
-        patch.setattr(main.Setup, "_apply", lambda _, plan, _lock: self.applied.append(plan))
+        patch.setattr(procedure, "_LOCK_PATH", str(folder / "lock"))
+        patch.setattr(procedure, "_acquire_lock", os.close)
+        patch.setattr(procedure.Setup, "_query_agent_status", lambda _: status)
+        patch.setattr(procedure.Setup, "_check_agents_ready", lambda *_: None)
+        patch.setattr(procedure.Setup, "_apply", lambda _, plan, _lock: self.applied.append(plan))
 
     def start(self, text: str, ips: str = "eip") -> Cib:
         """Start all resources, and make the result the live CIB."""
@@ -180,7 +180,7 @@ class SetupRunner:
 
     def use_plan(self, text: str) -> None:
         plan = Plan([shlex.split(line) for line in text.strip().splitlines()])
-        self._patch.setattr(main.Setup, "_create_plan", lambda _: plan)
+        self._patch.setattr(procedure.Setup, "_create_plan", lambda _: plan)
 
     def run(self, **options: object) -> tuple[int, str]:
         """Run `eip-agent setup --yes`, and return its exit status and output."""
@@ -215,7 +215,7 @@ def test_harmful_plan_is_refused_before_any_change(
     runner.use_plan(plan)
     status, output = runner.run(accept_unknown=True)
     assert f"harmful  {expected}" in output, output
-    assert (status, runner.applied) == (main.EXIT_FAILED, [])
+    assert (status, runner.applied) == (procedure.EXIT_FAILED, [])
 
 
 @pytest.mark.parametrize("name", HEALTHY)
@@ -233,7 +233,7 @@ def test_result_is_unknown_if_no_node_can_take_over(runner: SetupRunner) -> None
     live.with_attributes("live", {"n2": {"standby": "on"}})
     status, output = runner.run()
     assert "unknown  No node would take over eip" in output
-    assert (status, runner.applied) == (main.EXIT_FAILED, [])
+    assert (status, runner.applied) == (procedure.EXIT_FAILED, [])
 
 
 def test_service_in_maintenance_is_unknown_but_not_a_fault(runner: SetupRunner) -> None:
@@ -272,7 +272,7 @@ def test_unknown_result_needs_more_than_yes(runner: SetupRunner, failing: str) -
     runner.commands.install("crm_simulate", script)
     runner.commands.install("crm_resource", f"echo started >> {runner.live}")
     status, output = runner.run()
-    assert (status, runner.applied) == (main.EXIT_FAILED, [])
+    assert (status, runner.applied) == (procedure.EXIT_FAILED, [])
     assert "pass --accept-unknown" in output
     assert runner.run(accept_unknown=True)[0] == 0
     assert runner.applied

@@ -8,7 +8,7 @@ import pytest
 from eip_agent.node_state import ClusterView, Membership, Placement
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
 from eip_agent.tools.doctor import node
-from eip_agent.tools.doctor.resources import check_placement
+from eip_agent.tools.doctor.resource_checks import check_placement
 
 from tests.support.agent.doctor_samples import get_only_problem, list_problems
 

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from eip_agent.tools.doctor.aws import check_addresses, check_network_services
+from eip_agent.tools.doctor.arbiter_state import check_addresses, check_network_services
 from eip_contract.state import NO_PRIVATE_IP
 
 from tests.support.agent.doctor_samples import SETTINGS, build_status

@@ -13,9 +13,10 @@ from eip_agent.aws import http
 from eip_agent.aws.http import AwsError
 from eip_agent.aws.imds import Identity, ImdsClient, Interface
 from eip_agent.config import Settings
-from eip_agent.tools.doctor import aws
+from eip_agent.tools.doctor import arbiter_state, aws, outbound_route
 from eip_agent.tools.doctor import node as node_checks
-from eip_agent.tools.doctor.aws import RouteFacts, check_function_url, check_route
+from eip_agent.tools.doctor.aws import check_function_url
+from eip_agent.tools.doctor.outbound_route import RouteFacts, check_route
 from eip_contract.state import NO_PRIVATE_IP, AddressStatus
 
 from tests.support.agent.builders import report
@@ -166,11 +167,13 @@ def test_problems_in_the_arbiter_state_are_reported(
     changes: dict[str, Any], agent_status: Mapping[str, Any], level: str, expected: str
 ) -> None:
     assert (
-        list_problems(aws.check_arbiter_state(build_status(), SETTINGS, ME, build_agent_status()))
+        list_problems(
+            arbiter_state.check_arbiter_state(build_status(), SETTINGS, ME, build_agent_status())
+        )
         == []
     )
     finding = get_only_problem(
-        aws.check_arbiter_state(build_status(**changes), SETTINGS, ME, agent_status)
+        arbiter_state.check_arbiter_state(build_status(**changes), SETTINGS, ME, agent_status)
     )
     assert finding[0] == level
     assert expected in finding[1]
@@ -190,7 +193,7 @@ def test_overlay_ip_must_be_local_only_on_the_active_node(
     ip: str, holder: str, levels: list[str]
 ) -> None:
     address = AddressStatus("eip", ip, holder, 7, "settled", None, None, 0, False, NO_PRIVATE_IP)
-    findings = aws.check_arbiter_state(
+    findings = arbiter_state.check_arbiter_state(
         build_status(addresses={"eip": address}), SETTINGS, ME, build_agent_status()
     )
     assert [finding.level for finding in findings if finding.check == "Overlay IP"] == levels
@@ -348,10 +351,12 @@ def test_source_ip_is_determined_for_the_public_endpoint(
     def source_ip(_family: int, peer: tuple[str, int]) -> str:
         return SECOND_INTERFACE_IP if peer[0].startswith("10.") else PRIMARY
 
-    monkeypatch.setattr(aws, "find_source_address", source_ip)
+    monkeypatch.setattr(outbound_route, "find_source_address", source_ip)
     for private in PUBLIC_AWS:
-        assert aws.find_source_ip({**PUBLIC_AWS, private: "10.0.1.5"}.values()) == PRIMARY
-    assert aws.find_source_ip(IPV6_AWS.values()) == ""
+        assert (
+            outbound_route.find_source_ip({**PUBLIC_AWS, private: "10.0.1.5"}.values()) == PRIMARY
+        )
+    assert outbound_route.find_source_ip(IPV6_AWS.values()) == ""
 
 
 @pytest.mark.parametrize(

@@ -9,13 +9,11 @@ from argparse import Namespace
 from typing import Any
 
 import pytest
-from eip_agent.tools.setup.plan import (
-    CommandBuilder,
-    OtherNodeError,
-    Planner,
-    SetupError,
-    get_parameters,
-)
+from eip_agent.tools.setup.add_resources import add_resources, check_stock_agents, detect_service
+from eip_agent.tools.setup.configuration import Configuration, OtherNodeError, SetupError
+from eip_agent.tools.setup.plan import Planner
+from eip_agent.tools.setup.remove_resources import build_replacement, remove_resources
+from eip_agent.tools.setup.resource_xml import get_parameters
 
 ELASTIC_IP = {
     "address": "203.0.113.1",
@@ -42,18 +40,18 @@ def make_resource(name: str, agent_type: str, **parameters: str) -> str:
     return f'<primitive id="{name}" {agent}>{attributes}</primitive>'
 
 
-def make_builder(resources: str, **addresses: dict[str, Any]) -> CommandBuilder:
+def make_config(resources: str, **addresses: dict[str, Any]) -> Configuration:
     cib = f"<cib><configuration><resources>{resources}</resources>{ALERT}</configuration></cib>"
-    return CommandBuilder(ET.fromstring(cib), list(addresses), addresses, "pcs", "ens5", {}, "web")  # noqa: S314
+    return Configuration(ET.fromstring(cib), list(addresses), addresses, "pcs", "ens5", {}, "web")  # noqa: S314
 
 
-def summarize_commands(builder: CommandBuilder) -> list[str]:
+def summarize_commands(config: Configuration) -> list[str]:
     """Return the first seven arguments of each command that adds the resources."""
-    return [shlex.join(command[1:8]) for command in builder.add_resources(builder.detect_service())]
+    return [shlex.join(command[1:8]) for command in add_resources(config, detect_service(config))]
 
 
 def test_new_resources_form_one_group_when_there_is_no_service() -> None:
-    assert summarize_commands(make_builder("", eip=ELASTIC_IP, vip=OVERLAY_IP))[2:] == [
+    assert summarize_commands(make_config("", eip=ELASTIC_IP, vip=OVERLAY_IP))[2:] == [
         "resource create vip-local ocf:heartbeat:IPaddr2 ip=10.99.0.10 cidr_netmask=32 nic=ens5",
         "resource group add service eip vip",
         "resource group add service vip-local --after vip",
@@ -65,8 +63,7 @@ def test_service_detection_ignores_fence_devices_and_plain_clones() -> None:
         f'<primitive id="f" class="stonith"/><clone id="c">{make_resource("ping", "ping")}</clone>'
     )
     assert (
-        make_builder(others + make_resource("app", "Dummy"), eip=ELASTIC_IP).detect_service()
-        == "app"
+        detect_service(make_config(others + make_resource("app", "Dummy"), eip=ELASTIC_IP)) == "app"
     )
 
 
@@ -74,7 +71,7 @@ def test_local_resource_is_not_created_when_ipaddr2_already_has_the_ip() -> None
     group = f'<group id="web">{make_resource("ip", "IPaddr2", ip="10.99.0.10")}</group>'
     assert not [
         command
-        for command in summarize_commands(make_builder(group, vip=OVERLAY_IP))
+        for command in summarize_commands(make_config(group, vip=OVERLAY_IP))
         if "local" in command
     ]
 
@@ -99,34 +96,32 @@ def test_local_resource_is_not_created_when_ipaddr2_already_has_the_ip() -> None
 )
 def test_stock_agent_that_conflicts_with_arbiter_is_rejected(original: str, message: str) -> None:
     with pytest.raises(SetupError, match=message):
-        make_builder(original, vip=OVERLAY_IP).check_stock_agents()
+        check_stock_agents(make_config(original, vip=OVERLAY_IP))
 
 
 def test_stock_agent_for_unrelated_ip_is_not_changed() -> None:
-    builder = make_builder(
-        make_resource("other", "awseip", elastic_ip="203.0.113.9"), eip=ELASTIC_IP
-    )
-    builder.check_stock_agents()
-    assert [command[3] for command in builder.add_resources("none")] == ["eip"]
+    config = make_config(make_resource("other", "awseip", elastic_ip="203.0.113.9"), eip=ELASTIC_IP)
+    check_stock_agents(config)
+    assert [command[3] for command in add_resources(config, "none")] == ["eip"]
 
 
 def test_new_aws_vpc_move_ip_gets_all_route_tables_and_the_interface() -> None:
     resources = make_resource("vip", "eip") + make_resource("vip-local", "IPaddr2", nic="eth1")
-    builder = make_builder(resources, vip=OVERLAY_IP)
-    assert get_parameters(builder.build_replacement("vip", "aws-vpc-move-ip")) == {
+    config = make_config(resources, vip=OVERLAY_IP)
+    assert get_parameters(build_replacement(config, "vip", "aws-vpc-move-ip")) == {
         "ip": "10.99.0.10",
         "routing_table": "rtb-1,rtb-2",
         "interface": "eth1",
     }
     with pytest.raises(SetupError, match="that awseip can move"):
-        builder.build_replacement("vip", "awseip")
+        build_replacement(config, "vip", "awseip")
 
 
 def test_leave_nothing_keeps_local_resource_of_the_operator() -> None:
-    builder = make_builder(
+    config = make_config(
         make_resource("vip", "eip") + make_resource("vip-local", "IPaddr2"), vip=OVERLAY_IP
     )
-    assert [command[-1] for command in builder.remove_resources("nothing")] == ["vip"]
+    assert [command[-1] for command in remove_resources(config, "nothing")] == ["vip"]
 
 
 def make_converted_resource(original: str) -> str:
@@ -141,21 +136,19 @@ def make_converted_resource(original: str) -> str:
 def test_new_stock_resource_keeps_only_the_meta_attributes_of_the_operator() -> None:
     pairs = '<nvpair name="multiple-active" value="block"/><nvpair name="priority" value="5"/>'
     meta = f"<meta_attributes>{pairs}</meta_attributes></primitive>"
-    builder = make_builder(
-        make_resource("eip", "eip").replace("</primitive>", meta), eip=ELASTIC_IP
-    )
-    replacement = builder.build_replacement("eip", "awseip")
+    config = make_config(make_resource("eip", "eip").replace("</primitive>", meta), eip=ELASTIC_IP)
+    replacement = build_replacement(config, "eip", "awseip")
     assert replacement is not None
     assert [pair.get("name") for pair in replacement.iterfind("meta_attributes/*")] == ["priority"]
     assert len(replacement.findall("operations/op")) == 3
 
 
 def test_restored_agent_gets_current_route_tables() -> None:
-    builder = make_builder(
+    config = make_config(
         make_converted_resource(make_resource("vip", "aws-vpc-move-ip", routing_table="rtb-1")),
         vip=OVERLAY_IP,
     )
-    assert get_parameters(builder.build_replacement("vip", ""))["routing_table"] == "rtb-1,rtb-2"
+    assert get_parameters(build_replacement(config, "vip", ""))["routing_table"] == "rtb-1,rtb-2"
 
 
 @pytest.mark.parametrize(
@@ -169,8 +162,8 @@ def test_restored_agent_gets_current_route_tables() -> None:
     ],
 )
 def test_invalid_original_definition_is_ignored(original: str) -> None:
-    builder = make_builder(make_converted_resource(original))
-    assert builder.read_original_definition("vip") is None
+    config = make_config(make_converted_resource(original))
+    assert config.read_original_definition("vip") is None
 
 
 @pytest.mark.parametrize(
@@ -180,15 +173,13 @@ def test_invalid_original_definition_is_ignored(original: str) -> None:
 def test_leave_fails_when_target_agent_or_private_ip_is_missing(
     target_agent: str, index: int, message: str
 ) -> None:
-    builder = make_builder(
-        make_resource("eip", "eip"), eip={**ELASTIC_IP, "private_ip_index": index}
-    )
+    config = make_config(make_resource("eip", "eip"), eip={**ELASTIC_IP, "private_ip_index": index})
     with pytest.raises(SetupError, match=message):
-        builder.build_replacement("eip", target_agent)
+        build_replacement(config, "eip", target_agent)
 
 
 def make_planner(
-    builder: CommandBuilder, running: dict[str, str], marker: str = "", **options: Any
+    config: Configuration, running: dict[str, str], marker: str = "", **options: Any
 ) -> Planner:
     """Return a planner for node n1 at time 10,000.
 
@@ -204,10 +195,10 @@ def make_planner(
         f'<nodes><node uname="n1"><instance_attributes>{pair}</instance_attributes></node></nodes>',
         '<crm_config><nvpair name="maintenance-mode" value="true"/></crm_config>',
     )
-    builder.cib[0].extend([ET.fromstring(xml) for xml in unfinished_setup if marker])  # noqa: S314
+    config.cib[0].extend([ET.fromstring(xml) for xml in unfinished_setup if marker])  # noqa: S314
     root = ET.fromstring(f"<r><resources>{resources}</resources></r>")  # noqa: S314
     arguments = Namespace(**{"service": None, "leave": None, "yes": True, **options})
-    return Planner(builder, root, {"node_names": {}}, "n1", 10_000, arguments)
+    return Planner(config, root, {"node_names": {}}, "n1", 10_000, arguments)
 
 
 def format_commands(commands: list[list[str]]) -> str:
@@ -215,60 +206,60 @@ def format_commands(commands: list[list[str]]) -> str:
 
 
 def test_existing_resource_is_colocated_only_when_service_is_specified() -> None:
-    builder = make_builder(
+    config = make_config(
         make_resource("eip", "eip") + make_resource("app", "Dummy"), eip=ELASTIC_IP
     )
-    assert not make_planner(builder, {"eip": "n1", "app": "n1"}).plan_join().maintenance_commands
-    plan = make_planner(builder, {"eip": "n1", "app": "n1"}, service="app").plan_join()
+    assert not make_planner(config, {"eip": "n1", "app": "n1"}).plan_join().maintenance_commands
+    plan = make_planner(config, {"eip": "n1", "app": "n1"}, service="app").plan_join()
     assert "colocation add eip with app" in format_commands(plan.maintenance_commands)
     with pytest.raises(SetupError, match="several nodes"):
-        make_planner(builder, {"eip": "n1", "app": "n2"}, service="app").plan_join()
+        make_planner(config, {"eip": "n1", "app": "n2"}, service="app").plan_join()
 
 
 def test_setup_after_interrupted_leave_colocates_resource_again() -> None:
-    builder = make_builder(make_resource("app", "Dummy"), eip=ELASTIC_IP)
-    plan = make_planner(builder, {"app": "n1"}, "9999 - eip").plan_join()
+    config = make_config(make_resource("app", "Dummy"), eip=ELASTIC_IP)
+    plan = make_planner(config, {"app": "n1"}, "9999 - eip").plan_join()
     assert "colocation add eip with app" in format_commands(plan.maintenance_commands)
 
 
 def test_leave_changes_only_this_node_and_keeps_agent_while_resources_remain() -> None:
-    builder = make_builder(
+    config = make_config(
         make_resource("a", "eip") + make_resource("b", "eip"), a=ELASTIC_IP, b=OVERLAY_IP
     )
-    plan = make_planner(builder, {"a": "n1", "b": "n2"}, leave="nothing").plan_leave(
+    plan = make_planner(config, {"a": "n1", "b": "n2"}, leave="nothing").plan_leave(
         [["disable-agent"]]
     )
     assert [command[-1] for command in plan.maintenance_commands if "delete" in command] == ["a"]
     assert plan.remaining_nodes == ["n2"]
     assert ["disable-agent"] not in plan.final_commands
     with pytest.raises(OtherNodeError, match="n2 is the active node"):
-        make_planner(builder, {"a": "n2", "b": "n2"}, leave="nothing").plan_leave([])
+        make_planner(config, {"a": "n2", "b": "n2"}, leave="nothing").plan_leave([])
 
 
 @pytest.mark.parametrize("marker", ["", "9999 app vip"], ids=["first run", "resumed"])
 def test_each_refresh_waits_for_pending_probes(marker: str) -> None:
-    builder = make_builder(make_resource("app", "Dummy"), vip=OVERLAY_IP)
-    commands = make_planner(builder, {"app": "n1"}, marker).plan_join().maintenance_commands
+    config = make_config(make_resource("app", "Dummy"), vip=OVERLAY_IP)
+    commands = make_planner(config, {"app": "n1"}, marker).plan_join().maintenance_commands
     assert [command[1] for command in commands[-4:]] == ["--wait", "--refresh"] * 2
 
 
 def test_leave_allows_stopped_resource_to_start() -> None:
-    builder = make_builder(make_resource("eip", "eip"), eip=ELASTIC_IP)
-    plan = make_planner(builder, {}, leave="awseip").plan_leave([])
+    config = make_config(make_resource("eip", "eip"), eip=ELASTIC_IP)
+    plan = make_planner(config, {}, leave="awseip").plan_leave([])
     assert 'type="awseip"' in format_commands(plan.maintenance_commands)
     assert plan.running_resources == []
 
 
 def test_stopped_stock_resource_is_not_converted() -> None:
-    builder = make_builder(make_resource("eip", "awseip", elastic_ip="203.0.113.1"), eip=ELASTIC_IP)
+    config = make_config(make_resource("eip", "awseip", elastic_ip="203.0.113.1"), eip=ELASTIC_IP)
     with pytest.raises(SetupError, match="eip is not running"):
-        make_planner(builder, {}).plan_join()
+        make_planner(config, {}).plan_join()
 
 
 def test_stale_setup_resumes_only_without_yes() -> None:
     def resume_stale_setup(*, yes: bool) -> Planner:
-        builder = make_builder(make_resource("eip", "eip"), eip=ELASTIC_IP)
-        return make_planner(builder, {}, "1,off none eip", yes=yes)
+        config = make_config(make_resource("eip", "eip"), eip=ELASTIC_IP)
+        return make_planner(config, {}, "1,off none eip", yes=yes)
 
     plan = resume_stale_setup(yes=False).plan_join()
     assert "maintenance-mode=off" in format_commands(plan.final_commands)
@@ -278,26 +269,26 @@ def test_stale_setup_resumes_only_without_yes() -> None:
 
 def test_resource_is_not_force_started_on_new_cluster() -> None:
     """If EC2 rejected a forced start, the new cluster would remain in maintenance mode."""
-    plan = make_planner(make_builder("", eip=ELASTIC_IP), {}).plan_join()
+    plan = make_planner(make_config("", eip=ELASTIC_IP), {}).plan_join()
     assert "--force-start" not in format_commands(plan.maintenance_commands)
     assert plan.running_resources == []
 
 
 @pytest.mark.parametrize("service", ["app", "multiple-active-app"])
 def test_resource_needs_placement_regardless_of_service_name(service: str) -> None:
-    builder = make_builder(
+    config = make_config(
         make_resource("eip", "eip") + make_resource(service, "Dummy"), eip=ELASTIC_IP
     )
-    planner = Planner(builder, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
+    planner = Planner(config, ET.Element("crm_mon"), {}, "n1", 0, Namespace())
     assert planner._needs_setup("eip", service)  # noqa: SLF001
 
 
 def plan_join(resources: str, constraints: str = "", service: str | None = None) -> str:
     """Return the commands that set up the overlay IP `vip` while all resources run on n1."""
-    builder = make_builder(resources, vip=OVERLAY_IP)
-    running = {element.get("id", ""): "n1" for element in builder.cib.iter()}
-    builder.cib[0].append(ET.fromstring(f"<constraints>{constraints}</constraints>"))  # noqa: S314
-    return format_commands(make_planner(builder, running, service=service).plan_join().commands)
+    config = make_config(resources, vip=OVERLAY_IP)
+    running = {element.get("id", ""): "n1" for element in config.cib.iter()}
+    config.cib[0].append(ET.fromstring(f"<constraints>{constraints}</constraints>"))  # noqa: S314
+    return format_commands(make_planner(config, running, service=service).plan_join().commands)
 
 
 APP = make_resource("app", "Dummy")
@@ -378,6 +369,6 @@ def test_unsupported_configuration_is_rejected_during_planning(
 
 
 def test_resumed_setup_names_recorded_resource_that_lost_its_ip() -> None:
-    planner = make_planner(make_builder("", eip=ELASTIC_IP), {}, "9999 none eip vip")
+    planner = make_planner(make_config("", eip=ELASTIC_IP), {}, "9999 none eip vip")
     with pytest.raises(SetupError, match="includes vip, which no longer has a floating IP"):
         planner.plan_join()

@@ -11,8 +11,9 @@ from unittest.mock import Mock
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.tools.setup import main
-from eip_agent.tools.setup.plan import Plan, SetupError
+from eip_agent.tools.setup import procedure
+from eip_agent.tools.setup.configuration import SetupError
+from eip_agent.tools.setup.plan import Plan
 
 ADDRESS = {
     "address": "10.99.0.10",
@@ -24,9 +25,9 @@ INJECTION = " --filters file:///etc/shadow"
 
 
 @pytest.fixture
-def leave(tmp_path: Path) -> main.Setup:
+def leave(tmp_path: Path) -> procedure.Setup:
     arguments = Namespace(shell="pcs", leave="", quorum_device=None)  # noqa: S604 - the --shell option
-    return main.Setup(Settings(), arguments, str(tmp_path))
+    return procedure.Setup(Settings(), arguments, str(tmp_path))
 
 
 @pytest.mark.parametrize(
@@ -39,10 +40,10 @@ def leave(tmp_path: Path) -> main.Setup:
     ],
 )
 def test_malformed_agent_status_is_rejected(
-    leave: main.Setup, monkeypatch: pytest.MonkeyPatch, forged: dict[str, Any]
+    leave: procedure.Setup, monkeypatch: pytest.MonkeyPatch, forged: dict[str, Any]
 ) -> None:
     status = {"addresses": {"vip": ADDRESS}, "node_names": {"i-1": "n1"}}
-    monkeypatch.setattr(main, "query_agent", lambda *_: nullcontext(status))
+    monkeypatch.setattr(procedure, "query_agent", lambda *_: nullcontext(status))
     assert leave._query_agent_status() == status  # noqa: SLF001 - a full run needs root
     status.update(forged)
     with pytest.raises(SetupError, match="invalid IP or ID"):
@@ -50,11 +51,11 @@ def test_malformed_agent_status_is_rejected(
 
 
 def test_interrupt_reports_that_maintenance_mode_is_still_on(
-    leave: main.Setup, monkeypatch: pytest.MonkeyPatch
+    leave: procedure.Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     options = '<crm_config><nvpair name="maintenance-mode" value="true"/></crm_config>'
     cib = ET.fromstring(f"<cib><configuration>{options}</configuration></cib>")  # noqa: S314
     monkeypatch.setattr(leave, "_read_cib", lambda: Mock(root=cib))
-    monkeypatch.setattr(main, "run_command", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(procedure, "run_command", Mock(side_effect=KeyboardInterrupt))
     with pytest.raises((SetupError, KeyboardInterrupt), match=r"interrupted.\n.*still in mainten"):
         leave._apply(Plan([["pcs"]]), 0)  # noqa: SLF001

@@ -1,4 +1,4 @@
-"""Checks of this node's access to AWS, and of the arbiter's state for this node.
+"""Checks of this node's access to AWS.
 
 The checks change nothing on AWS. Testing the permission to publish would require a new report, so
 the doctor instead verifies that the running agent's reports reach the arbiter.
@@ -18,13 +18,9 @@ import contextlib
 import dataclasses
 import email.utils
 import os
-import re
-import socket
 import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
-from pathlib import Path
+from collections.abc import Iterator, Mapping
 from urllib.parse import urlsplit
 
 from eip_contract.state import ClusterStatus
@@ -36,18 +32,15 @@ from eip_agent.aws.http import (
     AwsError,
     EndpointSelector,
     HttpConnection,
-    find_source_address,
-    is_vpc_address,
 )
-from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient, Interface
+from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.config import Settings
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, run_command
+from eip_agent.tools.doctor.arbiter_state import ARBITER_CHECK, CLUSTER_TAG, check_arbiter_state
 from eip_agent.tools.doctor.findings import (
     DYNAMODB,
-    ENABLE_AGENT,
     EVENTS,
     METADATA,
-    RESTART_AGENT,
     SYNC_CLOCK,
     AgentStatus,
     Finding,
@@ -57,38 +50,24 @@ from eip_agent.tools.doctor.findings import (
     ok,
     warning,
 )
-from eip_agent.tools.status import describe_problems
+from eip_agent.tools.doctor.outbound_route import (
+    RouteFacts,
+    add_elastic_ips,
+    check_route,
+    find_source_ip,
+)
 
 CLUSTER_CHECK = "Cluster"
 """The check name under which the doctor shows the arbiter's list of problems."""
-_ARBITER_CHECK = "Arbiter"
 _IMDS_CHECK = "Metadata service"
-_ROUTE_CHECK = "Route to AWS"
-
-_CLUSTER_TAG = "eip-arbiter:cluster"
 _SERVICE_NAMES = {EVENTS: "EventBridge", DYNAMODB: "DynamoDB"}
 _PROXY_VARIABLES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
 
 _CLOCK_SKEW_WARNING_SECONDS = 30.0
 _MAX_SIGNATURE_SKEW_SECONDS = 300.0
-# The agent keeps reporting after the doctor has read its status, so the arbiter can be ahead of
-# that status. The agent cannot send more than this number of reports during one run of the doctor.
-_MAX_REPORTS_DURING_RUN = 1000
 
 _UNPRIVILEGED_ID = 65534  # The conventional user ID and group ID without any permissions.
 _CONNECT_SCRIPT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
-_ROUTE_LOOKUP_PORT = 9  # Any port works, because a route lookup sends no packet.
-
-# Network services that an interface file enables: (file pattern under /etc, variable).
-_IFCFG_SERVICES = {
-    "cloud-netconfig": ("sysconfig/network/ifcfg-*", "CLOUD_NETCONFIG_MANAGE"),
-    "ec2-net-utils": ("sysconfig/network-scripts/ifcfg-*", "EC2SYNC"),
-}
-# Network services that a systemd timer runs.
-_TIMER_SERVICES = {
-    "nm-cloud-setup": "nm-cloud-setup.timer",
-    "amazon-ec2-net-utils": "refresh-policy-routes@*.timer",
-}
 
 
 def check_aws(
@@ -135,7 +114,7 @@ def check_aws(
     route = RouteFacts(endpoint_ips, interfaces=(), source_ip=find_source_ip(endpoint_ips.values()))
     if status is not None and identity is not None:
         findings += check_arbiter_state(status, settings, identity.instance_id, agent_status)
-        route = _add_elastic_ips(route, status, identity.instance_id)
+        route = add_elastic_ips(route, status, identity.instance_id)
     with contextlib.suppress(AwsError):  # `_check_imds` reports an unavailable metadata service.
         route = dataclasses.replace(route, interfaces=imds.interfaces())
         findings.append(check_route(route))
@@ -172,9 +151,9 @@ def _check_imds(
 
 def _check_cluster_tag(imds: ImdsClient, cluster_id: str) -> Finding:
     """Check that the instance's cluster tag matches the `cluster_id` setting."""
-    check = f"Tag {_CLUSTER_TAG}"
+    check = f"Tag {CLUSTER_TAG}"
     try:
-        value = imds.tag(_CLUSTER_TAG)
+        value = imds.tag(CLUSTER_TAG)
     except AwsError:
         value = None  # The agent does not read tags, so a failover does not depend on this call.
     if value is None:
@@ -368,9 +347,9 @@ def _check_table(
     if status is None:
         message = f"the arbiter has not accepted any report for cluster {settings.cluster_id}"
         remediation = (
-            f"Tag the floating IP and the instances with {_CLUSTER_TAG}, then start the agents."
+            f"Tag the floating IP and the instances with {CLUSTER_TAG}, then start the agents."
         )
-        findings.append(failure(_ARBITER_CHECK, message, remediation))
+        findings.append(failure(ARBITER_CHECK, message, remediation))
     return status, findings
 
 
@@ -388,403 +367,3 @@ def _list_cluster_problems(client: AwsArbiterClient, cluster_id: str) -> Iterato
             yield note(CLUSTER_CHECK, message, remediation)
     except AwsError as error:
         yield note(CLUSTER_CHECK, str(error), f"Run: eip-arbiter status {cluster_id}")
-
-
-def check_arbiter_state(
-    status: ClusterStatus, settings: Settings, instance_id: str, agent_status: AgentStatus
-) -> Iterator[Finding]:
-    """Check the arbiter's records of the floating IPs, this instance and the other nodes."""
-    yield from check_addresses(status, settings, instance_id)
-    if status.paused_until_ms > time.time() * 1000:
-        until = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(status.paused_until_ms / 1000))
-        message = f"automatic failover of {settings.cluster_id} is paused until {until}"
-        yield warning("Pause", message, f"Run: eip-arbiter resume {settings.cluster_id}")
-    node = status.node(instance_id)
-    if node.nofailover:
-        message = f"{instance_id} is tagged eip-arbiter:nofailover, so automatic failover skips it"
-        yield warning("Tag nofailover", message, "Remove the tag if it is no longer needed.")
-    if node.tag_errors:
-        yield warning("Tags", f"{instance_id}: {node.tag_errors}", "Correct the instance's tags.")
-    if node.last_report is None:  # The arbiter has no report from this instance.
-        yield _diagnose_unregistered_node(settings.cluster_id, instance_id, agent_status)
-        return
-    if node.name != settings.node_name:
-        message = f"the arbiter knows this node as {node.name}, not as {settings.node_name}"
-        yield warning(_ARBITER_CHECK, message, RESTART_AGENT)
-    # An instance has a name in the arbiter's state only after its agent has reported.
-    peer_names = sorted(
-        peer.name for peer_id, peer in status.nodes.items() if peer.name and peer_id != instance_id
-    )
-    if not peer_names:
-        message = "no other node is registered with the arbiter, so no node could take over"
-        yield failure(_ARBITER_CHECK, message, "Install the agent on the other nodes.")
-    yield _check_report_delivery(node.last_report, agent_status, peer_names)
-
-
-def _diagnose_unregistered_node(
-    cluster_id: str, instance_id: str, agent_status: AgentStatus
-) -> Finding:
-    """Return a failure that explains why the arbiter has no report from this instance.
-
-    The agent's `reports_sent` counter is the number of reports that EventBridge has accepted.
-    """
-    tag = f"{_CLUSTER_TAG}={cluster_id}"
-    if not agent_status.get("reports_sent"):
-        message = f"the arbiter has accepted no report from {instance_id}"
-        return failure(
-            _ARBITER_CHECK, message, f"Tag the instance with {tag}, then start the agent."
-        )
-    message = (
-        f"EventBridge accepts reports from {instance_id}, but the arbiter does not. The instance"
-        f" probably lacks the tag {tag}, which takes up to a minute to apply. The arbitration"
-        " function's log shows other causes."
-    )
-    remediation = (
-        f"You need ec2:CreateTags. Run: aws ec2 create-tags --resources {instance_id}"
-        f" --tags Key={_CLUSTER_TAG},Value={cluster_id}"
-    )
-    return failure(_ARBITER_CHECK, message, remediation)
-
-
-def _check_report_delivery(
-    last_accepted: tuple[int, int], agent_status: AgentStatus, peer_names: list[str]
-) -> Finding:
-    """Compare the last report that the arbiter accepted with the last one that the agent sent.
-
-    A report's number is the pair (incarnation, sequence). The incarnation increases when the agent
-    restarts, and the sequence increases with each report.
-
-    Args:
-        last_accepted: The number of the last report that the arbiter accepted from this node.
-        agent_status: The running agent's status. Its `report` key holds the agent's last report.
-        peer_names: The names of the other registered nodes, which are only used in the message.
-    """
-    accepted = f"the arbiter last accepted report {last_accepted[0]}.{last_accepted[1]}"
-    report = agent_status.get("report")
-    if not report:
-        message = f"{accepted}; the permission to publish cannot be verified without an agent"
-        return warning(_ARBITER_CHECK, message, ENABLE_AGENT)
-    incarnation, sequence = report["incarnation"], report["seq"]
-    sent = f"{incarnation}.{sequence}"
-    age_seconds = max(0.0, time.time() - report["observed_at_ms"] / 1000)
-    # The agent has sent more reports since the doctor read `agent_status`, so `last_accepted` may
-    # be slightly higher. A much higher value must have come from another agent process.
-    if last_accepted > (incarnation, sequence + _MAX_REPORTS_DURING_RUN):
-        message = f"{accepted}, which is ahead of {sent}, so it rejects the agent's current reports"
-        remediation = (
-            "Rule out a wrong clock and a second agent that reports as this instance. Then run:"
-            " eip-arbiter remove-node CLUSTER NODE"
-        )
-        return failure(_ARBITER_CHECK, message, remediation)
-    if last_accepted < (incarnation, sequence - 1):  # The latest report may still be in transit.
-        message = f"{accepted}, but the agent sent {sent} {age_seconds:.0f} s ago"
-        remediation = (
-            "Check the EventBridge rule, the dead-letter queue and the arbitration function's log."
-        )
-        return failure(_ARBITER_CHECK, message, remediation)
-    message = f"{accepted} ({age_seconds:.0f} s old)"
-    if peer_names:
-        message += f"; other registered nodes: {', '.join(peer_names)}"
-    return ok(_ARBITER_CHECK, message)
-
-
-# Floating IPs
-
-
-def check_addresses(
-    status: ClusterStatus, settings: Settings, instance_id: str
-) -> Iterator[Finding]:
-    """Check that each configured resource has a floating IP that would work on this instance."""
-    for resource in sorted(set(settings.resources) - set(status.addresses)):
-        tags = f"{_CLUSTER_TAG}={settings.cluster_id}"
-        if resource != "eip":  # An IP without a resource tag belongs to the resource "eip".
-            tags += f" and eip-arbiter:resource={resource}"
-        message = f"the arbiter has no floating IP for resource {resource}"
-        remediation = (
-            f"Tag the Elastic IP with {tags}. For an overlay IP, see OVERLAY IPS in man eip-agent."
-        )
-        yield failure("Address", message, remediation)
-
-    has_overlay_ip = False
-    for resource, address in status.addresses.items():
-        is_overlay = not address.elastic_ip  # `elastic_ip` is set only for an Elastic IP.
-        has_overlay_ip = has_overlay_ip or is_overlay
-        holder_name = status.node(address.holder).name or address.holder or "no node"
-        if resource in settings.resources:
-            location = f"{address.ip} ({resource}) is on {holder_name}"
-            problem = status.interface_problem(instance_id, resource)
-            yield _check_interface(location, problem, is_overlay=is_overlay)
-        # For an overlay IP, `address.ip` is the destination of a VPC route, which can be the ID of
-        # a prefix list. Skip a prefix list, because only EC2 knows which addresses it contains.
-        if is_overlay and not address.ip.startswith("pl-"):
-            is_holder = address.holder == instance_id
-            yield _check_overlay_ip(address.ip, resource, holder_name, is_holder=is_holder)
-    if has_overlay_ip:
-        yield from check_network_services()
-
-    # EC2 allows one Elastic IP per private IP, so a floating IP that moves here can displace this
-    # node's own Elastic IP. `endangered_ip` is the Elastic IP at risk, or "" if there is none.
-    endangered_ip = status.node(instance_id).endangered_ip
-    # Reuse the message of `eip-agent status`. `describe_problems` expects a status response and the
-    # key to describe, so wrap the value in a dictionary. An empty value produces no message.
-    for message in describe_problems({"endangered_ip": endangered_ip}, "endangered_ip"):
-        remediation = f"Associate {endangered_ip} with another private IP address."
-        yield failure("Node's Elastic IP", message, remediation)
-
-
-def _check_interface(location: str, problem: str, *, is_overlay: bool) -> Finding:
-    """Return a finding that shows whether this instance's interface can accept a floating IP.
-
-    Args:
-        location: The start of the message, such as "203.0.113.10 (eip) is on n1".
-        problem: The reason why the network interface cannot accept the IP, or "" if it can.
-        is_overlay: True for an overlay IP, which requires the source/destination check to be off.
-            False for an Elastic IP, which requires a private IP to associate with.
-    """
-    if not problem:
-        return ok("Address", location)
-    if is_overlay:
-        remediation = (
-            "You need ec2:ModifyNetworkInterfaceAttribute. Run: aws ec2"
-            " modify-network-interface-attribute --no-source-dest-check --network-interface-id ID"
-        )
-    else:
-        remediation = (
-            "Use aws ec2 assign-private-ip-addresses to add the private IP that the Elastic IP's"
-            " eip-arbiter:private-ip-index tag selects. You need ec2:AssignPrivateIpAddresses."
-        )
-    message = f"{location} and cannot move to this instance, which {problem}"
-    return warning("Address", message, remediation)
-
-
-def _check_overlay_ip(ip: str, resource: str, holder_name: str, *, is_holder: bool) -> Finding:
-    """Check that the local interfaces match the VPC route of an overlay IP.
-
-    The route points to the active node, `holder_name`. That node must have the IP on an interface,
-    and the other nodes must not. `is_holder` is True if this node is the active node.
-    """
-    check = "Overlay IP"
-    family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-    # For a local destination, the kernel selects the destination itself as the source address.
-    is_local = find_source_address(family, (ip, _ROUTE_LOOKUP_PORT)) == ip
-    if is_holder and not is_local:
-        message = f"{ip} is routed to this node, but it is not on any local interface"
-        remediation = (
-            f"Add an ocf:heartbeat:IPaddr2 resource with ip={ip} to the group of {resource}. If it"
-            " exists, a network service is removing the IP: see OVERLAY IPS in man eip-agent."
-        )
-        return failure(check, message, remediation)
-    if is_local and not is_holder:
-        message = f"{ip} is on a local interface, but {holder_name} is the active node"
-        remediation = (
-            "Remove the IP from the interface, unless crm_mon shows the service on this node."
-        )
-        return warning(check, message, remediation)
-    if is_holder:
-        return ok(check, f"{ip} is on a local interface")
-    return ok(check, f"{ip} is not on a local interface, as expected on a standby node")
-
-
-def check_network_services(etc_dir: str = "/etc") -> Iterator[Finding]:
-    """Warn about enabled network services that would remove an overlay IP from its interface.
-
-    Some Linux cloud images include a service that removes every IP that EC2 did not assign.
-    """
-    check = "Network service"
-    effect = "removes the overlay IP from its interface"
-    for name, (file_pattern, variable) in _IFCFG_SERVICES.items():
-        enabled_line = re.compile(rf"^{variable}=['\"]?yes", re.MULTILINE)
-        for path in sorted(Path(etc_dir).glob(file_pattern)):
-            if os.access(path, os.R_OK) and enabled_line.search(path.read_text(errors="replace")):
-                remediation = f"Run: sed -i 's/^{variable}=.*/{variable}=no/' {path}"
-                yield warning(check, f"{name} {effect}", remediation)
-    for name, timer in _TIMER_SERVICES.items():
-        if run_command(["systemctl", "is-active", timer], QUERY_TIMEOUT_SECONDS).status == 0:
-            # For example, "name@*.timer" becomes the template unit name "name@".
-            unit = timer.replace("*", "").removesuffix(".timer")
-            remediation = (
-                f"Run: systemctl stop '{timer}'; systemctl mask {unit}.timer {unit}.service"
-            )
-            yield warning(check, f"{name} {effect}", remediation)
-
-
-# The route to AWS after a failover
-
-
-@dataclass(frozen=True)
-class RouteFacts:
-    """The addresses that determine whether a failover would interrupt this node's access to AWS.
-
-    Attributes:
-        endpoint_ips: The IP address at which each service (`EVENTS`, `DYNAMODB`) responded.
-        interfaces: This instance's network interfaces, according to IMDS.
-        cluster_eips: The Elastic IPs that the arbiter moves between the cluster's nodes.
-        source_ip: The private source address of traffic to public IPv4 endpoints, or "" if there
-            is no such endpoint or no route to it.
-        node_eips: Maps private IPs to this node's own Elastic IPs, which the arbiter never moves.
-        endangered_eip: The IP in `node_eips` that a failover to this node would displace, or "".
-        has_only_overlay_ips: True if all floating IPs are overlay IPs, so that a failover affects
-            no public IP.
-    """
-
-    endpoint_ips: Mapping[str, str]
-    interfaces: tuple[Interface, ...]
-    cluster_eips: frozenset[str] = frozenset()
-    source_ip: str = ""
-    node_eips: Mapping[str, str] = field(default_factory=dict)
-    endangered_eip: str = ""
-    has_only_overlay_ips: bool = False
-
-
-def find_source_ip(endpoint_ips: Iterable[str]) -> str:
-    """Return the local address from which this node connects to the first public IPv4 endpoint.
-
-    The result is "" if there is no such endpoint or no route to it.
-    """
-    for ip in endpoint_ips:
-        if not _describe_independent_route(ip):  # Neither IPv6 nor a VPC endpoint.
-            return find_source_address(socket.AF_INET, (ip, 443)) or ""
-    return ""
-
-
-def _add_elastic_ips(route: RouteFacts, status: ClusterStatus, instance_id: str) -> RouteFacts:
-    """Return a copy of `route` that includes the Elastic IPs from the arbiter's state.
-
-    `own_elastic_ips` belong to the node and never move. `endangered_ip` is one of them, if its
-    private IP is also the target of a floating IP. EC2 would disassociate it during a failover.
-    """
-    cluster_eips = frozenset(
-        address.elastic_ip for address in status.addresses.values() if address.elastic_ip
-    )
-    node = status.node(instance_id)
-    return dataclasses.replace(
-        route,
-        cluster_eips=cluster_eips,
-        node_eips=node.own_elastic_ips,
-        endangered_eip=node.endangered_ip,
-        has_only_overlay_ips=bool(status.addresses) and not cluster_eips,
-    )
-
-
-def check_route(route: RouteFacts) -> Finding:  # noqa: PLR0911 - one return per outcome
-    """Check that this node can still reach AWS after an Elastic IP moves to it or away from it.
-
-    A node cannot read its subnet's route table, so some results are inconclusive.
-    """
-    # An independent route needs no public IPv4 address, so a failover cannot affect it. Each value
-    # is "IPv6", "VPC endpoints", or "" if the service responded at a public IPv4 address.
-    independent_routes = {
-        service: _describe_independent_route(ip) for service, ip in route.endpoint_ips.items()
-    }
-    if all(independent_routes.values()):
-        names = " and ".join(sorted(set(independent_routes.values())))
-        return ok(_ROUTE_CHECK, f"traffic uses {names}, which a failover does not affect")
-
-    public_ips = _find_outbound_public_ips(route)
-    if not public_ips:
-        source = f"the source address {route.source_ip}" if route.source_ip else "this node"
-        message = f"traffic uses a NAT gateway or a VPC endpoint, because {source} has no public IP"
-        return ok(_ROUTE_CHECK, message)
-    ip_list = ", ".join(sorted(public_ips))
-    if route.has_only_overlay_ips:
-        return ok(_ROUTE_CHECK, f"traffic uses {ip_list}, which an overlay IP does not affect")
-    if independent_routes.get(EVENTS):
-        # Only DynamoDB responded at a public address. That is inconclusive, because DynamoDB keeps
-        # its public address even if the traffic goes through a gateway VPC endpoint.
-        message = (
-            f"EventBridge traffic uses {independent_routes[EVENTS]}, but the doctor cannot detect"
-            " whether DynamoDB traffic uses a gateway endpoint"
-        )
-        remediation = "Check that the subnet has a route to a DynamoDB gateway endpoint."
-        return note(_ROUTE_CHECK, message, remediation)
-    node_eip = route.node_eips.get(route.source_ip)
-    if node_eip and node_eip != route.endangered_eip:
-        message = (
-            f"traffic uses this node's Elastic IP {node_eip}, which a failover does not affect"
-        )
-        return ok(_ROUTE_CHECK, message)
-    # If all of the public IPs are floating IPs, this is the active node. The doctor cannot see how
-    # the node would reach AWS without them.
-    if public_ips <= route.cluster_eips:
-        message = f"cannot detect whether traffic uses the floating IP {ip_list} or a NAT gateway"
-        return note(_ROUTE_CHECK, message, "Run the doctor on a standby node.")
-    return _diagnose_public_ip_loss(route, public_ips - route.cluster_eips)
-
-
-def _describe_independent_route(endpoint_ip: str) -> str:
-    """Return the name of the route to an endpoint, if the route is independent of Elastic IPs.
-
-    The result is "IPv6" for an IPv6 address, and "VPC endpoints" for an address in the VPC. It is
-    "" for a public IPv4 address, because traffic to such an address may use an Elastic IP.
-    """
-    if ":" in endpoint_ip:
-        return "IPv6"
-    return "VPC endpoints" if is_vpc_address(endpoint_ip) else ""
-
-
-def _find_outbound_public_ips(route: RouteFacts) -> frozenset[str]:
-    """Return the public IPs that traffic to AWS may use.
-
-    This is normally the public IP of the source address. If the source address is unknown or is on
-    no EC2 interface, as in a container, the traffic may use any public IP of the instance.
-    """
-    is_source_known = any(
-        route.source_ip in interface.private_ips for interface in route.interfaces
-    )
-    return frozenset(
-        public_ip
-        for interface in route.interfaces
-        for public_ip, private_ip in interface.public.items()
-        if private_ip == route.source_ip or not is_source_known
-    )
-
-
-def _diagnose_public_ip_loss(route: RouteFacts, public_ips: frozenset[str]) -> Finding:
-    """Describe the risk for a node that reaches AWS via public IPs that a failover would remove.
-
-    `public_ips` are the public IPs that the node's traffic may use, excluding floating IPs.
-    """
-    remediation = (
-        "Connect to AWS via IPv6, VPC endpoints (events, dynamodb) or a NAT gateway. See NETWORK"
-        " ACCESS in man eip-agent."
-    )
-    # `check_route` calls this function only if the outbound IP is at risk. That IP is either the
-    # node's own Elastic IP or, in the cases below, an auto-assigned public IP.
-    if node_eip := route.node_eips.get(route.source_ip):
-        message = (
-            f"traffic uses this node's Elastic IP {node_eip}, which EC2 permanently disassociates"
-            " when the floating IP moves to the same private IP"
-        )
-        return warning(_ROUTE_CHECK, message, remediation)
-    message = (
-        "unless the subnet routes via a NAT gateway, traffic uses the public IP"
-        f" {', '.join(sorted(public_ips))}, which EC2 releases when the Elastic IP moves here."
-    )
-    if reason := _explain_permanent_ip_loss(route):
-        message += f" EC2 will not assign a new public IP, because {reason}."
-        return failure(_ROUTE_CHECK, message, remediation)
-    message += (
-        " After the Elastic IP moves on, this node cannot report or take over for several minutes,"
-        " until EC2 assigns a new public IP."
-    )
-    return warning(_ROUTE_CHECK, message, remediation)
-
-
-def _explain_permanent_ip_loss(route: RouteFacts) -> str:
-    """Return the reason why EC2 would not replace a released public IP, or "" if it would.
-
-    EC2 releases an auto-assigned public IP when an Elastic IP is associated. Some minutes after
-    the Elastic IP is disassociated, EC2 assigns a new public IP, unless the instance has multiple
-    network interfaces or has an Elastic IP on a secondary private address:
-    https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/using-instance-addressing.html
-    """
-    if len(route.interfaces) > 1:
-        return f"the node has {len(route.interfaces)} network interfaces"
-    for interface in route.interfaces:
-        primary_ip = interface.private_ips[0] if interface.private_ips else None
-        for public_ip, private_ip in sorted(interface.public.items()):
-            if private_ip != primary_ip:
-                return f"{public_ip} is on a secondary private address"
-    if len(route.cluster_eips) > 1:
-        return "the cluster has several Elastic IPs, which use secondary private addresses"
-    return ""

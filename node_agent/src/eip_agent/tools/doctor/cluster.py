@@ -42,7 +42,7 @@ from eip_agent.tools.doctor.findings import (
 )
 from eip_agent.tools.doctor.merge import check_merge
 from eip_agent.tools.doctor.node import check_acls
-from eip_agent.tools.doctor.resources import (
+from eip_agent.tools.doctor.resource_checks import (
     check_alerts,
     check_placement,
     check_resource,

@@ -30,7 +30,7 @@ from eip_agent.tools.doctor.findings import (
     ok,
     warning,
 )
-from eip_agent.tools.doctor.resources import TRUE_VALUES
+from eip_agent.tools.doctor.resource_checks import TRUE_VALUES
 from eip_agent.tools.status import AgentUnavailableError, describe_problems, is_outdated
 
 # Each entry is (minimum version, level of the finding, limitation of older versions), oldest first.
