@@ -17,13 +17,9 @@ of the route tables from all accounts but the owner.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import partial
-from ipaddress import ip_network
-from itertools import count, zip_longest
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
@@ -33,10 +29,7 @@ from eip_arbiter_cli import installer, options
 from eip_arbiter_cli.account import (
     NAME_PATTERN,
     TAG_CLUSTER,
-    TAG_INTERFACE,
     TAG_PREFIX,
-    TAG_PRIVATE_IP_INDEX,
-    TAG_RESOURCE,
     TAG_ROUTE_PREFIX,
     TAG_ROUTES,
     TAG_STACK,
@@ -44,28 +37,14 @@ from eip_arbiter_cli.account import (
     Account,
     Ec2Object,
     PreconditionError,
-    check_aws_access,
     format_instance,
     get_tags,
-    index_interfaces,
-    list_private_ips,
     parse_route_tags,
     sanitize_tag,
-    validate_tag,
 )
 from eip_arbiter_cli.client import CommandError, ExitCode, get_operator_name
+from eip_arbiter_cli.join_plan import JoinPlanner, check_cluster, index_registered_addresses
 from eip_arbiter_cli.options import Context, global_options_and_context
-
-_DESTINATION_PATTERN = re.compile(r"(pl-[0-9a-f]+|[0-9A-Fa-f.:/]+)\Z")
-"""The characters of a route destination. `ip_network` alone accepts any text as an IPv6 scope."""
-_ROUTE_OPTION_PATTERN = re.compile(r"(cluster|resource|stack|require-address)=[A-Za-z0-9._-]*\Z")
-"""One of the settings that `parse_route_tags` returns, as NAME=VALUE."""
-_CIDR_KEYS = ("DestinationCidrBlock", "DestinationIpv6CidrBlock")
-"""The fields in which an EC2 route has its destination, if the destination is a CIDR block."""
-_DESTINATION_KEYS = (*_CIDR_KEYS, "DestinationPrefixListId")
-"""All fields in which an EC2 route can have its destination."""
-_SEVERAL_ADDRESSES_HINT = "See 'Several addresses' in docs/nodes.md."
-"""The remediation for nodes that have too few private IPs for their Elastic IPs."""
 
 
 @click.command()
@@ -101,7 +80,7 @@ def join(context: Context, /, cluster: str, **arguments: Any) -> None:
     if len(resources) > len(addresses):
         raise CommandError("Each --resource requires an --address", ExitCode.USAGE)
     account = Account(context, cluster)
-    planner = _JoinPlanner(account, _find_nodes(account, arguments["node"]))
+    planner = JoinPlanner(account, _find_nodes(account, arguments["node"]))
     _check_nodes(account, planner.nodes)
     planner.plan(list(zip_longest(addresses, resources)), arguments["route_table"])
     delivery = installer.Delivery(account, planner.nodes, arguments["save"])
@@ -155,7 +134,7 @@ def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
         message = f"{account.cluster} has no nodes. Pass --node INSTANCE-ID for each node."
         raise PreconditionError(message)
     for node in nodes:
-        _check_cluster(account, format_instance(node), get_tags(node).get(TAG_CLUSTER))
+        check_cluster(account, format_instance(node), get_tags(node).get(TAG_CLUSTER))
         if node.get("MetadataOptions", {}).get("HttpEndpoint") == "disabled":
             raise PreconditionError(
                 f"The agent needs instance metadata, which is disabled on {format_instance(node)}. "
@@ -163,456 +142,6 @@ def _check_nodes(account: Account, nodes: Sequence[Ec2Object]) -> None:
                 "Run: aws ec2 modify-instance-metadata-options "
                 f"--instance-id {node['InstanceId']} --http-endpoint enabled"
             )
-
-
-def _check_cluster(account: Account, label: str, cluster: str | None) -> None:
-    """Raise PreconditionError if a node or an address is tagged for a different cluster.
-
-    `label` names the node or address in the error message. `cluster` is the cluster name in its
-    tags, and is None if the tags name no cluster.
-    """
-    if cluster and cluster != account.cluster:
-        command = f"eip-arbiter leave {validate_tag(label, TAG_CLUSTER, cluster)}"
-        raise PreconditionError(f"{label} belongs to cluster {cluster}. Run: {command}")
-
-
-@dataclass
-class _JoinPlanner:
-    """Validates a cluster's AWS resources and adds the changes that `join` needs to the account.
-
-    The planner itself changes nothing, so every failed check occurs before the first change. An
-    Elastic IP is identified by its public IP, and an overlay IP by its route destination.
-
-    Attributes:
-        account: The account that collects the planned changes.
-        nodes: The cluster's instances.
-        warnings: Problems that do not stop `join`, to show before the confirmation prompt.
-        elastic_ips: All Elastic IPs in the region, by public IP.
-        route_tables: All route tables in the nodes' VPCs.
-        interfaces: The network interface that receives the floating IPs, by instance ID.
-        resources: The Pacemaker resource ID of each of the cluster's addresses, by address.
-        private_ip_indexes: For each of the cluster's Elastic IPs, which private IP of a node the
-            Elastic IP is associated with. Index 0 is the interface's primary private IP.
-    """
-
-    account: Account
-    nodes: Sequence[Ec2Object]
-    warnings: list[str] = field(default_factory=list)
-    elastic_ips: dict[str, Ec2Object] = field(default_factory=dict)
-    route_tables: Sequence[Ec2Object] = ()
-    interfaces: dict[str, Ec2Object] = field(default_factory=dict)
-    resources: dict[str, str] = field(default_factory=dict)
-    private_ip_indexes: dict[str, int] = field(default_factory=dict)
-
-    def plan(self, addresses: Sequence[tuple[str, str | None]], table_ids: Sequence[str]) -> None:
-        """Run all checks and plan all changes.
-
-        The addresses are tagged last, because the arbiter starts to act when it sees those tags.
-
-        Args:
-            addresses: Pairs of an --address value and its --resource value. The resource is None if
-                the user omitted it. An Elastic IP can be given as its public IP or allocation ID.
-            table_ids: The --route-table values.
-
-        Raises:
-            CommandError: The arguments are inconsistent, or a check failed.
-        """
-        self.load_addresses()
-        # Convert each --address value to the key that identifies the address: the public IP of an
-        # Elastic IP, or the route destination of an overlay IP.
-        public_ips = {item.get("AllocationId"): ip for ip, item in self.elastic_ips.items()}
-        requested = {}
-        for argument, resource in addresses:
-            ip = public_ips.get(argument, argument)
-            requested[ip if ip in self.elastic_ips else _parse_destination(ip)] = resource
-        self._load_registered_addresses(requested)
-        if not (requested or self.resources):
-            message = f"{self.account.cluster} has no address. Pass --address ADDRESS."
-            raise PreconditionError(message)
-        # Route tables apply only to overlay IPs, so reject them if no overlay IP was requested.
-        if table_ids and requested.keys() <= self.elastic_ips.keys():
-            raise CommandError("--route-table requires an overlay IP as --address", ExitCode.USAGE)
-        self._plan_node_policy()
-        self._plan_nodes({*requested, *self.resources})
-        for address, resource in requested.items():
-            # Warn if --resource changes the resource ID of an address that the cluster already has.
-            if resource and (current := self.resources.get(address, resource)) != resource:
-                self.warnings.append(
-                    f"If Pacemaker already has the ocf:eip-arbiter:eip resource {current}, that "
-                    "resource will no longer start. In that case, decline and run `leave` first."
-                )
-            if address in self.elastic_ips:
-                self._plan_elastic_ip(address, resource)
-            else:
-                self._plan_overlay_ip(address, resource, table_ids)
-        for address, resource in self.resources.items():
-            for other_address, other_resource in self.resources.items():
-                if other_resource == resource and other_address != address:
-                    problem = f"{address} and {other_address} would both be the resource {resource}"
-                    raise PreconditionError(f"{problem}. Pass a --resource for each --address.")
-        self._check_failover_readiness()
-
-    def build_agent_settings(self) -> dict[str, str]:
-        """Return the agent's settings, and add a warning for each node that might not reach AWS."""
-        outputs = self.account.control_plane.outputs
-        # The keys of `private_ip_indexes` are the cluster's Elastic IPs.
-        use_function_url, warnings = check_aws_access(
-            self.account, self.nodes, self.route_tables, self.private_ip_indexes.keys()
-        )
-        self.warnings += warnings
-        return {
-            "cluster_id": self.account.cluster,
-            "bus": outputs["BusName"],
-            "table": outputs["TableName"],
-            "function_url": outputs["FunctionUrl"] if use_function_url else "none",
-            "resources": " ".join(sorted(self.resources.values())),
-        }
-
-    def load_addresses(self) -> None:
-        """Read the Elastic IPs and route tables, and record the cluster's tagged addresses.
-
-        Raises:
-            PreconditionError: An address belongs to another stack or has an invalid tag.
-        """
-        account = self.account
-        self.elastic_ips = account.find_elastic_ips()
-        vpc_filter = {"vpc-id": sorted({node["VpcId"] for node in self.nodes})}
-        self.route_tables = account.describe("route_tables", "RouteTables", vpc_filter)
-        for ip, address in self.elastic_ips.items():
-            if (tags := get_tags(address)).get(TAG_CLUSTER) == account.cluster:
-                account.check_stack(ip, tags.get(TAG_STACK))
-                self.resources[ip] = validate_tag(ip, TAG_RESOURCE, tags.get(TAG_RESOURCE) or "eip")
-                index = tags.get(TAG_PRIVATE_IP_INDEX, "")
-                self.private_ip_indexes[ip] = int(index) if index.isdecimal() else 0
-        for table in self.route_tables:
-            for destination, settings in parse_route_tags(table).items():
-                if settings["cluster"] == account.cluster:
-                    validate = partial(validate_tag, table["RouteTableId"], f"{TAG_ROUTE_PREFIX}*")
-                    overlay_ip = _parse_destination(validate(destination, _DESTINATION_PATTERN))
-                    for name, value in settings.items():
-                        validate(f"{name}={value}", _ROUTE_OPTION_PATTERN)
-                    account.check_stack(overlay_ip, settings.get("stack"))
-                    self.resources[overlay_ip] = validate(settings.get("resource") or "eip")
-
-    def _load_registered_addresses(self, requested: Collection[str]) -> None:
-        """Record the addresses that the arbiter manages, whose settings override the tags.
-
-        Raises:
-            PreconditionError: The arbiter knows the cluster, and a tagged address is neither one of
-                the cluster's addresses nor in `requested`.
-        """
-        registered = _index_registered_addresses(self.account)
-        if registered and (others := self.resources.keys() - {*registered, *requested}):
-            problem = f"{min(others)} is tagged for {self.account.cluster}, but is not registered"
-            raise PreconditionError(f"{problem}. Add it with --address, or remove its tag.")
-        for key, address in registered.items():
-            self.resources[key] = address["resource"]
-            if key in self.elastic_ips:
-                self.private_ip_indexes[key] = address["private_ip_index"]
-
-    def _plan_node_policy(self) -> None:
-        """Plan to attach the node policy to each node's IAM role, unless the role already has it.
-
-        Raises:
-            PreconditionError: A node has no IAM role.
-        """
-        # Nodes can share a role, so keep one node for each role name.
-        nodes_by_role = {self.account.get_role_name(node): node for node in self.nodes}
-        # `get_role_name` returns "" for a node without a role, so the key "" holds such a node.
-        if node := nodes_by_role.get(""):
-            raise PreconditionError(
-                f"{format_instance(node)} has no IAM role. Create an instance profile with a role "
-                "for EC2 (it needs no policy). You need ec2:AssociateIamInstanceProfile and "
-                "iam:PassRole to attach it. Run: aws ec2 associate-iam-instance-profile "
-                f"--instance-id {node['InstanceId']} --iam-instance-profile Name=PROFILE"
-            )
-        for role in (role for role in nodes_by_role if not self.account.has_node_policy(role)):
-            description = f"attach the stack's node policy to the role {role}"
-            params = {"RoleName": role, "PolicyArn": self.account.node_policy_arn}
-            self.account.plan_call(description, "iam", "attach_role_policy", **params)
-
-    def _find_targets(self, address: str) -> dict[str, str]:
-        """Return the network interfaces that currently receive the traffic for an address.
-
-        For an overlay IP, the result maps each route table ID to the route's target. For an Elastic
-        IP, the only key is the address itself. The result is empty if the address is not in use.
-        A target that is not a network interface is given as an association ID or as "a gateway".
-        """
-        if elastic_ip := self.elastic_ips.get(address):
-            target = elastic_ip.get("NetworkInterfaceId") or elastic_ip.get("AssociationId")
-            return {address: target} if target else {}
-        return {
-            table["RouteTableId"]: route.get("NetworkInterfaceId") or "a gateway"
-            for table in self.route_tables
-            for route in table.get("Routes", [])
-            if address in (route.get(key) for key in _DESTINATION_KEYS)
-        }
-
-    def _plan_nodes(self, addresses: set[str]) -> None:
-        """Choose each node's network interface for the addresses, and plan the nodes' tags.
-
-        If a node has the tag `TAG_INTERFACE`, the node keeps the interface in that tag. All other
-        nodes use the same device index as the interfaces that the cluster already uses (the lowest
-        index, if they differ). If the cluster uses no interface yet, they use the primary one.
-        """
-        cluster_tag = {TAG_CLUSTER: self.account.cluster}
-        # An interface is in use if it has one of the addresses or if a node's tag names it.
-        in_use = {target for ip in addresses for target in self._find_targets(ip).values()}
-        in_use |= {get_tags(node).get(TAG_INTERFACE, "") for node in self.nodes}
-        attached = [interface for node in self.nodes for interface in node["NetworkInterfaces"]]
-        by_id = {interface["NetworkInterfaceId"]: interface for interface in attached}
-        indexes = [by_id[key]["Attachment"]["DeviceIndex"] for key in in_use & set(by_id)]
-        device_index = min(indexes, default=0)
-        # DescribeInstances omits the tags of network interfaces.
-        id_filter = {"network-interface-id": sorted(by_id)}
-        described = self.account.describe("network_interfaces", "NetworkInterfaces", id_filter)
-        interface_tags = {item["NetworkInterfaceId"]: get_tags(item) for item in described}
-        has_overlay_ip = any("/" in address or address.startswith("pl-") for address in addresses)
-        for node in self.nodes:
-            name = format_instance(node)
-            tags = get_tags(node)
-            devices = index_interfaces(node)
-            interface = by_id.get(tags.get(TAG_INTERFACE, ""))
-            if interface not in node["NetworkInterfaces"]:
-                interface = devices.get(device_index)
-            if interface is None:
-                problem = f"{name} has no network interface at device index {device_index}"
-                raise PreconditionError(f"{problem}. Attach one.")
-            self.interfaces[node["InstanceId"]] = interface
-            eni_id = interface["NetworkInterfaceId"]
-            # The primary interface (device index 0) is the default, so it needs no tag that names
-            # it.
-            interface_tag = {} if interface is devices.get(0) else {TAG_INTERFACE: eni_id}
-            self._plan_tags(name, {node["InstanceId"]: tags}, cluster_tag | interface_tag)
-            current_tags = {eni_id: interface_tags.get(eni_id, {})}
-            self._plan_tags(f"its interface {eni_id}", current_tags, cluster_tag)
-            # EC2 drops the traffic for an overlay IP while the source/destination check is on.
-            if has_overlay_ip and interface.get("SourceDestCheck", True):
-                description = f"disable the source/destination check of {eni_id}"
-                params = {"NetworkInterfaceId": eni_id, "SourceDestCheck": {"Value": False}}
-                self.account.plan_call(
-                    description, "ec2", "modify_network_interface_attribute", **params
-                )
-
-    def _plan_tags(
-        self, label: str, current: Mapping[str, Mapping[str, str]], desired: Mapping[str, str]
-    ) -> None:
-        """Plan to set the desired tags that are missing or different on any of the EC2 objects.
-
-        A single call sets all tags, so that the arbiter never sees a partially tagged address.
-
-        Args:
-            label: The name of the objects in the description of the change.
-            current: The current tags of each object, by object ID.
-            desired: The tags that every object should have.
-        """
-        tags = [
-            {"Key": key, "Value": value}
-            for key, value in desired.items()
-            if any(existing.get(key) != value for existing in current.values())
-        ]
-        if tags:
-            pairs = ", ".join(f"{tag['Key']}={tag['Value']}" for tag in tags)
-            params = {"Resources": sorted(current), "Tags": tags}
-            self.account.plan_call(f"tag {label}: {pairs}", "ec2", "create_tags", **params)
-
-    def _check_available(self, address: str, cluster: str | None, stack: str | None) -> None:
-        """Raise PreconditionError if the cluster cannot use the address.
-
-        `cluster` and `stack` come from the address's tags, and must not name another cluster or
-        stack. Each is None if the tags lack that value. An address that is new to the cluster must
-        be unused, or point to exactly one node.
-        """
-        _check_cluster(self.account, address, cluster)
-        self.account.check_stack(address, stack)
-        targets = {} if address in self.resources else self._find_targets(address)
-        node_interfaces = {item["NetworkInterfaceId"] for item in self.interfaces.values()}
-        # `source` is a route table ID for an overlay IP, and the address itself for an Elastic IP.
-        for source, target in targets.items():
-            if target not in node_interfaces:
-                location = target if source == address else f"{target} via {source}"
-                if instance_id := self.elastic_ips.get(address, {}).get("InstanceId"):
-                    location = f"{target} of {instance_id}"
-                raise PreconditionError(
-                    f"{address} is in use on {location}, which this cluster does not use. If the "
-                    "instance is a node, add it with --node. Otherwise, detach the address first."
-                )
-        if len(set(targets.values())) > 1:
-            routes = ", ".join(f"{table_id} to {target}" for table_id, target in targets.items())
-            message = f"{address} is routed to several nodes: {routes}. Fix the routes first."
-            raise PreconditionError(message)
-
-    def _plan_elastic_ip(self, ip: str, resource: str | None) -> None:
-        """Check that the cluster can use an Elastic IP, and plan the IP's tags.
-
-        `resource` is the --resource value for this address, or None if the user omitted it.
-        """
-        address = self.elastic_ips[ip]
-        tags = get_tags(address)
-        self._check_available(ip, tags.get(TAG_CLUSTER), tags.get(TAG_STACK))
-        desired = {TAG_CLUSTER: self.account.cluster}
-        if ip not in self.private_ip_indexes:
-            # The Elastic IP is new to the cluster, so choose its private IP index. If the Elastic
-            # IP is already associated with a node, keep the index of that private IP. Otherwise,
-            # use the lowest index that none of the cluster's Elastic IPs uses.
-            used_indexes = self.private_ip_indexes.values()
-            index = next(index for index in count() if index not in used_indexes)
-            for interface in self.interfaces.values():
-                is_target = interface["NetworkInterfaceId"] == address.get("NetworkInterfaceId")
-                if is_target and address.get("PrivateIpAddress") in list_private_ips(interface):
-                    index = list_private_ips(interface).index(address["PrivateIpAddress"])
-            for other_ip, other_index in self.private_ip_indexes.items():
-                if other_index == index:
-                    problem = f"{ip} and {other_ip} would use the same private IP on each node"
-                    raise PreconditionError(f"{problem}. {_SEVERAL_ADDRESSES_HINT}")
-            self.private_ip_indexes[ip] = index
-        # Index 0 is the default, so it needs a tag only to overwrite an old value.
-        if self.private_ip_indexes[ip] or TAG_PRIVATE_IP_INDEX in tags:
-            desired[TAG_PRIVATE_IP_INDEX] = str(self.private_ip_indexes[ip])
-        resource = resource or self.resources.get(ip) or tags.get(TAG_RESOURCE) or "eip"
-        desired[TAG_RESOURCE] = self.resources[ip] = validate_tag(ip, TAG_RESOURCE, resource)
-        desired[TAG_STACK] = self.account.control_plane.stack_name
-        self._plan_tags(f"the Elastic IP {ip}", {address["AllocationId"]: tags}, desired)
-
-    def _plan_overlay_ip(
-        self, destination: str, resource: str | None, table_ids: Sequence[str]
-    ) -> None:
-        """Check an overlay IP and plan the tags that declare it on its route tables.
-
-        No route is planned, because the arbiter creates the routes when Pacemaker starts the
-        resource.
-
-        Args:
-            destination: The overlay IP as a route destination.
-            resource: The --resource value for this address, or None if the user omitted it.
-            table_ids: Route tables to tag in addition to those that already have the address.
-        """
-        control_plane = self.account.control_plane
-        tables = {table["RouteTableId"]: table for table in self.route_tables}
-        if unknown := [table_id for table_id in table_ids if table_id not in tables]:
-            problem = f"{unknown[0]} is not a route table in the nodes' VPC"
-            raise PreconditionError(f"{problem}. Available tables: {', '.join(tables)}")
-        # The settings in each route table's existing tag for this overlay IP, by table ID.
-        declarations = {
-            table_id: settings
-            for table_id, table in tables.items()
-            if (settings := parse_route_tags(table).get(destination))
-        }
-        selected = sorted({*table_ids, *declarations, *self._find_targets(destination)})
-        if not selected:
-            raise PreconditionError(
-                f"{destination.partition('/')[0]} is not an Elastic IP in the stack's region, and "
-                "has no route. For a new overlay IP, add --route-table for each table that its "
-                f"clients and nodes use: {', '.join(tables)}"
-            )
-        if len({node["VpcId"] for node in self.nodes}) > 1:
-            raise PreconditionError("An overlay IP requires all nodes to be in the same VPC")
-        if block := _find_vpc_block(destination, tables[selected[0]]):
-            problem = f"{destination} is in the VPC's range {block}"
-            raise PreconditionError(f"{problem}. Choose an overlay IP outside that range.")
-        if control_plane.parameters.get("EnableOverlayIps") != "true":
-            command = 'make deploy ARGS="--parameter-overrides EnableOverlayIps=true"'
-            raise PreconditionError(f"Overlay IPs are not enabled in the stack. Run: {command}")
-        current: dict[str, str] = next(iter(declarations.values()), {})
-        # If no table declares the address yet, `current` is empty. The check must still run once,
-        # because it also verifies where the address's existing routes point.
-        for declaration in declarations.values() or [current]:
-            self._check_available(destination, declaration.get("cluster"), declaration.get("stack"))
-        self.resources[destination] = resource or self.resources.get(destination, "vip")
-        updated = current | {
-            "resource": self.resources[destination],
-            "stack": control_plane.stack_name,
-        }
-        pairs = [f"{key}={value}" for key, value in updated.items() if key != "cluster"]
-        tag_value = " ".join([self.account.cluster, *pairs])
-        desired = {TAG_ROUTES: "yes", TAG_ROUTE_PREFIX + destination: tag_value}
-        # The stack has a `RouteTablesRole` if another account owns the route tables. This command
-        # cannot tag the tables in that account, so the user must do it.
-        if control_plane.parameters.get("RouteTablesRole"):
-            tags = " ".join(f"'Key={key},Value={value}'" for key, value in desired.items())
-            self.warnings.append(
-                "Another account owns the route tables. If they are not tagged yet, tag them in "
-                "that account. You need ec2:CreateTags. "
-                f"Run: aws ec2 create-tags --resources {' '.join(selected)} --tags {tags}"
-            )
-        else:
-            current_tags = {table_id: get_tags(tables[table_id]) for table_id in selected}
-            self._plan_tags(", ".join(selected), current_tags, desired)
-
-    def _check_failover_readiness(self) -> None:
-        """Add a warning for each problem that would affect a failover but can be fixed later.
-
-        Raises:
-            PreconditionError: An Elastic IP can never move to one of the nodes, because the node is
-                in a different network border group.
-        """
-        zone_names = sorted({node["Placement"]["AvailabilityZone"] for node in self.nodes})
-        if len(zone_names) == 1:
-            self.warnings.append(f"All nodes are in {zone_names[0]}. Add a node in another zone.")
-        name_filter = {"zone-name": zone_names}
-        zones = self.account.describe("availability_zones", "AvailabilityZones", name_filter)
-        border_groups = {zone["ZoneName"]: zone.get("NetworkBorderGroup") for zone in zones}
-        for node in self.nodes:
-            name = format_instance(node)
-            if (instance_state := node["State"]["Name"]) != "running":
-                self.warnings.append(f"{name} is {instance_state}. Start it, and run `join` again.")
-            interface = self.interfaces[node["InstanceId"]]
-            private_ips = list_private_ips(interface)
-            # The node's Elastic IPs that do not belong to the cluster, by private IP.
-            own_elastic_ips = {
-                address.get("PrivateIpAddress"): ip
-                for ip, address in self.elastic_ips.items()
-                if address.get("NetworkInterfaceId") == interface["NetworkInterfaceId"]
-                and ip not in self.private_ip_indexes
-            }
-            group = border_groups.get(node["Placement"]["AvailabilityZone"])
-            for ip, index in self.private_ip_indexes.items():
-                if group and self.elastic_ips[ip].get("NetworkBorderGroup", group) != group:
-                    hint = f"Use an Elastic IP from the network border group {group}."
-                    raise PreconditionError(f"{ip} cannot move to {name}. {hint}")
-                if index >= len(private_ips):
-                    problem = f"{name} has no private IP at index {index} for {ip}"
-                    self.warnings.append(f"{problem}. {_SEVERAL_ADDRESSES_HINT}")
-                elif own_ip := own_elastic_ips.get(private_ips[index]):
-                    problem = f"{name} loses its own Elastic IP {own_ip} when {ip} moves there"
-                    self.warnings.append(f"{problem}. Associate {own_ip} with another private IP.")
-
-
-def _index_registered_addresses(account: Account) -> dict[str, Any]:
-    """Return the addresses in the arbiter's status, by public IP or by route destination."""
-    addresses = {}
-    for item in account.status["addresses"]:
-        is_overlay_ip = item["private_ip_index"] is None
-        addresses[_parse_destination(item["address"]) if is_overlay_ip else item["address"]] = item
-    return addresses
-
-
-def _parse_destination(address: str) -> str:
-    """Return an overlay IP as a route destination, such as "10.99.0.10/32" or a prefix list ID.
-
-    Raises:
-        PreconditionError: The text is neither a single IP address nor a prefix list ID.
-    """
-    if address.startswith("pl-"):
-        return address
-    with suppress(ValueError):
-        if (network := ip_network(address)).num_addresses == 1:
-            return str(network)
-    message = f"{address} is neither a single IP address nor an Elastic IP in the stack's region"
-    raise PreconditionError(message)
-
-
-def _find_vpc_block(destination: str, table: Ec2Object) -> str:
-    """Return the VPC's CIDR block that contains a route destination, or "" if there is none.
-
-    The blocks are read from the table's local routes. A prefix list ID is not checked.
-    """
-    if destination.startswith("pl-"):
-        return ""
-    local_routes = [item for item in table.get("Routes", []) if item.get("GatewayId") == "local"]
-    blocks = [route[key] for route in local_routes for key in _CIDR_KEYS if route.get(key)]
-    # Index 0 of the network is the overlay IP itself, because the network has only one address.
-    return next((block for block in blocks if ip_network(destination)[0] in ip_network(block)), "")
 
 
 @click.command()
@@ -640,7 +169,7 @@ def leave(context: Context, /, cluster: str, node: Sequence[str], yes: bool, **f
     is_known = context.control_plane.send("leave", dry_run=True, **fields)["known"]
     # If no node has ever reported, the tags are the only record of what `join` did.
     nodes = _find_nodes(account, node, trust_tags=not is_known)
-    registered = _index_registered_addresses(account)
+    registered = index_registered_addresses(account)
     for ip, address in account.find_elastic_ips().items():
         tags = get_tags(address)
         if tags.get(TAG_CLUSTER) == cluster or (ip in registered and TAG_CLUSTER not in tags):
@@ -694,7 +223,7 @@ def remove_node(context: Context, /, cluster: str, node: str, **arguments: Any) 
     if instances and not account.status["addresses"]:
         # Refuse if the cluster's addresses belong to another stack, because only that stack's
         # arbiter knows whether the instance is the active node.
-        _JoinPlanner(account, instances).load_addresses()
+        JoinPlanner(account, instances).load_addresses()
     # The arbiter goes first, because it refuses to remove a node that the cluster depends on. It
     # also refuses an unknown or ambiguous name.
     if instance_id in registered or not instances:

@@ -16,7 +16,7 @@ from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.decision.models import Address, ClusterState, Node, Phase
 from eip_arbiter.health.problems import ClusterRecord
 from eip_arbiter.ports import Ec2Error, FailureKind
-from eip_arbiter_cli import commands
+from eip_arbiter_cli import evacuation
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode
 from eip_arbiter_cli.options import Context
@@ -220,7 +220,7 @@ class Fleet(FakeEc2, MemoryFleetStore):
 def fleet(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Fleet:
     fleet = Fleet()
     monkeypatch.setenv("EIP_ARBITER_CONFIG", str(tmp_path / "missing"))
-    monkeypatch.setattr(commands, "time", fleet)
+    monkeypatch.setattr(evacuation, "time", fleet)
     monkeypatch.setattr(ControlPlane, "_invoke", fleet.invoke)
     monkeypatch.setattr(ControlPlane, "description", "eip-arbiter")
     return fleet

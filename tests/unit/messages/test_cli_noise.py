@@ -20,7 +20,7 @@ from eip_arbiter.api.handler import ApiHandler, dispatch
 from eip_arbiter.api.requests import Dependencies
 from eip_arbiter.arbitration.arbiter import Arbiter
 from eip_arbiter.ports import Ec2Error, FailureKind
-from eip_arbiter_cli import commands
+from eip_arbiter_cli import moves
 from eip_arbiter_cli.__main__ import main
 from eip_arbiter_cli.client import ControlPlane, ExitCode
 from eip_contract.report import ReasonCode, RequestProgress
@@ -177,7 +177,7 @@ def run_scenario(
         stack.report(2, scenario.standby)
         stack.ec2.is_throttled = scenario.is_throttled
         clock = SimpleNamespace(monotonic=lambda: stack.now_ms / 1000, sleep=stack.sleep)
-        patch.setattr(commands, "time", clock)
+        patch.setattr(moves, "time", clock)
         patch.setattr("uuid.uuid4", lambda: SimpleNamespace(hex="0"))
         patch.setattr(ControlPlane, "_invoke", stack.invoke)
         patch.setattr(ControlPlane, "description", "eip-arbiter")

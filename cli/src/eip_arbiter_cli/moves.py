@@ -1,0 +1,237 @@
+"""Preview and confirm the move of one floating IP, and follow the move until it ends."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+import uuid
+from typing import Any
+
+import click
+
+from eip_arbiter_cli import client, output
+from eip_arbiter_cli.client import CommandError, ControlPlane, ExitCode, get_operator_name
+from eip_arbiter_cli.options import Context
+from eip_arbiter_cli.output import Json, print_notice
+
+_SETTLE_TIMEOUT_SECONDS = 40.0
+"""How long to wait after a failover for the cluster to become healthy again.
+
+After a move, each node's agent asks Pacemaker's scheduler where the service would start next. An
+agent pauses for up to 10 s between two such queries. A busy node might need two queries, which can
+take 20 s. The timeout is twice as long, as a safety margin.
+"""
+_REQUIRED_HEALTHY_POLLS = 3
+"""How many consecutive polls must find the cluster healthy after a failover.
+
+One poll is not enough, because right after a move the nodes still report scheduler results from
+before the move.
+"""
+_MAX_POLL_FAILURES = 10
+"""How many failed polls of a failover request are tolerated before the command gives up."""
+_NO_PROGRESS_PRINTED = object()
+"""A sentinel that differs from every `progress` value in a response, including None."""
+EXIT_CODES = {"moved": ExitCode.OK, "ended": ExitCode.PROBLEMS, "accepted": ExitCode.TIMEOUT}
+"""The exit code for each outcome of a move. "ended" means failed, and "accepted" means pending."""
+
+
+def run_failover(context: Context, action: str, arguments: Json) -> ExitCode:
+    """Confirm and submit a failover request, then print its progress until it ends or times out.
+
+    Args:
+        context: The state of this CLI invocation.
+        action: "switchover" or "failover".
+        arguments: The command's parsed arguments and options, by name.
+    """
+    request, was_healthy = confirm_move(context, action, arguments)
+    request["request_id"] = context.request_id = f"{action}-{uuid.uuid4().hex[:12]}"
+    started_at = time.monotonic()
+    poll_failures = 0
+    last_progress: object = _NO_PROGRESS_PRINTED
+    # `wait_seconds` is how long the arbiter waits for the request to end before it responds.
+    response = context.control_plane.send(action, wait_seconds=0, **request)
+    timeout = arguments["timeout"] if arguments["wait"] else 0
+    # The outcome "accepted" means that the request is still pending.
+    while (
+        response["outcome"] == "accepted" and (elapsed := time.monotonic() - started_at) < timeout
+    ):
+        if response.get("progress") != last_progress:
+            last_progress = response.get("progress")
+            print_notice(f"{elapsed:4.0f} s  {response['message']}")
+        try:
+            # Sending the same request ID again only polls the existing request.
+            response = context.control_plane.send(action, wait_seconds=1, **request)
+        except CommandError as error:
+            # A failed poll does not cancel the request, so keep polling.
+            message = f"Cannot check failover request {context.request_id}: {error}"
+            if (poll_failures := poll_failures + 1) > _MAX_POLL_FAILURES:
+                raise CommandError(message, ExitCode.UNKNOWN) from error
+            response = {**response, "progress": None, "message": message}
+            time.sleep(1.0)
+    if response["outcome"] == "accepted":
+        message = f"Failover request {context.request_id} is still pending: {response['message']}"
+        context.print_result({**response, "message": message})
+        return ExitCode.TIMEOUT if arguments["wait"] else ExitCode.OK
+    context.request_id = ""
+    context.print_result(response)
+    if response["outcome"] == "moved" and was_healthy:
+        deadline = min(time.monotonic() + _SETTLE_TIMEOUT_SECONDS, started_at + timeout)
+        for address in _wait_until_healthy(context.control_plane, request["cluster"], deadline):
+            node = address["active_node"]
+            if address["resource"] == request["resource"] and node != response["to"]:
+                print_notice(
+                    f"The service has moved again, and is now on {node}. "
+                    "Check its failures, location constraints and stickiness."
+                )
+                return ExitCode.PROBLEMS
+    return EXIT_CODES[response["outcome"]]
+
+
+def _wait_until_healthy(control_plane: ControlPlane, cluster: str, deadline: float) -> list[Json]:
+    """Wait until the cluster is healthy and ready for another failover.
+
+    Right after a failover, the cluster can briefly be reported as at risk. Without this wait, the
+    next command in a script could see that state. The wait also ends if a poll fails, or at
+    `deadline`, which is a `time.monotonic()` value.
+
+    Returns:
+        The addresses in the last status, or an empty list if no status was read.
+    """
+    healthy_polls, addresses = 0, []
+    with contextlib.suppress(CommandError):
+        while time.monotonic() < deadline and healthy_polls < _REQUIRED_HEALTHY_POLLS:
+            time.sleep(1.0)
+            response = control_plane.send("status", cluster=cluster)
+            addresses = response["addresses"]
+            is_ready = all(address["failover"] == "yes" for address in addresses)
+            healthy_polls = (healthy_polls + 1) if is_ready and response["state"] == "ok" else 0
+    return addresses
+
+
+def confirm_move(context: Context, action: str, arguments: Json) -> tuple[dict[str, Any], bool]:
+    """Show what a move would do and ask for confirmation. With --dry-run, exit instead of asking.
+
+    Returns:
+        A pair. The first element contains the fields of the request to send. The second element is
+        True if the cluster is healthy before the move.
+
+    Raises:
+        CommandError: The arguments are ambiguous, the arbiter refuses, or the user declines.
+    """
+    cluster = context.resolve_cluster(arguments["cluster"])
+    cluster_status = context.control_plane.send("status", cluster=cluster)
+    address = select_address(cluster_status, arguments["resource"])
+    if arguments["yes"] and not arguments["target"]:
+        # Without --to, the target is the node that does not have the address. A script that ran the
+        # command twice would move the address away and back again, with no prompt to show the
+        # mistake. Therefore, --yes requires an explicit target.
+        message = "--yes requires --to NODE, because you cannot confirm the target at a prompt"
+        raise CommandError(message, ExitCode.USAGE)
+    request = {
+        "cluster": cluster,
+        "resource": address["resource"],
+        "target": arguments["target"] or _select_target(cluster_status, address),
+        # Name the current active node, so that the arbiter refuses the failover if the address
+        # moves before the request arrives. `move-ip` does not send this field.
+        "active_node": None if action == "move-ip" else address["active_node"],
+    }
+    preview, warning = _preview_move(context, action, request, force=arguments["force"])
+    if arguments["dry_run"] and context.is_json_output:
+        context.print_result(preview)
+    else:
+        _print_preview(context, cluster_status, address, preview, warning)
+    if arguments["dry_run"]:
+        raise click.exceptions.Exit(ExitCode.OK)
+    suggested_options = "--yes" if arguments["target"] else f"--yes --to {request['target']}"
+    context.confirm(
+        f"Proceed with this {action}?", yes=arguments["yes"], suggested_options=suggested_options
+    )
+    request.update(force=arguments["force"], by=get_operator_name(), reason=arguments["reason"])
+    return request, cluster_status["state"] == "ok"
+
+
+def _preview_move(
+    context: Context, action: str, request: Json, *, force: bool
+) -> tuple[Json, str | None]:
+    """Send a move request as a dry run, to find out what the move would do.
+
+    `force` is True if the user passed --force. Even then, the dry run is first sent without
+    forcing, because a forced dry run would not reveal the refusal that --force overrides. If the
+    arbiter refuses and `force` is True, the dry run is sent again, this time forced.
+
+    Returns:
+        A pair. The first element is the response to the dry run that succeeded. The second element
+        is the reason why the arbiter refused the first dry run, to show to the user as a warning.
+        The reason is None if the first dry run succeeded.
+
+    Raises:
+        CommandError: A dry run failed, or the arbiter refused and the refusal was not overridden.
+    """
+    try:
+        return context.control_plane.send(action, dry_run=True, **request), None
+    except CommandError as error:
+        if not force or error.exit_code is not ExitCode.REFUSED:
+            raise
+        # The full message of a ForceRequiredError suggests --force, which the user has already
+        # passed. Use only the error's reason.
+        reason = error.reason if isinstance(error, client.ForceRequiredError) else str(error)
+        return context.control_plane.send(action, dry_run=True, force=True, **request), reason
+
+
+def _print_preview(
+    context: Context, cluster_status: Json, address: Json, preview: Json, warning: str | None
+) -> None:
+    """Print the cluster's current state and the effect of a move on stderr.
+
+    Args:
+        context: The state of this CLI invocation.
+        cluster_status: The `status` response for the cluster.
+        address: The address to move, from `cluster_status`.
+        preview: The response to the dry run.
+        warning: Why the arbiter would refuse the move without --force. None if it would not refuse.
+    """
+    print_notice(f"Cluster {cluster_status['cluster']}, stack {context.control_plane.description}")
+    # Show only root causes, and omit the problems that result from them.
+    for problem in (problem for problem in cluster_status["problems"] if not problem["cause"]):
+        style = output.SEVERITY_STYLES.get(problem["severity"], "")
+        print_notice(f"{problem['message']} {problem['details']}", style)
+    since = f", for {output.format_age(address['since_ms'])}" if address.get("since_ms") else ""
+    active_node = address["active_node"] or "no node"
+    print_notice(f"Now: {output.format_address(address)} is on {active_node}{since}.")
+    print_notice(f"Then: {preview.get('plan', preview['message'])}.")
+    if warning is not None:
+        print_notice(f"Forced despite this check: {warning}.", output.SEVERITY_STYLES["critical"])
+    if address["state"] != "down":
+        print_notice("Open TCP connections to the address will break.")
+    for line in output.render_warnings(preview):
+        print_notice(line)
+
+
+def select_address(cluster_status: Json, resource: str | None) -> Json:
+    """Return the address of a Pacemaker resource, or the only address if `resource` is None.
+
+    Raises:
+        CommandError: The resource is unknown, or the cluster does not have exactly one address.
+    """
+    addresses: dict[str, Json] = {item["resource"]: item for item in cluster_status["addresses"]}
+    if resource in addresses:
+        return addresses[resource]
+    if resource is None and len(addresses) == 1:
+        return next(iter(addresses.values()))
+    problem = f"Unknown resource {resource}" if resource else "Specify a resource with --resource"
+    names = ", ".join(addresses) or "none"
+    raise CommandError(f"{problem}. Resources in this cluster: {names}", ExitCode.USAGE)
+
+
+def _select_target(cluster_status: Json, address: Json) -> str:
+    """Return the name of the only node other than the address's active node.
+
+    Raises:
+        CommandError: The cluster has no other node, or has several.
+    """
+    names: list[str] = [node["node"] for node in cluster_status["nodes"]]
+    candidates = [name for name in names if name != address["active_node"]]
+    if len(candidates) == 1:
+        return candidates[0]
+    message = f"Specify the target node with --to. Candidates: {', '.join(candidates) or 'none'}"
+    raise CommandError(message, ExitCode.USAGE)
