@@ -1,5 +1,5 @@
 """`eip-agent doctor`: check whether this node is ready for a failover, without changing anything.
 
-`main` runs the checks and prints the results. The checks are in `node`, `cluster`, `resources`,
-`merge` and `aws`. Each check returns or yields `findings.Finding` records.
+`main` runs the checks and prints the results. Each check returns or yields `findings.Finding`
+records.
 """

@@ -11,9 +11,7 @@ from pathlib import Path
 
 from eip_contract.state import ClusterStatus
 
-from eip_agent.aws.http import (
-    find_source_address,
-)
+from eip_agent.aws.http import find_source_address
 from eip_agent.config import Settings
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, run_command
 from eip_agent.tools.doctor.findings import (

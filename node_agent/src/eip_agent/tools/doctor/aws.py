@@ -28,11 +28,7 @@ from eip_contract.state import ClusterStatus
 from eip_agent.arbiter_client import AwsArbiterClient
 from eip_agent.aws.client import AwsClock, CredentialProvider, Credentials, ServiceClient
 from eip_agent.aws.errors import ErrorCode
-from eip_agent.aws.http import (
-    AwsError,
-    EndpointSelector,
-    HttpConnection,
-)
+from eip_agent.aws.http import AwsError, EndpointSelector, HttpConnection
 from eip_agent.aws.imds import CredentialCache, Identity, ImdsClient
 from eip_agent.config import Settings
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, run_command

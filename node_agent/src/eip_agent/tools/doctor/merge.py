@@ -1,6 +1,6 @@
 """Checks of what happens to a service when partitions merge, and of what a merge has left behind.
 
-The `resources` module defines the terms. A parameter named `ip` is a watched resource.
+The `resource_checks` module defines the terms. A parameter named `ip` is a watched resource.
 """
 
 from __future__ import annotations

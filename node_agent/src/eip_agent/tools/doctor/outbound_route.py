@@ -9,19 +9,9 @@ from dataclasses import dataclass, field
 
 from eip_contract.state import ClusterStatus
 
-from eip_agent.aws.http import (
-    find_source_address,
-    is_vpc_address,
-)
+from eip_agent.aws.http import find_source_address, is_vpc_address
 from eip_agent.aws.imds import Interface
-from eip_agent.tools.doctor.findings import (
-    EVENTS,
-    Finding,
-    failure,
-    note,
-    ok,
-    warning,
-)
+from eip_agent.tools.doctor.findings import EVENTS, Finding, failure, note, ok, warning
 
 _ROUTE_CHECK = "Route to AWS"
 

@@ -10,11 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from eip_agent.pacemaker import multiple_active
 from eip_agent.pacemaker.constraints import is_symmetrical_order
-from eip_agent.pacemaker.promotion_order import (
-    MissingOrder,
-    find_missing_orders,
-    get_local_id,
-)
+from eip_agent.pacemaker.promotion_order import MissingOrder, find_missing_orders, get_local_id
 from eip_agent.tools.doctor.resource_checks import ALERT_AGENT, TRUE_VALUES
 from eip_agent.tools.setup.configuration import Configuration, SetupError
 from eip_agent.tools.setup.draft import Edit, NewConstraint, NewGroup, NewMember, build_draft
@@ -203,8 +199,7 @@ def split_local_orders(config: Configuration, edits: Sequence[Edit] = ()) -> Ite
     With a symmetrical order, stopping that duplicate also restarts the IP resource and the
     service on the node that has the IP. Two asymmetrical orders keep the sequence without that.
 
-    Args:
-        edits: The constraints that this plan creates before these commands run.
+    `edits` has the constraints that this plan creates before these commands run.
     """
     if multiple_active.is_fencing_enabled(config.cib):
         return
@@ -429,9 +424,7 @@ def _place_local_resource(config: Configuration, name: str, group: str) -> Itera
 
     The two can start in either order, but both must start before the resources that use the IP.
 
-    Args:
-        name: The ID of the IP resource.
-        group: The group of the IP resource, or "" if it is not in a group.
+    `group` is the group of the IP resource `name`, or "" if it is not in a group.
     """
     local_id = get_local_id(name)
     if not group or config.get_group(local_id) not in ("", group):
@@ -487,8 +480,7 @@ def _plan_stop_unexpected(
     They apply to setup's `IPaddr2` resources, and to each resource that shares a group with a
     floating IP resource. They do not apply to the floating IP resources themselves.
 
-    Args:
-        groups: The group of each IP resource ("" for no group).
+    `groups` has the group of each IP resource ("" for no group).
     """
     members = [member for group in groups.values() for member in config.get_members(group)]
     names = [member for member in members if member not in config.resources]

@@ -10,9 +10,7 @@ from typing import Any
 
 from eip_contract.validation import NAME_PATTERN
 
-from eip_agent.pacemaker.promotion_order import (
-    get_local_id,
-)
+from eip_agent.pacemaker.promotion_order import get_local_id
 from eip_agent.tools.doctor.resource_checks import ALERT_AGENT, TRUE_VALUES
 from eip_agent.tools.setup.resource_xml import (
     ARBITER_AGENT,

@@ -8,10 +8,7 @@ import tempfile
 
 from eip_agent.config import Settings
 from eip_agent.system import CommandError
-from eip_agent.tools.setup.configuration import (
-    OtherNodeError,
-    SetupError,
-)
+from eip_agent.tools.setup.configuration import OtherNodeError, SetupError
 from eip_agent.tools.setup.procedure import EXIT_FAILED, EXIT_RUN_ON_OTHER_NODE, Setup
 from eip_agent.tools.setup.quorum_device import QuorumDeviceSetup
 from eip_agent.tools.status import sanitize

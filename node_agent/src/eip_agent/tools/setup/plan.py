@@ -19,11 +19,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from eip_agent.pacemaker.crm_mon import (
-    find_assigned_nodes,
-    find_running_nodes,
-    get_base_name,
-)
+from eip_agent.pacemaker.crm_mon import find_assigned_nodes, find_running_nodes, get_base_name
 from eip_agent.pacemaker.promotion_order import (
     LOOP_REMEDIATION,
     MissingOrder,

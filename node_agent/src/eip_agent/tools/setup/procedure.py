@@ -30,14 +30,8 @@ from eip_contract.validation import NAME_PATTERN
 
 from eip_agent.config import Settings
 from eip_agent.pacemaker.cib import Cib, parse_xml
-from eip_agent.pacemaker.corosync import (
-    QDEVICE_MODEL,
-    read_qdevice_node_count,
-)
-from eip_agent.pacemaker.crm_mon import (
-    list_cluster_nodes,
-    parse_crm_mon,
-)
+from eip_agent.pacemaker.corosync import QDEVICE_MODEL, read_qdevice_node_count
+from eip_agent.pacemaker.crm_mon import list_cluster_nodes, parse_crm_mon
 from eip_agent.pacemaker.forecast.takeover import Verdict, compare_takeovers
 from eip_agent.system import CommandError, CommandResult, check_command, run_command
 from eip_agent.tools.break_glass import ALLOCATION_ID_REGEX, IP_OR_PREFIX_LIST_REGEX

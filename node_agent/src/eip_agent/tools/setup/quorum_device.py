@@ -29,10 +29,7 @@ from eip_agent.tools.doctor.cluster import (
     find_nodes_without_device_vote,
 )
 from eip_agent.tools.doctor.node import get_output
-from eip_agent.tools.setup.configuration import (
-    OtherNodeError,
-    SetupError,
-)
+from eip_agent.tools.setup.configuration import OtherNodeError, SetupError
 from eip_agent.tools.setup.plan import Plan
 from eip_agent.tools.setup.procedure import (
     CHECK_TIMEOUT_SECONDS,

@@ -7,12 +7,8 @@ import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 
 from eip_agent.pacemaker import multiple_active
-from eip_agent.pacemaker.crm_mon import (
-    MERGE_BAN_PREFIX,
-)
-from eip_agent.pacemaker.promotion_order import (
-    get_local_id,
-)
+from eip_agent.pacemaker.crm_mon import MERGE_BAN_PREFIX
+from eip_agent.pacemaker.promotion_order import get_local_id
 from eip_agent.tools.doctor.resource_checks import ALERT_AGENT
 from eip_agent.tools.setup.configuration import Configuration, SetupError
 from eip_agent.tools.setup.resource_xml import (
@@ -37,9 +33,8 @@ NO_AGENT = "nothing"
 def remove_resources(config: Configuration, target_agent: str) -> Iterator[Command]:
     """Yield the commands that replace or delete the `ocf:eip-arbiter:eip` resources.
 
-    Args:
-        target_agent: The value of `--leave`. `NO_AGENT` deletes the resources. With any other
-            value, `build_replacement` provides the definition that replaces each resource.
+    `target_agent` is the value of `--leave`. `NO_AGENT` deletes the resources. With any other
+    value, `build_replacement` provides the definition that replaces each resource.
     """
     for name in config.resources:
         replacement = build_replacement(config, name, target_agent)
@@ -86,6 +81,7 @@ def build_replacement(config: Configuration, name: str, target_agent: str) -> ET
     method builds a new definition. Both include the changes that the operator has made since.
 
     Args:
+        config: The cluster's configuration.
         name: The ID of the IP resource.
         target_agent: The value of `--leave`: "awseip", "aws-vpc-move-ip", `NO_AGENT`, or "" if
             the operator gave no value.
