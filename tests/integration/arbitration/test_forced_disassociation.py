@@ -34,6 +34,7 @@ MOVING_ADDRESS = Address(
     association_id="eipassoc-1",
     interface_id="eni-lost",
     changed_at_ms=0,
+    resume_count=1,
 )
 
 
@@ -109,7 +110,7 @@ def test_reassociation_stays_allowed_for_a_node_with_its_own_elastic_ip() -> Non
     ("address", "now_ms"),
     [
         (MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS - 1),
-        (MOVING_ADDRESS, FORCE_DISASSOCIATE_AFTER_MS + Policy().move_timeout_ms),
+        (replace(MOVING_ADDRESS, resume_count=2), FORCE_DISASSOCIATE_AFTER_MS),
         (replace(MOVING_ADDRESS, denied_term=MOVING_ADDRESS.term), FORCE_DISASSOCIATE_AFTER_MS),
         (replace(MOVING_ADDRESS, interface_id=NODE.interface_id), FORCE_DISASSOCIATE_AFTER_MS),
         (replace(MOVING_ADDRESS, association_id=None), FORCE_DISASSOCIATE_AFTER_MS),
@@ -226,6 +227,30 @@ def test_error_of_the_first_attempt_does_not_prevent_forced_disassociation(
     ):
         local.deliver(cluster.claims("n2", state="started"), after_seconds=3)
     assert (cluster.world.holder(), ec2.taken_off) == ("n2", 1)
+
+
+@pytest.mark.parametrize("offset_seconds", [5, 15])
+def test_retries_once_a_minute_alternate_between_both_kinds_of_attempt(
+    cluster: Cluster, local: LocalArbiter, offset_seconds: int
+) -> None:
+    """If no agent reports, only the reconciler retries, always at the same second of a minute."""
+
+    class FailingProvider(OutageProvider):
+        def disassociate(self, association_id: str) -> None:
+            self.taken_off += 1
+            raise Ec2Error("Unavailable", association_id)
+
+    local.settle_on_n1(cluster)
+    ec2 = FailingProvider(local.arbiter.providers[ELASTIC_IP], first="")
+    local.arbiter = replace(local.arbiter, providers={ELASTIC_IP: ec2})
+    local.deliver(local.time_out_n1(cluster))
+    local.wait(offset_seconds)
+    totals = []
+    for _ in range(4):
+        local.wait(60)
+        local.arbiter.reconcile(cluster.snapshot)
+        totals.append(ec2.taken_off)
+    assert totals == [1, 1, 2, 2]
 
 
 def test_throttled_move_is_retried_soon_and_never_forces_a_disassociation(

@@ -673,8 +673,8 @@ class Arbiter:
             address, phase=Phase.MOVING, deadline_ms=now_ms + self.policy.move_timeout_ms
         )
         if address.phase is Phase.SETTLED:
-            # `target_stopped` describes the target of the previous move, which has ended.
-            moving = replace(moving, target_stopped=False)
+            # These fields describe the previous move, which has ended.
+            moving = replace(moving, target_stopped=False, resume_count=0)
         facts = HistoryFacts(node=state.nodes[address.holder or ""].name)
         # A repair has no rule ID of its own, so it is recorded as a resumed move (R031).
         entry = history.build_entry(state, moving, now_ms, "R031", message, facts=facts)

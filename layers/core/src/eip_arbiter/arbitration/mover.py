@@ -150,8 +150,7 @@ class Mover:
             node.instance_id_if_unambiguous,
         )
         provider = self.providers[address.kind]
-        # Attempts are not counted, so the elapsed time in move timeouts serves as the count.
-        is_even_attempt = (elapsed_ms // self.policy.move_timeout_ms) % 2 == 0
+        is_even_attempt = address.resume_count % 2 == 1  # The first resume is the second attempt.
         if is_stuck and is_elsewhere and is_even_attempt and self._try_disassociate(address):
             has_own_ip = node.displaced_elastic_ip(address.private_ip_index) is not None
             try:

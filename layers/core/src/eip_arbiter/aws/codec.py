@@ -257,6 +257,7 @@ _ADDRESS = Codec(
     consecutive_failovers="n",
     false_drift_count="dn",
     denied_term="no",
+    resume_count="rs",
     throttled=Key("tu", bool),
     target_stopped=key.TARGET_STOPPED,
     discovered_at_ms="fa",

@@ -541,6 +541,7 @@ class Address:
         tag_errors: A description of the IP's invalid tags, or "".
         require_address: Whether the service must not start until EC2 has moved the IP.
         denied_term: The last term in which EC2 denied the move.
+        resume_count: How many times the current or last move was resumed.
         throttled: Whether EC2's rate limit stopped the last attempt to move the IP.
         target_stopped: Whether the unfinished move's target was last known not to run the service.
         kind: The type of IP. The rules ignore it; it is used to move and to describe the IP.
@@ -574,6 +575,7 @@ class Address:
     tag_errors: str = ""
     require_address: bool = False
     denied_term: int = 0
+    resume_count: int = 0
     throttled: bool = False
     target_stopped: bool = False
     kind: str = ELASTIC_IP

@@ -81,7 +81,12 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
             address, phase=Phase.MOVING, changed_at_ms=now_ms, is_location_assumed=False
         )
     if isinstance(change, Resume):
-        return replace(address, deadline_ms=deadline_ms, target_stopped=change.target_stopped)
+        return replace(
+            address,
+            deadline_ms=deadline_ms,
+            target_stopped=change.target_stopped,
+            resume_count=address.resume_count + 1,
+        )
     # The change is a grant. It is an automatic failover if it takes the IP from another node and no
     # operator asked for it.
     is_failover = address.holder not in (None, change.holder) and change.rule not in OPERATOR_RULES
@@ -98,6 +103,7 @@ def _build_next_address(address: Address, change: Change, policy: Policy, now_ms
         granted_at_ms=address.granted_at_ms if change.rule == DRIFT_RULE else now_ms,
         rule=change.rule,
         target_stopped=False,
+        resume_count=0,
         discovered_at_ms=0,
         is_foreign=False,
         consecutive_failovers=(recent_failovers + 1) if is_failover else 0,
