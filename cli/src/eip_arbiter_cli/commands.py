@@ -128,7 +128,7 @@ def list_clusters(context: Context, /, watch: bool, **filters: Any) -> ExitCode:
     def query() -> tuple[Json, RenderableType, ExitCode]:
         response = context.control_plane.send("list", **request)
         states = {cluster["state"] for cluster in response["clusters"]}
-        if not (states or response.get("totals")):
+        if not (states or response["totals"]):
             return response, options.NO_CLUSTERS_MESSAGE, ExitCode.PROBLEMS
         view = output.render_clusters(response, all_problems=filters["problems"])
         return response, view, ExitCode.OK if states <= _OK_STATES else ExitCode.PROBLEMS

@@ -81,7 +81,7 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
     """
     table = _create_table("STATE", "CLUSTER", "ADDRESS", "ACTIVE", "SINCE", "FAILOVER", "ZONE")
     for cluster in response["clusters"]:
-        zones = {node["instance"]: node.get("zone") for node in cluster["instances"]}
+        zones = {node["instance"]: node["zone"] for node in cluster["instances"]}
         # A cluster without addresses still gets one row.
         for address in cluster["addresses"] or [{}]:
             cells = [*_format_address_row(address), zones.get(address.get("active_instance"))]
@@ -93,9 +93,9 @@ def render_clusters(response: Json, *, all_problems: bool = False) -> Renderable
     lines = [item["message"] for item in others if all_problems or item["severity"] == "critical"]
     if len(lines) < len(others):
         lines.append("There are more problems. Use --problems to list them.")
-    omitted = response.get("omitted", 0)
+    omitted = response["omitted"]
     footer = [f"{omitted} more not shown. Use --limit to show more."] if omitted else []
-    footer.append(response.get("totals", response["message"]))
+    footer.append(response["totals"])
     return Group(table, Text(), *lines[::-1], *_render_problems(worst[::-1]), *footer)
 
 
@@ -113,7 +113,7 @@ def render_status(response: Json) -> RenderableType:
         reports.add_row(*_format_node_row(node))
     problems = _render_problems(response["problems"], "status")
     summary = problems or [Text(f"{response['message']}\n", style=SEVERITY_STYLES[None])]
-    timeline = _render_timeline(response.get("timeline", ()))
+    timeline = _render_timeline(response["timeline"])
     return Group(*summary, addresses, Text(), nodes, Text(), reports, Text(), timeline)
 
 
@@ -155,7 +155,7 @@ def render_doctor(response: Json) -> RenderableType:
 
 
 def render_warnings(response: Json, label: str = "Warning") -> list[Text]:
-    """Render one line for each item of `warnings`. An older stack does not send that field."""
+    """Render one line for each item of `warnings`. A 0.3.0 stack does not send that field."""
     return [
         Text(f"{label}: {warning['message']}", SEVERITY_STYLES["warning"])
         for warning in response.get("warnings", ())

@@ -245,7 +245,7 @@ def test_removed_node_is_admitted_only_when_a_member_currently_sees_it(
     local.deliver(cluster.stands_by("n3", peers=(cluster.instance("n1"),)))
     # A replacement has the name n3.
     local.deliver(cluster.runs("n1", peers=(n3,), absent_peers=(n3,)))
-    # An older agent does not report which of its peers are absent.
+    # n3 is in Corosync's membership, but not in Pacemaker's.
     report = cluster.runs("n1", peers=(n3,))
     local.deliver(replace(report, pacemaker=replace(report.pacemaker, members=("n1", "n2"))))
     assert n3 not in cluster.snapshot.verified_nodes

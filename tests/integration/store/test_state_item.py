@@ -1,4 +1,4 @@
-"""The state item's format must survive a stack update. Version 0.2 wrote the sample item."""
+"""The state item's format must survive a stack update. The sample has the format of 0.3.0."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from eip_arbiter.decision.models import (
     TagChange,
 )
 
-SAMPLE = Path(__file__).with_name("item-0.2.json").read_text()
+SAMPLE = Path(__file__).with_name("item-0.3.json").read_text()
 
 
 def test_item_of_an_older_release_is_decoded() -> None:
@@ -30,23 +30,14 @@ def test_item_of_an_older_release_is_decoded() -> None:
     assert (state.paused_by, state.replaced_pause) == ("alice", "bob")
 
 
-def test_item_is_encoded_as_before_except_for_changed_keys() -> None:
+def test_item_is_encoded_as_before() -> None:
     item = json.loads(SAMPLE)
     state = shape.decode_state("web", item)
-    del item["a"]["vip"]["gf"], item["a"]["vip"]["mv"]
-    item["a"]["vip"]["tu"] = True
     written = shape.encode_state_for_nodes(state)
     assert written == {name: item[name] for name in written}
     assert {str(entry.version): shape.encode_outbox_entry(entry) for entry in state.outbox} == item[
         "x"
     ]
-
-
-def test_history_entry_of_an_older_release_is_read_without_rule_and_facts() -> None:
-    item = json.loads(SAMPLE)
-    (stored,) = item["x"].values()
-    (entry,) = shape.decode_state("web", item).outbox
-    assert (entry.rule, entry.facts, entry.message) == ("", HistoryFacts(), stored["s"])
 
 
 def test_history_entry_keeps_its_rule_and_every_fact_when_it_is_stored() -> None:

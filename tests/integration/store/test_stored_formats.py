@@ -16,7 +16,7 @@ from eip_contract import state as keys
 
 from tests.support.local_reconciler import LocalReconciler
 
-STATE_ITEM = Path(__file__).with_name("item-0.2.json").read_text()
+STATE_ITEM = Path(__file__).with_name("item-0.3.json").read_text()
 Document = dict[str, Any]
 
 
@@ -102,9 +102,3 @@ def test_every_field_of_a_check_result_has_a_stored_key() -> None:
         assert is_dataclass(codec._record_type)  # noqa: SLF001
         unstored = {field.name for field in fields(codec._record_type)} - set(codec._keys)  # noqa: SLF001
         assert unstored <= {"silences", "revision"}  # These are separate attributes.
-
-
-def test_history_entry_from_an_earlier_version_is_readable() -> None:
-    item = {"sk": "history#1#2#eip#3#grant", "sentence": "R070: n2 gets it", "evidence": "{}"}
-    decoded = fleet_store._decode_history("web", item)  # noqa: SLF001 - no table is needed
-    assert decoded.message == "R070: n2 gets it"

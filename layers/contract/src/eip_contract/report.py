@@ -601,8 +601,6 @@ def _read_request(report: FieldReader) -> RequestProgress:
 def _read_ballot(report: FieldReader) -> Ballot:
     """Read the report's `ballot` object, which describes the node's quorum device."""
     ballot = report.read_object("ballot", MAX_PROPERTIES)
-    # Older agents omit these properties.
-    ballot.values = {"is_casting": False, "sync_timeout_ms": 0, "ring_age_ms": 0, **ballot.values}
     return Ballot(
         ring=ballot.read_integer("ring"),
         last_full_ring=ballot.read_integer("last_full_ring"),

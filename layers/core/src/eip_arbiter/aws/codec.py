@@ -70,11 +70,7 @@ RESOURCE_STATES = "k"
 RESOURCE_DETAILS = "c"
 """In a report's record, the key of the optional `ResourceState` fields, by resource name."""
 REASON_CODES = key.REASON_CODES
-"""In a report's record, the key of `ResourceState.reason_code`, by resource name.
-
-The codes have their own map for compatibility with builds that rejected extra values in the lists
-of `RESOURCE_DETAILS`. The current `_decode_list` ignores extra values, but nodes also use this map.
-"""
+"""In a report's record, the key of `ResourceState.reason_code`, by resource name."""
 MISSING_SERVICES = "ms"
 """In a report's record, the key of `ResourceState.missing_service`, by resource name."""
 REGION_PLACEHOLDER = "~"
@@ -258,7 +254,7 @@ _ADDRESS = Codec(
     false_drift_count="dn",
     denied_term="no",
     resume_count="rs",
-    throttled=Key("tu", bool),
+    throttled="tu",
     target_stopped=key.TARGET_STOPPED,
     discovered_at_ms="fa",
     is_foreign="fo",
@@ -363,10 +359,7 @@ def _decode_outbox_entry(cluster_id: str, version: int, record: Mapping[str, Any
 
 
 def strip_rule_prefix(message: str, rule: str) -> str:
-    """Return a history entry's stored message without the leading rule ID, such as "R031: ".
-
-    Messages are stored with that prefix because the previous release expects it after a rollback.
-    """
+    """Return a history entry's stored message without its rule prefix, such as "R031: "."""
     return message.removeprefix(f"{rule}: ")
 
 

@@ -383,7 +383,6 @@ def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
     """Build a history entry from an item that `DynamoDbStore.append_history` wrote."""
     # A newer release might append fields to the sort key. Such fields are ignored.
     _prefix, at_ms, version, resource, term, kind, *_unknown_fields = item["sk"].split("#")
-    rule = item.get("rule", "")
     return HistoryEntry(
         cluster_id=cluster_id,
         version=int(version),
@@ -391,9 +390,8 @@ def _decode_history(cluster_id: str, item: Mapping[str, Any]) -> HistoryEntry:
         term=int(term),
         at_ms=int(at_ms),
         kind=kind,
-        # Entries are kept for 90 days, and earlier versions stored the text under "sentence".
-        message=strip_rule_prefix(item.get("message", item.get("sentence", "")), rule),
+        message=strip_rule_prefix(item["message"], item["rule"]),
         evidence=item["evidence"],
-        rule=rule,
-        facts=HistoryFacts.from_json(item.get("facts", {})),
+        rule=item["rule"],
+        facts=HistoryFacts.from_json(item["facts"]),
     )

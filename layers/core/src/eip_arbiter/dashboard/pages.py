@@ -665,8 +665,7 @@ def _render_last_move(
             )
             items.append(element("li", element("div", time_label, class_="dim"), label))
             previous_ms = at_ms
-    # An entry from an older release has no separate reason, so its full message is shown.
-    reason = element("p", f"Reason: {grant.facts.reason or grant.message}.")
+    reason = element("p", f"Reason: {grant.facts.reason}.")
     return [reason, element("ol", *items, class_="timeline")]
 
 

@@ -119,7 +119,7 @@ def _find_admissible_peers(state: ClusterState, report: NodeReport) -> set[str]:
     """Return the sender's peers, without the removed instances that it does not currently see.
 
     The node name alone is not enough, because a replacement often has the removed node's name.
-    `absent_peers` alone is not enough either, because an older agent does not send it.
+    `absent_peers` alone is not enough either, because it ignores Pacemaker's membership.
     """
     named = {id_ for id_, node in state.nodes.items() if node.name in report.pacemaker.members}
     present = named.difference(report.absent_peers)

@@ -389,8 +389,7 @@ class Node:
         source_dest_check_off: Whether EC2's source/destination check is off, so that the interface
             receives packets for IPs other than its own.
         has_multiple_interfaces: Whether the instance has more than one network interface.
-        zone: The instance's Availability Zone, or "" if an older release registered the node and
-            the reconciler has not refreshed it yet. No failover rule uses the zone.
+        zone: The instance's Availability Zone, or "" if unknown. No failover rule uses the zone.
         registered_incarnation: The agent's incarnation when the fields above were read from EC2.
         report: The node's newest report, or None if it has never reported.
         challenge_since_ms: Since when every report of the node has suspected a peer or awaited a
@@ -626,8 +625,8 @@ class HistoryEntry:
         kind: Either "grant" or "note".
         message: The description for operators. This text is only displayed.
         evidence: The reports that were known at the time, as a JSON object by instance ID.
-        rule: The rule ID or the operator's action. It is empty in entries from older releases.
-        facts: The structured fields. They are empty in entries from older releases.
+        rule: The rule ID or the operator's action.
+        facts: The structured fields.
     """
 
     cluster_id: str
