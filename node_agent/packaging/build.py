@@ -91,7 +91,7 @@ def build_deb(work_dir: Path, output_dir: Path, version: str) -> Path:
         for path in files
     ]
     _write_file(tree / "DEBIAN/md5sums", "".join(checksums).encode(), 0o644)
-    for script in ("postinst", "prerm", "postrm"):
+    for script in ("preinst", "postinst", "prerm", "postrm"):
         _write_file(tree / "DEBIAN" / script, (PACKAGING_DIR / "deb" / script).read_bytes(), 0o755)
     _write_file(tree / "DEBIAN/conffiles", (PACKAGING_DIR / "deb/conffiles").read_bytes(), 0o644)
     kilobytes = sum(path.stat().st_size for path in files) // 1024

@@ -48,8 +48,19 @@ cp -a %{staged}/. %{buildroot}/
 %dir /etc/eip-agent
 %config(noreplace) /etc/eip-agent/eip-agent.conf
 
-# The scriptlets mirror postinst, prerm and postrm in ../deb, which explain each step. $1 is the number
+# The scriptlets mirror the maintainer scripts in ../deb, which explain each step. $1 is the number
 # of versions that are installed after the step: 0 on removal, and more than 1 during an upgrade.
+%pre
+if grep -qsiE '^[[:space:]]*health_[a-z_]+[[:space:]]*[=:]' /etc/eip-agent/eip-agent.conf ||
+    grep -qs '^[^#;]*EIP_AGENT_HEALTH_' /etc/systemd/system/eip-agent.service.d/*.conf; then
+    echo "eip-agent: this version has no health checks, but this node has health_* settings." >&2
+    echo "Nothing was changed. Replace each check with a monitor that runs:" >&2
+    echo "    pcs node attribute NODE '#health-app=red'    (or green)" >&2
+    echo "See 'Node health' in docs/nodes.md of the new release. Then delete the settings from" >&2
+    echo "/etc/eip-agent/eip-agent.conf and from the unit's environment, and try again." >&2
+    exit 1
+fi
+
 %post
 if command -v systemd-sysusers >/dev/null; then
     systemd-sysusers eip-agent.conf
@@ -93,7 +104,6 @@ if [ -d /run/systemd/system ]; then
     fi
     systemctl disable --now eip-agent.service eip-metadata-guard.service
 fi
-attrd_updater --name '#health-eip-agent' --delete >/dev/null 2>&1 || :
 
 %postun
 [ "$1" = 0 ] || exit 0
