@@ -156,7 +156,7 @@ class _SectionEncoder:
             flags |= {
                 _CLAIM: report.may_claim,
                 _UNKNOWN: not report.is_running,
-                # Any report of an unhealthy node is a release, so only health can disprove R061.
+                # The history does not record missing services, so only health can disprove R061.
                 _RELEASE: not (was_holder and entry.rule == "R061" and report.is_healthy),
                 _SILENCE: not (was_holder and _has_responded(report, claim)),
                 _PREDATE: 0 < report.sent_ms < self._granted_at_ms - MAX_CLOCK_SKEW_MS,

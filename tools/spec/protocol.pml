@@ -41,7 +41,7 @@
 /* The meaning of a node's latest report:
    claim    Pacemaker is starting or running the resource on the node.
    drift    The node claims the IP, and also reports that the IP is missing.
-   release  The resource is stopped or failed, or the node is unhealthy.
+   release  The resource is stopped or failed, or the node is unhealthy and lacks its service.
    unknown  The agent cannot read Pacemaker's state.
    silence  No claim has arrived within the timeout. */
 mtype = { claim, drift, release, unknown, silence };

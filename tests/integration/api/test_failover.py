@@ -184,7 +184,7 @@ WITHOUT_NGINX = ResourceState("started", 0, missing_service=MissingService("ngin
     ("active", "target", "silent_seconds"),
     [
         pytest.param({}, {}, 60, id="not reporting"),
-        pytest.param({"health_failures": ("disk full",)}, {}, 0, id="failing health check"),
+        pytest.param({"health_failures": ("disk full",)}, {}, 0, id="red health"),
         pytest.param({"state": "failed"}, {}, 0, id="resource failed"),
         pytest.param({"state": "stopped"}, {}, 0, id="resource stopped"),
         pytest.param({"state": "unknown"}, {}, 0, id="resource state unknown"),

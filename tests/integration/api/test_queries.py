@@ -11,6 +11,7 @@ from eip_arbiter.api.requests import RefusedError
 from eip_arbiter.decision.models import HistoryEntry
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.text import format_time, format_timestamp
+from eip_contract.report import ResourceState
 
 from tests.support.cluster_driver import Cluster
 from tests.support.local_arbiter import LocalArbiter
@@ -119,7 +120,8 @@ class TestPlan:
         self, cluster: Cluster, local: LocalArbiter
     ) -> None:
         local.settle_on_n1(cluster)
-        local.deliver(cluster.stands_by("n2", health_failures=("disk full",)))
+        resources = {"eip": ResourceState("stopped", 0, could_run=False)}
+        local.deliver(cluster.stands_by("n2", health_failures=("disk full",), resources=resources))
         address = self.plan(local, cluster)
         assert (address["to"], address["rule"]) == (None, "R999")
         assert address["reasons"] == ["n2 is unhealthy: its agent reports “disk full”"]

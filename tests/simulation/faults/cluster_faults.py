@@ -234,17 +234,11 @@ def inject_ban(context: FaultContext) -> Undo | None:
     return None if is_permanent else undo
 
 
-def inject_failed_health_check(context: FaultContext) -> Undo | None:
-    """Fail a node's health check, which takes the node out of service."""
-    undo = increment_setting(
+def inject_red_health(context: FaultContext) -> Undo | None:
+    """Set a node's health attribute to red."""
+    return increment_setting(
         context, context.cluster.pacemaker.configuration.unhealthy, context.node.name
     )
-
-    def recover() -> None:
-        undo()
-        context.world.observer.recovered_at[context.node.instance_id] = context.world.observer.now
-
-    return recover
 
 
 def _misconfigure_agent(context: FaultContext, **wrong_settings: Any) -> Undo | None:

@@ -187,7 +187,7 @@ KINDS: dict[str, tuple[float, tuple[float, float], basic_faults.Injector]] = {
     "maintenance": (2, (5.0, 90.0), cluster_faults.inject_maintenance),
     "standby": (4, (5.0, 90.0), cluster_faults.inject_standby),
     "ban": (3, (5.0, 90.0), cluster_faults.inject_ban),
-    "red": (4, (5.0, 60.0), cluster_faults.inject_failed_health_check),
+    "red": (4, (5.0, 60.0), cluster_faults.inject_red_health),
     "wrong_resource_names": (2, (20.0, 90.0), cluster_faults.inject_wrong_resource_names),
     "duplicate_name": (1, (10.0, 60.0), cluster_faults.inject_duplicate_name),
     "reboot": (3, (20.0, 60.0), cluster_faults.inject_reboot),

@@ -109,10 +109,10 @@ class NodeObserver(Observer):
                 # The agent learns about a stop shortly before Pacemaker records it.
                 and (node.instance_id, r) not in self.not_running
             ]
-            if running and not node.cluster.configuration.unhealthy[node.name]:
+            if running:
                 self.ran_when_sent[key] = frozenset(running)
                 self.changed_just_before |= {
-                    (key, r) for r in running if self._has_just_changed(node, report, r)
+                    (key, r) for r in running if self._has_just_changed(node, r)
                 }
         if node.agent and report is node.agent.last_report:
             self.report_checker.on_report_sent(node, report)
@@ -129,12 +129,10 @@ class NodeObserver(Observer):
             next_ms=report.next_report_within_ms,
         )
 
-    def _has_just_changed(self, node: Node, report: NodeReport, resource: str) -> bool:
+    def _has_just_changed(self, node: Node, resource: str) -> bool:
         """Return True after a recent change that the agent sees only at its next poll."""
         since = self.now - Allowance.STALE_VIEW.seconds
-        has_started = node.is_third_party(resource) and node.peer.resources[resource].since > since
-        has_recovered = self.recovered_at.get(node.instance_id, 0.0) > since
-        return has_started or bool(report.health_failures and has_recovered)
+        return node.is_third_party(resource) and node.peer.resources[resource].since > since
 
     def on_reboot(self, node: Node) -> None:
         """Schedule a check that a healthy node reports its stopped resources as it shuts down."""

@@ -91,7 +91,6 @@ class Observer:
     released_at: dict[tuple[str, str], float] = field(default_factory=dict)
     """When a node last reported a resource as stopped."""
 
-    recovered_at: dict[str, float] = field(default_factory=dict)
     ran_when_sent: dict[tuple[str, int, int], frozenset[str]] = field(default_factory=dict)
     """For each report, the resources that were running and healthy when the node sent it."""
 

@@ -21,13 +21,16 @@ EXCLUSIVE_QUORUM_MODES = ("majority", "device")
 
 
 def is_claim(report: NodeReport, resource: str) -> bool:
-    """Return True if the report is a healthy node's claim for the resource.
+    """Return True if the report is a claim for the resource.
 
     Only Pacemaker starts a resource, so "starting" counts for a limited time even if the agent
     cannot read Pacemaker's state.
     """
     state = report.resources.get(resource)
-    if state is None or report.health_failures:
+    if state is None:
+        return False
+    lacks_service = state.missing_service and state.missing_service.is_fault
+    if report.health_failures and state.state == "started" and lacks_service:
         return False
     if report.pacemaker.state == "unknown":
         return state.state == "starting" and state.for_ms <= 1000 * Limit.UNCONFIRMED_START.seconds

@@ -201,8 +201,6 @@ def check_healthy_holder_keeps_ip(observer: Observer, old: Address, after: Addre
     is_serving = is_running(holder, old.resource) and not has_partial_group(holder)
     if not is_serving or only_claimant_has_quorum(observer, old, after):
         return None
-    if holder.cluster.configuration.unhealthy[holder.name] > 0:
-        return None
     ledger, error_rates = observer.allowances, observer.world.error_rates
     disturbed_at = max(
         observer.disturbed_at.get(holder.instance_id, 0.0),

@@ -442,6 +442,19 @@ def test_unused_ip_does_not_prevent_a_recall_for_another_ip(is_reported: bool) -
     assert get_vote_states(with_n1_vote(cluster))[N1] == RECALLED
 
 
+@pytest.mark.parametrize(
+    ("could_run", "state"), [(True, RECALLED), (False, GRANTED), (None, GRANTED)]
+)
+def test_vote_is_recalled_for_a_red_node_only_if_pacemaker_tolerates_it(
+    could_run: bool | None, state: str
+) -> None:
+    red = vote_requester(health_failures=("red",), could_run=could_run)
+    failed = snapshot(standing_by(1, **SERVICE_FAILED), red)
+    forced = snapshot(holding(ballot=CASTING), red, at=WITH_FORCED_REQUEST)
+    for cluster in (failed, forced):
+        assert get_vote_states(with_n1_vote(cluster))[N1] == state
+
+
 def test_vote_stays_if_forced_requests_for_two_ips_name_both_nodes() -> None:
     request = FailoverRequest("o-2", N1, True, NOW - 1_000, NOW + 60_000)
     cluster = snapshot(holding(ballot=CASTING), vote_requester(), at=WITH_FORCED_REQUEST)

@@ -28,10 +28,7 @@ def block(code: ReasonCode, subject: str) -> dict[str, Any]:
 
 FAILED = block(ReasonCode.RESOURCE_FAILED, "nginx")
 BANNED = block(ReasonCode.BANNED_BY_COMMAND, "web")
-UNHEALTHY = {
-    **block(ReasonCode.NODE_UNHEALTHY, "a@1.service"),
-    "health_failures": ("unit a@1.service",),
-}
+UNHEALTHY = {**block(ReasonCode.NODE_UNHEALTHY, ""), "health_failures": ("red",)}
 CAUSES = [
     (FAILED, "nginx failed on", "crm_resource --cleanup --resource nginx"),
     ({**FAILED, "pacemaker_state": "standby"}, "failed", "crm_resource --cleanup --resource nginx"),
@@ -44,8 +41,7 @@ CAUSES = [
     ),
     ({"pacemaker_state": "standby"}, "n2 is in standby mode", "crm_standby --delete"),
     ({"pacemaker_state": "offline"}, "does not run Pacemaker", "systemctl start pacemaker"),
-    (UNHEALTHY, "“unit a@1.service”", "systemctl restart a@1.service"),
-    ({"health_failures": ("tcp db:5432",)}, "“tcp db:5432”", "eip-agent status"),
+    (UNHEALTHY, "red health attribute", "cibadmin --query | grep '#health'"),
     ({"ago_ms": 90_000}, "its agent is stopped", "systemctl restart eip-agent"),
 ]
 
@@ -62,6 +58,23 @@ def test_risk_and_outage_name_the_cause_the_command_and_the_node(
         assert cause in problem.details
         assert problem.details.endswith(f"as root on {name} ({instance_id}).")
         assert "doctor" not in problem.details
+
+
+@pytest.mark.parametrize("could_run", [True, None])
+def test_red_node_that_serves_is_degraded_but_not_down(could_run: bool | None) -> None:
+    cluster = assess(n1(health_failures=("red",), could_run=could_run), n2())
+    assert [(problem.kind, problem.severity) for problem in cluster.problems] == [
+        ("node", "warning")
+    ]
+
+
+@pytest.mark.parametrize(("could_run", "action"), [(True, "failover"), (None, "doctor")])
+def test_forced_failover_to_a_red_node_is_offered_only_if_pacemaker_tolerates_it(
+    could_run: bool | None, action: str
+) -> None:
+    survivor = n2(**LOST_N1, health_failures=("red",), could_run=could_run)
+    problem = assess(with_ec2_state("stopped", n1()), survivor).problems[0]
+    assert problem.remediation["action"] == action
 
 
 def test_outage_repairs_the_online_node_instead_of_ending_standby_mode() -> None:

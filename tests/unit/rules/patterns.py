@@ -50,7 +50,7 @@ class Pattern:
     def claims(self) -> bool:
         """Whether this report is a claim, according to the definition in `decision.rules`."""
         running = self.pacemaker in ("online", "standby", "maintenance", "pending")
-        return self.state in ("started", "starting") and running and not self.health_failures
+        return self.state in ("started", "starting") and running
 
 
 def _generate_holders() -> Iterator[Pattern | None]:

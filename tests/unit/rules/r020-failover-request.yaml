@@ -142,9 +142,16 @@
   message: "failover request ops-1 ended: n2 is stopping according to EC2"
 
 - name: forced-request-target-is-unhealthy
-  description: A forced request ends if a health check fails on the target.
+  description: A forced request accepts an unhealthy target, because Pacemaker might tolerate it.
   extends: request-waits-for-pacemaker
   changes: {addresses.eip.request.force: true, nodes.n2.failing: [disk]}
+  expect: {rule: R999, kind: keep, routine: true}
+  message: "n1 keeps 203.0.113.10 (eip): no other node claims it"
+
+- name: unforced-request-target-is-unhealthy
+  description: Without force, a request ends if its target becomes unhealthy.
+  extends: request-waits-for-pacemaker
+  changes: {nodes.n2.failing: [disk]}
   expect: {rule: R020, kind: update}
   message: "failover request ops-1 ended: n2 is unhealthy: its agent reports \u201cdisk\u201d"
 

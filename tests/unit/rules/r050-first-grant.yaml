@@ -54,12 +54,11 @@
   message: "no node keeps 203.0.113.10 (eip): the node that claims it is tagged nofailover"
 
 - name: an-unhealthy-claimant
-  description: Pacemaker starts the service on a node whose own health check fails.
+  description: Pacemaker starts the service on a node whose red health it tolerates.
   extends: first-start-of-the-cluster
   changes: {nodes.n1.failing: [disk]}
-  near_miss_of: R050
-  expect: {rule: R999, kind: keep, routine: true}
-  message: "no node keeps 203.0.113.10 (eip): no other node claims it"
+  expect: {rule: R050, kind: grant, to: n1}
+  message: "n1 gets 203.0.113.10 (eip): it had no active node"
 
 - name: larger-side-of-three-nodes
   description: n3 is partitioned from n1 and n2. The partition with quorum gets the address.

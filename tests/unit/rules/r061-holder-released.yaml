@@ -25,13 +25,13 @@
   message: "n2 gets 203.0.113.10 (eip): n1 reports the resource as failed"
 
 - name: holder-is-unhealthy
-  description: The service runs on n1, but a health check fails there.
+  description: n1 is red and failed to stop nginx, so Pacemaker cannot stop the IP there.
   nodes:
-    n1: {resources: {eip: started for 60 s}, failing: [chronyd.service]}
+    n1: {resources: {eip: started for 60 s with nginx failed}, failing: [red]}
     n2: {next_within: 500 ms, resources: {eip: starting for 100 ms}, awaiting: [eip]}
   addresses: {eip: {holder: n1}}
   expect: {rule: R061, kind: grant, to: n2}
-  message: "n2 gets 203.0.113.10 (eip): n1 is unhealthy: its agent reports \u201cchronyd.service\u201d"
+  message: "n2 gets 203.0.113.10 (eip): n1 is unhealthy: its agent reports \u201cred\u201d"
 
 - name: pacemaker-stopped-on-the-holder
   description: The cluster software was shut down on n1.

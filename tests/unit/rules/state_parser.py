@@ -20,6 +20,7 @@ from eip_contract.report import (
     PACEMAKER_STATES,
     QUORUM_MODES,
     RESOURCE_STATES,
+    MissingService,
     RequestProgress,
     ResourceState,
 )
@@ -107,11 +108,15 @@ def _parse_progress(section: Section) -> RequestProgress:
 
 
 def _parse_state(path: str, text: str) -> ResourceState:
+    text, _, part = text.partition(" with ")  # Such as "with nginx failed"
+    missing = MissingService(*part.split()) if part else None
     text, _, group = text.partition(" in ")
     state, _, duration = text.partition(" for ")
     if state not in RESOURCE_STATES:
         raise ScenarioError(f"{path}: {state!r} is not one of {', '.join(RESOURCE_STATES)}")
-    return ResourceState(state, parse_duration_ms(path, duration), group=group)
+    return ResourceState(
+        state, parse_duration_ms(path, duration), group=group, missing_service=missing
+    )
 
 
 def take_choice(section: Section, key: str, default: str, allowed: tuple[str, ...]) -> str:

@@ -64,7 +64,7 @@ MAX_NODES = 16
 MAX_PUBLIC_IPS = 16
 """The most public IPs that a node can report."""
 MAX_RESOURCES = 8
-"""The most resources, and the most failing health checks, that a node can report."""
+"""The most resources, and the most health failures, that a node can report."""
 MAX_PROPERTIES = 32
 """The most properties in a nested object. This allows for properties that later releases add."""
 MAX_DURATION_MS = 10 * 365 * 86_400_000
@@ -230,8 +230,8 @@ class ResourceState:
             resource is, or a disabled resource that keeps the IP's resource stopped. None if there
             is no such resource or if that is unknown. No decision uses it.
         reason_subject: The name of the object that keeps the resource off this node, or "" if it is
-            unknown. It is a resource for `RESOURCE_FAILED` and for a ban by command, a constraint
-            for `BANNED_BY_CONSTRAINT`, and a systemd unit for `NODE_UNHEALTHY`.
+            unknown. It is a resource for `RESOURCE_FAILED` and for a ban by command, and a
+            constraint for `BANNED_BY_CONSTRAINT`.
         starts_before_promotion: The resource follows a promoted instance, but no order makes its
             start wait for the promotion. Operators are warned, and no decision uses it.
         duplicate: A duplicate that has outlasted the agent's grace period, on any nodes of this
@@ -338,8 +338,8 @@ class NodeReport:
         resources: The state of each floating IP's resource on this node, by resource name.
         pending_claims: The resources that are starting or running here, but whose IP has not been
             granted to this node as far as the agent knows.
-        health_failures: The reasons why Pacemaker considers this node unhealthy, for display. They
-            are the names of the agent's failing health checks, if there are any.
+        health_failures: The reasons why Pacemaker considers this node unhealthy, for display.
+            Pacemaker might run resources here anyway.
         public_ips: The instance's public IPs according to the instance metadata service, or None
             if that service did not respond.
         request: The progress of a failover request to this node, if there is one.
@@ -460,7 +460,7 @@ def parse_report(detail: Any) -> NodeReport:
         suspects=_read_suspects(reader.read_list("suspects", MAX_NODES)),
         resources=_read_resources(reader),
         pending_claims=reader.read_strings("awaiting", NAME_PATTERN, MAX_RESOURCES),
-        health_failures=_read_failing_checks(reader.read_object("health", MAX_PROPERTIES)),
+        health_failures=_read_health_failures(reader.read_object("health", MAX_PROPERTIES)),
         public_ips=_read_public_ips(reader),
         request=_read_request(reader) if reader.has("request") else None,
         peers=reader.read_strings("peers", INSTANCE_ID_PATTERN, MAX_NODES),
@@ -571,8 +571,8 @@ def _read_service(resource: FieldReader) -> MissingService:
     return MissingService(entry.read_string("resource", TEXT_PATTERN), entry.read_string("state"))
 
 
-def _read_failing_checks(health: FieldReader) -> tuple[str, ...]:
-    """Read the report's `health` object, and return the descriptions of the failing checks."""
+def _read_health_failures(health: FieldReader) -> tuple[str, ...]:
+    """Read the report's `health` object, and return the reasons why the node is unhealthy."""
     failing = health.read_strings("failing", TEXT_PATTERN, MAX_RESOURCES)
     # The report contradicts itself if `ok` is true although checks fail, or false although none
     # fails.

@@ -373,7 +373,7 @@ def _format_node(cluster: ClusterHealth, node: Node) -> dict[str, Any]:
       `report` is None and the fields below are omitted.
     - `silent`: True if the node is unreachable. It is unrelated to the silencing of alerts.
     - `suspects`: The peers that the node has lost contact with.
-    - `failing`: The node's failing health checks.
+    - `failing`: Why Pacemaker considers the node unhealthy.
     - `ec2`: The instance state in EC2's last event, such as "stopped". None if there was no event.
     """
     # The fields that need a context do not depend on its IP, so any IP will do.

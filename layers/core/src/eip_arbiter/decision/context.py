@@ -251,12 +251,22 @@ class RuleContext:
         """Return why an automatic failover to the node would not work, or None if it would."""
         has_failed = self.resource_state(node) == "failed"
         failure = f"failed to run {self.address.resource}" if has_failed else None
-        return self.unavailable_reason(node) or self.ineligible_reason(node) or failure
+        return self.cannot_start_reason(node) or self.ineligible_reason(node) or failure
 
-    def unavailable_reason(self, node: Node, states: tuple[str, ...] = ("online",)) -> str | None:
-        """Return why no resource could start on the node, or None if the node is available.
+    def cannot_start_reason(self, node: Node) -> str | None:
+        """Return `unavailable_reason`, but accept red health if the forecast shows it is tolerated.
 
-        `states` lists the Pacemaker node states that count as available.
+        This depends on a prediction, so no rule that grants an IP may use it.
+        """
+        reported = node.report.resources.get(self.address.resource) if node.report else None
+        return self.unavailable_reason(node, allow_unhealthy=bool(reported and reported.could_run))
+
+    def unavailable_reason(
+        self, node: Node, states: tuple[str, ...] = ("online",), *, allow_unhealthy: bool = False
+    ) -> str | None:
+        """Return why the node is not reporting, online and healthy, or None if it is.
+
+        `states` lists the Pacemaker node states that count as online.
         """
         report = node.report
         if instance_state := liveness.shutdown_state(node):
@@ -267,11 +277,9 @@ class RuleContext:
             return f"stopped reporting {format_age(self.now_ms - report.sent_at_ms)}"
         if report.pacemaker_state not in states:
             return liveness.NOT_ONLINE_REASONS[report.pacemaker_state]
-        return (
-            liveness.describe_failing_checks(report.health_failures)
-            if report.health_failures
-            else None
-        )
+        if report.health_failures and not allow_unhealthy:
+            return liveness.describe_health_failures(report.health_failures)
+        return None
 
     @cached_property
     def holder_release_reason(self) -> str | None:

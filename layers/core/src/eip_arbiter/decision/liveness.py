@@ -5,7 +5,7 @@ The rules use these functions to find out whether a node is alive and wants a fl
 Terms:
 
 - The *holder* is the node that an IP is *granted* to.
-- A *claim* is a report that Pacemaker is starting or running the IP's resource on a healthy node.
+- A *claim* is a report that Pacemaker is starting or running the IP's resource on the node.
   When another node contests the IP, only a claim counts as the holder's response.
 - A *release* is a report that the node is not serving the resource.
 - The state "unknown" means that the agent could not read the state. It is neither a claim nor a
@@ -117,13 +117,27 @@ def has_claimed(node: Node, resource: str) -> bool:
     if (
         report is None
         or resource_state is None
-        or report.health_failures
+        or _is_unhealthy_without_service(node, resource)
         or resource_state.state not in CLAIMING_STATES
     ):
         return False
     if report.pacemaker_state == "unknown":
         return resource_state.state == "starting" and resource_state.for_ms <= UNCONFIRMED_START_MS
     return report.pacemaker_state in PACEMAKER_RUNNING_STATES
+
+
+def _is_unhealthy_without_service(node: Node, resource: str) -> bool:
+    """Return True if the node's health is red and the IP's resource or its service is down.
+
+    Red health alone is not a release, because Pacemaker can be configured to tolerate it. If not,
+    Pacemaker stops the service before the IP. That stop can fail, for example with a broken disk,
+    and the node must not keep the IP then.
+    """
+    report = node.report
+    if not (report and report.health_failures and (reported := report.resources.get(resource))):
+        return False
+    missing = reported.missing_service if reported.state == "started" else None
+    return reported.state in NOT_RUNNING_STATES or bool(missing and missing.is_fault)
 
 
 def release_reason(node: Node, resource: str) -> str | None:
@@ -134,8 +148,8 @@ def release_reason(node: Node, resource: str) -> str | None:
     report = node.report
     if report is None:
         return None
-    if report.health_failures:
-        return describe_failing_checks(report.health_failures)
+    if _is_unhealthy_without_service(node, resource):
+        return describe_health_failures(report.health_failures)
     if report.pacemaker_state == "offline":
         return "is not running Corosync"  # An agent reports "offline" only in that case.
     if get_resource_state(node, resource) in NOT_RUNNING_STATES:
@@ -163,9 +177,9 @@ def is_moved_externally(node: Node, resource: str) -> bool:
     return has_left(node) or bool(node.report and resource in node.report.externally_managed)
 
 
-def describe_failing_checks(failing: tuple[str, ...]) -> str:
-    """Return a phrase that follows a node's name and lists its failing health checks."""
-    return f"is unhealthy: its agent reports {quote_untrusted(*failing)}"
+def describe_health_failures(failures: tuple[str, ...]) -> str:
+    """Return a phrase that follows a node's name and explains why the node is unhealthy."""
+    return f"is unhealthy: its agent reports {quote_untrusted(*failures)}"
 
 
 def resource_reported_at_ms(node: Node, resource: str) -> int:

@@ -152,7 +152,7 @@ class LastReport:
         suspects: For how many milliseconds each lost peer has been unreachable, by node name.
         pending_claims: The resources that the node is starting or running although it does not know
             of a grant of their IPs to itself.
-        health_failures: The node's failing health checks.
+        health_failures: Why Pacemaker considers the node unhealthy.
         public_ips: The public IPs in the instance metadata, or None if that could not be read.
         request: The node's progress on a failover request that targets it.
         delay_ms: How long the report was in transit, beyond the one-second resolution of its

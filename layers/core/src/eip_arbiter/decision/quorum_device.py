@@ -309,11 +309,11 @@ def _should_recall_vote(
     """Return True if the voter should stop its services and return the vote.
 
     Only the voter has quorum, so if it cannot run the service, no node runs it. A recall requires
-    that the other node is online and healthy, and that the voter's Pacemaker can stop the service.
+    that the other node can start resources, and that the voter's Pacemaker can stop the service.
     In addition, a forced request must name the other node, or the voter must be at fault.
     """
     other = next((node for node in requesters if node is not voter), None)
-    if not other or other.ballot.reconnected or context.unavailable_reason(other):
+    if not other or other.ballot.reconnected or context.cannot_start_reason(other):
         return False
     # A forced request that names the voter would bring the vote back immediately.
     if not voter.report or _is_forced_target(context, voter):
@@ -351,7 +351,7 @@ def _is_at_fault(context: RuleContext, voter: Node) -> bool:
     missing = service.missing_service
     if context.is_claiming(voter) and not (missing and missing.is_fault):
         return False
-    if context.unavailable_reason(voter) or "failed" in (service.state, missing and missing.state):
+    if context.cannot_start_reason(voter) or "failed" in (service.state, missing and missing.state):
         return True
     # The holder has the newest data, so it keeps the vote while its promotion is pending. Any other
     # voter is at fault whenever it cannot run the service or cannot get the IP.

@@ -217,8 +217,8 @@ def r060_instance_stopping(context: RuleContext) -> Decision | None:
 def r061_holder_released(context: RuleContext) -> Decision | None:
     """Fail over to a claiming node if the active node reports that it is not serving.
 
-    That is the case if the resource is stopped or failed there, a health check fails, or Pacemaker
-    is offline.
+    That is the case if the resource is stopped or failed there, if Pacemaker is offline, or if the
+    node is unhealthy and a part of its service is down.
     """
     reason = context.holder_release_reason
     if reason is None or context.best_claimant is None:
@@ -417,8 +417,8 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
 
     The reason is a phrase that follows the node's name.
 
-    With `force`, fewer checks apply, and the target is allowed to be in standby mode. The target
-    must still be healthy and reporting, and it must not lack quorum while another node has quorum.
+    With `force`, fewer checks apply, and the target may be unhealthy or in standby mode. The target
+    must still be reporting, and it must not lack quorum while another node has quorum.
     The exception is quorum from the quorum device, because a forced request recalls that vote.
     """
     if context.is_in_minority(target) and not (force and target.ballot.needs_vote):
@@ -431,7 +431,7 @@ def target_refusal_reason(context: RuleContext, target: Node, *, force: bool) ->
             ):
                 return f"does not have quorum, but {peer.name} does"
     if force:
-        return context.unavailable_reason(target, ("online", "standby"))
+        return context.unavailable_reason(target, ("online", "standby"), allow_unhealthy=True)
     return context.unavailable_reason(target) or context.unsuitable_reason(target)
 
 

@@ -70,10 +70,6 @@ _REPAIRS: Mapping[ReasonCode | None, tuple[str, str]] = {
         "delete the constraint if it is unintended (with crmsh: crm configure delete {subject})",
         "pcs constraint delete {subject}",
     ),
-    ReasonCode.NODE_UNHEALTHY: (
-        "restart {subject}, unless Pacemaker manages it; if so, only remove it from health_units",
-        "systemctl restart {subject}",
-    ),
     ReasonCode.RESOURCE_BLOCKED: (
         "stop the blocked resource manually first",
         "crm_resource --cleanup",
@@ -711,6 +707,7 @@ def _can_force_failover(context: RuleContext, node: Node, findings: Ec2Findings)
     if (
         unreachable_reason(context, node)
         or rules.target_refusal_reason(context, node, force=True)
+        or (node.report and node.report.health_failures and not reported.could_run)
         or node.instance_id in findings.dry_run_errors
         or context.ineligible_reason(node)
         or context.displaced_elastic_ip(node)
@@ -805,6 +802,6 @@ def _find_node_command(context: RuleContext, node: Node) -> tuple[str, str] | No
     with suppress(KeyError):  # The code has no repair, or its repair needs a usable subject.
         advice, command = (template.format_map(values) for template in _REPAIRS[code])
         return advice, command
-    # Only the operator knows which program should respond to a TCP or HTTP check.
-    advice = "repair the checked service, or remove the check if Pacemaker manages that service"
-    return (advice, "eip-agent status") if node.report.health_failures else None
+    # Only the operator knows which monitor sets the attribute. `crm_mon` hides health attributes.
+    advice = "find the red health attribute, and repair the fault that its monitor detected"
+    return (advice, "cibadmin --query | grep '#health'") if node.report.health_failures else None
