@@ -111,8 +111,8 @@ share the machine, so the times are approximate.
 ## Agent
 
 CPU use is a percentage of one core, averaged over four idle minutes on each node. Pacemaker's
-alert and the 10 s monitor interval are those that `eip-agent setup` configures. The quorum device,
-health checks and metrics are off; each of them adds CPU use.
+alert and the 10 s monitor interval are those that `eip-agent setup` configures. The quorum device
+and metrics are off; each of them adds CPU use.
 
 {agent}
 

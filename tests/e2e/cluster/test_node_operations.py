@@ -1,4 +1,4 @@
-"""Tests the installed agent on a real cluster: the doctor, health checks and agent restarts."""
+"""Tests the installed agent on a real cluster: the doctor and agent restarts."""
 
 from __future__ import annotations
 
@@ -7,17 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster.helpers import AGENT_CONFIG, get_active_and_standby, stop_agent
+from tests.e2e.cluster.helpers import get_active_and_standby, stop_agent
 from tools.lab.cluster.real import RealCluster
 from tools.lab.environment import STATE_FILE, install, real_cluster, start_agent
 
 pytestmark = [pytest.mark.real_cluster, pytest.mark.timeout(120)]
-
-
-HEALTH_PORT = 8099
-TCP_SERVER_SCRIPT = f"""import socketserver
-socketserver.TCPServer.allow_reuse_address = True
-socketserver.TCPServer(("127.0.0.1", {HEALTH_PORT}), lambda *_: None).serve_forever()"""
 
 
 @pytest.fixture(scope="module")
@@ -64,46 +58,6 @@ def test_doctor_fails_if_aws_is_unreachable(cluster: RealCluster) -> None:
     assert run_doctor(cluster, "n1")[0] == 0
     cluster.restore_aws("n2")
     wait_until_doctor_passes(cluster, "n2")
-
-
-def restart_agent(cluster: RealCluster, node: str, extra_settings: str = "") -> None:
-    """Append settings to the agent's configuration, and restart the agent."""
-    text = cluster.node(node).path(AGENT_CONFIG).read_text()
-    cluster.node(node).install(AGENT_CONFIG, text + extra_settings)
-    stop_agent(cluster, node)
-    start_agent(cluster, node)
-
-
-def get_node_health(cluster: RealCluster, node: str) -> str:
-    result = cluster.run(
-        node, ["attrd_updater", "--name", "#health-eip-agent", "--query"], check=False
-    )
-    return result.stdout.partition('value="')[2].partition('"')[0]
-
-
-def test_failed_health_check_turns_the_node_red_and_moves_the_resource_once(
-    cluster: RealCluster,
-) -> None:
-    active, standby = get_active_and_standby(cluster)
-    service = cluster.spawn(active, ["python3", "-c", TCP_SERVER_SCRIPT], log="service.log")
-    checks = f"health_tcp = 127.0.0.1:{HEALTH_PORT}\nhealth_seconds = 0.2\n"
-    restart_agent(cluster, active, checks)
-    cluster.wait_until(lambda: get_node_health(cluster, active) == "green", f"{active} is green")
-    assert "Pacemaker ignores their result" in run_doctor(cluster, active)[1]["Node health"]
-    cluster.pcs(active, "property", "set", "node-health-strategy=migrate-on-red")
-    assert cluster.started_on("eip") == (active,), "an agent restart must not move the resource"
-    service.kill()
-    cluster.wait_started("eip", standby)
-    assert get_node_health(cluster, active) == "red"
-    restart_agent(cluster, active)
-    assert get_node_health(cluster, active) == "red", "an agent restart must not reset the health"
-    cluster.spawn(active, ["python3", "-c", TCP_SERVER_SCRIPT], log="service.log")
-    cluster.wait_until(
-        lambda: get_node_health(cluster, active) == "green", f"{active} is green again"
-    )
-    assert cluster.started_on("eip") == (standby,)
-    for node in cluster.nodes:
-        wait_until_doctor_passes(cluster, node)
 
 
 def has_failure(cluster: RealCluster, node: str) -> bool:

@@ -28,7 +28,6 @@ DOWN, AT_RISK = "DOWN", "web is at risk"
 SYSTEMCTL = """\
 #!/bin/sh
 case $1 in
-    is-active) [ ! -e "/run/$4.stopped" ] || exit 3 ;;
     restart) rm "/run/$2.stopped" ;;
     *) exit 1 ;;
 esac
@@ -100,20 +99,14 @@ def test_command_ends_a_ban_or_standby_mode(env: Environment, fault: str, cause:
     repair_both_nodes(env, cause)
 
 
-def test_command_restarts_a_stopped_agent_and_a_failing_unit(env: Environment) -> None:
+def test_command_restarts_a_stopped_agent(env: Environment) -> None:
     active, standby = wait_until_healthy(env)
     env.cluster.install("/usr/local/bin/systemctl", SYSTEMCTL, 0o755)
-    settings = "health_units = cache.service\nhealth_seconds = 1\nhealth_timeout_seconds = 1"
     for node in (active, standby):
         stop_agent(env.cluster, node)
         run_command(env, "touch /run/eip-agent.stopped", node)
-        run_command(env, f"echo '\n{settings}' >> /etc/eip-agent/eip-agent.conf", node)
-    run_command(env, "pcs property set node-health-strategy=migrate-on-red", active)
     for prefix in (DOWN, AT_RISK):
         node = follow_alert(env, prefix, "its agent is stopped")
         run_command(env, "test ! -e /run/eip-agent.stopped", node)
         start_agent(env.cluster, node)
-
-    for node in reversed(wait_until_healthy(env)):
-        run_command(env, "touch /run/cache.service.stopped", node)
-    repair_both_nodes(env, "Restart cache.service")
+    wait_until_healthy(env)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-import signal
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -15,16 +14,12 @@ from tools.lab.production.moves import (
     expect_refused_promotion,
     expect_replica_check,
     finish_demotion,
-    move_manually,
     move_to_stalled_replica_without_aws,
     stall_replica,
     wait_for_demotion,
 )
 from tools.lab.scenarios.runner import Scenario
 from tools.lab.scenarios.switchover import steps
-
-_AGENT_CONFIG = "/etc/eip-agent/eip-agent.conf"
-_HEALTH_PORT = 5999
 
 
 @contextlib.contextmanager
@@ -147,28 +142,6 @@ def _power_off_target(ctx: ProductionContext) -> None:
     ctx.expect(ctx.fencing.fenced == [ctx.standby], "only the target is fenced")
 
 
-def _fail_health_check_during_manual_move(ctx: ProductionContext) -> None:
-    def configure_agent(command: str) -> None:
-        ctx.cluster.shell(ctx.active, command)
-        ctx.kill_agent(ctx.active)
-        ctx.start_agent(ctx.active)
-
-    # This stands in for an application whose health endpoint needs the database.
-    server = ["timeout", "600", "python3", "-m", "http.server", str(_HEALTH_PORT)]
-    ctx.cluster.spawn(ctx.active, server, log="application.log")
-    configure_agent(f"echo 'health_tcp = 127.0.0.1:{_HEALTH_PORT}' >> {_AGENT_CONFIG}")
-    ctx.wait_for_log("health-eip-agent.*green")
-    stall_replica(ctx)
-    with move_manually(ctx):
-        wait_for_demotion(ctx)
-        ctx.cluster.node(ctx.active).kill("timeout", signal.SIGTERM)
-        finish_demotion(ctx, 25)  # The check turns red after three failures in 15 s.
-        ctx.wait(ctx.count_restarts, "a node is promoted")
-        ctx.wait_for_log("health-eip-agent.*red")
-        configure_agent(f"sed -i /^health_tcp/d {_AGENT_CONFIG}")
-        expect_refused_promotion(ctx)
-
-
 SCENARIOS = [
     Scenario("paf-healthy-sticky", "The move overcomes infinite stickiness", _switch_over),
     Scenario("paf-refuses", "PAF refuses, and the database returns", _refuse),
@@ -184,9 +157,6 @@ SCENARIOS = [
     Scenario("paf-target-dies", "The database returns after fencing", _power_off_target),
     Scenario(
         "paf-admin-aws-lost", "The instance attribute waits", move_to_stalled_replica_without_aws
-    ),
-    Scenario(
-        "paf-admin-health", "The health attribute waits", _fail_health_check_during_manual_move
     ),
     Scenario("quorum-healthy", "The move succeeds with the quorum device", _switch_over),
     Scenario("quorum-refuses", "PAF's check works with the quorum device", _refuse),
