@@ -302,7 +302,7 @@ class Allowance(Enum):
     )
     STALE_VIEW = Terms(
         _SIM, 6,
-        "the agent sees another resource agent's start, or restored health, at its next poll",
+        "the agent sees another resource agent's start at its next poll",
         "can be {} s old if a Pacemaker command hangs",
     )
 
