@@ -196,15 +196,10 @@ def _is_lone_voter(snapshot: NodeState) -> bool:
 
 def is_arbiter_receiving(snapshot: NodeState, settings: Settings) -> bool:
     """Return True if the arbiter's status has recently shown a new report from this node."""
-    return get_seconds_until_unreachable(snapshot, settings) > 0
-
-
-def get_seconds_until_unreachable(snapshot: NodeState, settings: Settings) -> float:
-    """Return the time left for the arbiter's status to show another report from this node."""
     # Allow time for the next report to become due, for its delivery, and for the next status poll.
     round_trip_seconds = settings.report_seconds + DELIVERY_SECONDS + settings.status_seconds
     seen_at = snapshot.arbiter.report_seen_at.get(snapshot.instance_id, NEVER)
-    return round_trip_seconds - (snapshot.now - seen_at)
+    return snapshot.now - seen_at < round_trip_seconds
 
 
 def is_report_undelivered(snapshot: NodeState, report: NodeReport, accepted_at: float) -> bool:

@@ -89,7 +89,6 @@ class AgentProcess:
                 copy_cib=tools.copy_cib,
                 links=FakeLinks(node),
                 quorum_device_nodes=lambda: 2 if node.votequorum else 0,
-                get_message_count=lambda: None,
             ),
         )
 

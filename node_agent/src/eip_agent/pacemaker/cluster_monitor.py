@@ -1,9 +1,8 @@
 """Polls Pacemaker and Corosync, and writes the results to the agent's shared state.
 
-`ClusterMonitor` runs the polls, with the help of four classes:
+`ClusterMonitor` runs the polls, with the help of three classes:
 
 - `CrmMonCommand` runs `crm_mon`. The parsed output is called a view (`ClusterView`).
-- `CrmMonCache` skips most runs of `crm_mon` while the cluster is idle.
 - `ProbeCheck` distinguishes stopped resources from resources that Pacemaker has not probed yet.
 - `Controller` detects a crash of Pacemaker between polls.
 
@@ -67,10 +66,6 @@ logger = Logger(__name__)
 _STARTING_POLL_SECONDS = 0.5
 # The Pacemaker poll interval while the cluster is degraded or changing.
 _FAST_POLL_SECONDS = 2.0
-# The longest time between runs of `crm_mon` in an idle cluster: 12 regular polls and a margin for
-# their duration. These runs detect the changes that cause no Corosync message, such as an expired
-# constraint or a hung Pacemaker daemon.
-_MAX_CACHE_AGE_SECONDS = 125.0
 
 # The grace period for failed polls covers at least this time and this many regular poll intervals.
 _MIN_GRACE_SECONDS = 30.0
@@ -182,7 +177,6 @@ class ClusterMonitor:
                     pacemaker=view,
                     poll=ClusterPoll(polled_at, xml, quorum_mode, find_stop_reasons(previous, xml)),
                     history=self._extend_history(previous, view, polled_at),
-                    notify=view is not previous.pacemaker,  # A cached view is the same object.
                 )
             elif self._is_within_grace(previous, polled_at):
                 self._store.update()  # Keep the last view, but wake the waiting threads.
@@ -529,54 +523,6 @@ class CrmMonCommand:
         else:
             self.name_query.record_failure("unreadable", result.describe_error())
         return name
-
-
-class CrmMonCache:
-    """Reuses the last output of `crm_mon` for regular polls while Corosync carries no messages.
-
-    Running `crm_mon` for every poll would cause up to half of an idle agent's CPU use. Pacemaker's
-    alerts cannot replace the polls: a node gets no alert for a configuration change or for an
-    action on another node. Each of those changes does increase Corosync's message count.
-
-    Args:
-        command: Runs `crm_mon`.
-        count_messages: Returns Corosync's message count, or None if it is unknown.
-        interval_seconds: The time between regular polls. An earlier poll means that the agent is
-            reacting to an event, so such a poll always runs the command.
-        system: Provides the clock.
-
-    Attributes:
-        message_count: The count at the last poll. None if it was unknown or the poll was early.
-    """
-
-    def __init__(
-        self,
-        command: CrmMon,
-        count_messages: Callable[[], int | None],
-        interval_seconds: float,
-        system: System = REAL_SYSTEM,
-    ) -> None:
-        self._command, self._count_messages = command, count_messages
-        self._interval_seconds, self._system = interval_seconds, system
-        self.message_count: int | None = None
-        self._result = ClusterView(), ""
-        self._next_regular_poll_at = self._expires_at = NEVER
-
-    def poll(self, node_name: str) -> tuple[ClusterView, str]:
-        """Return the parsed output and the raw XML of `crm_mon`, and run it only if necessary."""
-        now = self._system.monotonic()
-        count = self._count_messages() if now >= self._next_regular_poll_at else None
-        is_idle = count is not None and count == self.message_count
-        # A result stays in use until the next poll, so it must still be valid then.
-        if not is_idle or now + self._interval_seconds > self._expires_at:
-            view, _xml = self._result = self._command.poll(node_name)
-            # Corosync counts a message before Pacemaker applies it. The output is therefore cached
-            # only if the cluster had already been idle for a whole interval.
-            is_reusable = is_idle and view.state in SETTLED_STATES
-            self._expires_at = now + _MAX_CACHE_AGE_SECONDS if is_reusable else NEVER
-        self.message_count = count
-        self._next_regular_poll_at = self._system.monotonic() + self._interval_seconds
-        return self._result
 
 
 def is_uninstalled(snapshot: NodeState, system: System = REAL_SYSTEM) -> bool:

@@ -3,7 +3,6 @@
 The link state shows that a node is unreachable long before Corosync removes the node from the
 membership. `LibraryLinks` reads it through Corosync's libcfg, and `CommandLinks` is the fallback
 that runs `corosync-cfgtool -n`. Quorum information comes from `corosync-quorumtool -s`.
-`MessageCounter` shows whether the cluster is idle.
 """
 
 from __future__ import annotations
@@ -61,14 +60,6 @@ _CS_CONNECTION_LOST_ERRORS = (2, 5, 9)
 _NODE_STATUS_V1 = 1
 _REACHABLE_OFFSET = 8
 _NODE_STATUS_BYTES = 8192
-
-# `CMAP_MAP_STATS` in corosync/cmap.h selects the statistics that cmap_keys(7) describes.
-_STATISTICS_MAP = 1
-_MESSAGE_COUNT_KEYS = (b"stats.srp.mcast_rx", b"stats.srp.mcast_tx")
-# This time limit is short because a poll of Pacemaker waits for the count.
-_MESSAGE_COUNT_TIMEOUT_SECONDS = 0.25
-# Each read advances through the connection's 2 MB of shared memory, which then stays resident.
-_READS_PER_CONNECTION = 360
 
 _CFGTOOL_CONNECT_ERROR = re.compile(r"error (?:2|CS_ERR_LIBRARY)\b")
 _CFGTOOL_NODE_LINE = re.compile(r"^nodeid: *([0-9]+):? +(.*)$", re.MULTILINE)
@@ -241,55 +232,6 @@ class CommandLinks:
     def wait_for_change(self, _node_ids: object, interval_seconds: float, _check: object) -> None:
         """Wait for one interval. Only the caller's next `read` can show a change."""
         time.sleep(interval_seconds)
-
-
-class MessageCounter:
-    """Reads how many cluster messages Corosync has sent and received, through its libcmap.
-
-    Pacemaker distributes every change to its configuration, its status and its node attributes as
-    such a message, even if only one node is running. Corosync's own heartbeats are not counted.
-
-    Raises:
-        OSError: The library is not installed.
-        AttributeError: The library is older than Corosync 3, or ctypes is unavailable.
-    """
-
-    def __init__(self) -> None:
-        self._libcmap = ctypes.CDLL("libcmap.so.4")
-        self._connect = self._libcmap.cmap_initialize_map
-        # The connection to Corosync, or None while there is no connection.
-        self._handle: ctypes.c_uint64 | None = None
-        self._read_count = 0
-        self._worker: Worker[int | None] = Worker("libcmap")
-
-    def read(self) -> int | None:
-        """Return the number of messages, or None if Corosync does not provide it in time."""
-        try:
-            return self._worker.call(self._read_blocking, _MESSAGE_COUNT_TIMEOUT_SECONDS)
-        except TimeoutError:
-            return None
-
-    def _read_blocking(self) -> int | None:
-        self._read_count += 1
-        if self._read_count % _READS_PER_CONNECTION == 0:
-            self._disconnect()
-        if self._handle is None:
-            handle = ctypes.c_uint64()
-            if self._connect(ctypes.byref(handle), _STATISTICS_MAP) != _CS_OK:
-                return None
-            self._handle = handle
-        total, value = 0, ctypes.c_uint64()
-        for key in _MESSAGE_COUNT_KEYS:
-            if self._libcmap.cmap_get_uint64(self._handle, key, ctypes.byref(value)) != _CS_OK:
-                self._disconnect()
-                return None
-            total += value.value
-        return total
-
-    def _disconnect(self) -> None:
-        if self._handle is not None:
-            self._libcmap.cmap_finalize(self._handle)
-            self._handle = None
 
 
 def parse_cfgtool(text: str) -> dict[int, bool]:

@@ -33,7 +33,6 @@ from eip_agent.pacemaker.cluster_monitor import (
     Controller,
     ControllerProcess,
     CrmMon,
-    CrmMonCache,
     CrmMonCommand,
     Links,
     is_uninstalled,
@@ -41,12 +40,10 @@ from eip_agent.pacemaker.cluster_monitor import (
 from eip_agent.pacemaker.corosync import (
     CommandLinks,
     LibraryLinks,
-    MessageCounter,
     find_unconfigured,
     read_qdevice_node_count,
 )
 from eip_agent.pacemaker.forecast.updater import CibCopy, ReadinessCheck, copy_cib
-from eip_agent.report_rules import get_seconds_until_unreachable
 from eip_agent.source import Task
 from eip_agent.state_store import StateStore
 
@@ -56,8 +53,6 @@ logger = Logger(__name__)
 _FAST_ACTION_INTERVAL_SECONDS = 1.0
 # The interval in the steady state. It is longer to save CPU time.
 _STEADY_ACTION_INTERVAL_SECONDS = 3.0
-# The longest interval in an idle cluster, where each poll of Pacemaker also triggers a run.
-_IDLE_ACTION_INTERVAL_SECONDS = 12.0
 # The interval between comparisons of Corosync's node list with the arbiter's nodes.
 _NODE_LIST_INTERVAL_SECONDS = 20.0
 
@@ -73,7 +68,6 @@ class PacemakerEnvironment:
         links: Polls Corosync's links.
         quorum_device_nodes: Returns the number of nodes in corosync.conf if that file configures
             the arbiter as the quorum device, and 0 otherwise.
-        get_message_count: Returns Corosync's message count at the last poll, or None if unknown.
     """
 
     crm_mon: CrmMon
@@ -81,29 +75,17 @@ class PacemakerEnvironment:
     copy_cib: Callable[[Settings], CibCopy]
     links: Links
     quorum_device_nodes: Callable[[], int]
-    get_message_count: Callable[[], int | None]
 
 
 def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
     """Return the interfaces to Pacemaker and Corosync on a real node."""
-    crm_mon = CrmMonCache(CrmMonCommand(settings), _open_message_counter(), settings.report_seconds)
     return PacemakerEnvironment(
-        crm_mon=crm_mon,
+        crm_mon=CrmMonCommand(settings),
         controller=Controller(),
         copy_cib=copy_cib,
         links=_open_links(settings),
         quorum_device_nodes=read_qdevice_node_count,
-        get_message_count=lambda: crm_mon.message_count,
     )
-
-
-def _open_message_counter() -> Callable[[], int | None]:
-    """Return a function that returns Corosync's message count, or None if that is unknown."""
-    try:
-        return MessageCounter().read
-    except (OSError, AttributeError):
-        logger.info("Corosync statistics unavailable; running crm_mon for every poll")
-        return lambda: None
 
 
 def _open_links(settings: Settings) -> CommandLinks | LibraryLinks:
@@ -167,9 +149,7 @@ class PacemakerSource:
             controller=environment.controller,
             links=environment.links,
         )
-        self._readiness = ReadinessCheck(
-            store, settings, environment.copy_cib, environment.get_message_count
-        )
+        self._readiness = ReadinessCheck(store, settings, environment.copy_cib)
 
     def run_first_poll(self) -> None:
         """Start the quorum device if it is configured, then poll Corosync and Pacemaker."""
@@ -229,13 +209,8 @@ class PacemakerSource:
         """Return the resources whose failure, recorded by `on_failure`, is not cleared yet."""
         return self._cleanup.resources
 
-    def _is_idle(self) -> bool:
-        """Return True if the last poll was a regular one. Only such polls read a message count."""
-        return self._environment.get_message_count() is not None
-
     def _poll_pacemaker(self) -> float:
         """Poll Pacemaker, and return the seconds until the next poll."""
-        was_idle = self._is_idle()
         delay_seconds = self._monitor.poll_pacemaker()
         if self._store.cluster_polls.error:
             self._node_attribute.record_poll_error(self._store.system.monotonic())
@@ -243,7 +218,7 @@ class PacemakerSource:
         if resources.duplicates:
             self._store.metadata_wake.set()  # Find out whether the local instance is stale.
             self._store.status_wake.set()
-        if was_idle or resources.move_bans or resources.merge_bans or resources.duplicates:
+        if resources.move_bans or resources.merge_bans or resources.duplicates:
             self._store.action_wake.set()
         return delay_seconds
 
@@ -305,9 +280,4 @@ class PacemakerSource:
         # A shortened report interval means that something needs attention, such as a missing peer.
         if pending_cleanups or self._store.report_interval_seconds < self._settings.report_seconds:
             return _FAST_ACTION_INTERVAL_SECONDS
-        # With the quorum device, the node attribute has further timers.
-        if not self._is_idle() or snapshot.quorum_vote.ballot is not None:
-            return _STEADY_ACTION_INTERVAL_SECONDS
-        # The node attribute must change when the arbiter becomes unreachable, which no event shows.
-        due_seconds = get_seconds_until_unreachable(snapshot, self._settings)
-        return max(_STEADY_ACTION_INTERVAL_SECONDS, min(due_seconds, _IDLE_ACTION_INTERVAL_SECONDS))
+        return _STEADY_ACTION_INTERVAL_SECONDS

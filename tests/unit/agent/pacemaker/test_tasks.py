@@ -1,0 +1,46 @@
+"""Tests how the agent's polls of Pacemaker are connected to its actions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from eip_agent.config import Settings
+from eip_agent.node_state import ClusterView
+from eip_agent.pacemaker.tasks import PacemakerSource
+from eip_agent.runtime_files import RuntimeFiles
+from eip_agent.state_store import StateStore
+from eip_agent.system import CommandResult, System
+
+NOW = 1000.0
+
+
+class StoppedClock(System):
+    def monotonic(self) -> float:
+        return NOW
+
+
+def build_source(folder: Path) -> tuple[PacemakerSource, StateStore]:
+    store = StateStore("n1", "i-1", RuntimeFiles(str(folder)), StoppedClock())
+    store.report_interval_seconds = Settings.report_seconds
+    environment = Mock(quorum_device_nodes=lambda: 0)
+    environment.crm_mon.poll.return_value = ClusterView(), ""
+    return PacemakerSource(store, Settings(), environment, reporter=Mock(), clock=Mock()), store
+
+
+def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = Mock(return_value=CommandResult("", 0, ""))
+    monkeypatch.setattr(StoppedClock, "run", run)
+    source, store = build_source(tmp_path)
+    source.list_poll_tasks()[0].step()
+    assert store.cluster_polls.error
+
+    # The next poll succeeds, but it does not show this node's attribute.
+    store.cluster_polls.record_success()
+    store.update(pacemaker=ClusterView("online"))
+    source.list_action_tasks()[0].step()
+
+    assert [call.args[0][0] for call in run.call_args_list].count("cibadmin") == 1
