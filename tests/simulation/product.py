@@ -33,14 +33,16 @@ from eip_agent.node_state import (
     MoveBan,
     NodeState,
     Placement,
+    Reason,
     ResourceStatus,
+    Service,
+    Services,
 )
 from eip_agent.node_state import Membership as NodeMembership
 from eip_agent.pacemaker.actions import qdevice
 from eip_agent.pacemaker.actions.qdevice import Lease
 from eip_agent.pacemaker.corosync import LinkQueryError
 from eip_agent.pacemaker.crm_mon import UNREACHABLE_SUFFIX
-from eip_agent.pacemaker.forecast.updater import CibCopy
 from eip_agent.pacemaker.tasks import PacemakerEnvironment
 from eip_agent.runtime_files import Files
 from eip_agent.system import QUERY_TIMEOUT_SECONDS, CommandError, CommandResult, System
@@ -196,12 +198,14 @@ class _TimelineHandler(logging.Handler):
     """Passes each line to the simulated process that logged it, since all agents share loggers."""
 
     def emit(self, record: logging.LogRecord) -> None:
+        if record.msg == "Traceback":
+            raise AssertionError("an optional task raised an unexpected exception")
         process = getattr(getcurrent(), "process", None)
         if process is not None and process.log is not None:
             process.log(format_record(record))
 
 
 def configure_agent_log(*, enabled: bool) -> None:
-    """Send the agents' log to the timeline, or turn it off so that no records are created."""
-    PACKAGE_LOGGER.setLevel(logging.INFO if enabled else logging.CRITICAL)
+    """Send the agents' log to the timeline, or create records only for errors."""
+    PACKAGE_LOGGER.setLevel(logging.INFO if enabled else logging.ERROR)
     PACKAGE_LOGGER.handlers = [_TimelineHandler()]

@@ -378,6 +378,9 @@ class RequestHandler:
             "metadata": store.imds_reads.error or "ok",
             "credentials": store.credential_refreshes.error or "ok",
             "cache_writes": store.cache_writes.error or "ok",
+            "task_errors": {
+                name: task.error for name, task in store.optional_tasks.copy().items() if task.error
+            },
             # How long each state, such as quorum, has lasted, and how long each call has failed.
             "duration_seconds": {
                 **self._reporter.get_state_ages_seconds(),

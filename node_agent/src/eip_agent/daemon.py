@@ -55,13 +55,12 @@ from eip_agent.pacemaker.tasks import (
 )
 from eip_agent.resources import ImdsPoller, ResourceStateMachine
 from eip_agent.runtime_files import REAL_FILES, Files, RuntimeFiles
-from eip_agent.source import RoleSource, Task
+from eip_agent.source import RoleSource
 from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM, System
+from eip_agent.task import Task, run_task
 
 if TYPE_CHECKING:
-    from threading import Event
-
     from eip_contract.report import NodeReport
 
     from eip_agent.metrics import Exporter
@@ -269,26 +268,21 @@ class Agent:
             if publisher is not None:
                 publisher.start()
         self._server.start()
-        if self._exporter:
-            self._exporter.start()
-        # Setting a task's `wake` event makes the task run early. A task that has no such event
-        # waits on `never_set` instead.
-        never_set = self._system.new_event()
         for task in self._list_tasks():
-            self._system.start_thread(partial(_run_task, task.step, task.wake or never_set))
+            self._system.start_thread(partial(run_task, task, self._store))
 
     def _list_tasks(self) -> list[Task]:
-        """Return the periodic background tasks in start order. Each gets its own thread."""
+        """Return the periodic background tasks. Each gets its own thread."""
         tasks = [
-            *self._source.list_poll_tasks(),
-            Task(self._status_poller.poll, self._store.status_wake),
-            Task(self._imds_poller.poll, self._store.metadata_wake),
-            Task(self._refresh_credentials),
-            *self._source.list_action_tasks(),
-            Task(self._status_cache.step),
+            *self._source.list_tasks(),
+            Task("read_arbiter_state", self._status_poller.poll, self._store.status_wake),
+            Task("read_instance_metadata", self._imds_poller.poll, self._store.metadata_wake),
+            Task("refresh_credentials", self._refresh_credentials),
+            Task("write_state_cache", self._status_cache.step, is_optional=True),
+            *(self._exporter.list_tasks() if self._exporter else ()),
         ]
         if self._settings.unreachable_command:
-            tasks.append(Task(self._outage_hook.step))
+            tasks.append(Task("run_unreachable_command", self._outage_hook.step, is_optional=True))
         return tasks
 
     @property
@@ -376,17 +370,6 @@ def _build_exporter(store: StateStore, settings: Settings, clock: AwsClock) -> E
     from eip_agent.metrics import Exporter  # noqa: PLC0415 - saves memory if metrics are off
 
     return Exporter(store, settings, clock)
-
-
-def _run_task(step: Callable[[], float], wake: Event) -> None:
-    """Call `step` forever.
-
-    `step` returns the number of seconds to wait before the next call. Setting `wake` ends the wait
-    early.
-    """
-    while True:
-        if wake.wait(step()):
-            wake.clear()
 
 
 def _try_glibc_call(function: str, *arguments: int) -> None:

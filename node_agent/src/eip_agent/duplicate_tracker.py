@@ -33,7 +33,7 @@ class DuplicateTracker:
         if snapshot.errors.cluster_poll:
             return self._reported  # A failed poll does not show that the duplicate has stopped.
         duplicates = snapshot.resources.duplicates if is_view_current(snapshot) else {}
-        service = snapshot.readiness.services.get(self._resource, [self._resource])
+        service = snapshot.services.get(self._resource).parts
         name = next((part for part in service if part in duplicates), None)
         if name is None:
             self._first_seen_at = self._reported = None

@@ -312,7 +312,7 @@ class Reporter:
             absent_peers=tuple(id_ for id_ in peers if id_ not in snapshot.membership.instance_ids),
             unconfigured=snapshot.unconfigured[:MAX_NODES],
             agent_version=__version__,
-            corosync_cluster=snapshot.readiness.cluster_name,
+            corosync_cluster=snapshot.services.cluster_name,
             # The resources whose IP is moved by another resource agent, such as `awseip`.
             externally_managed=snapshot.resources.externally_managed,
             # This node's request for the arbiter's vote, if the arbiter is the quorum device.
@@ -349,10 +349,8 @@ class Reporter:
             claim=claim,
             group=report_rules.find_shared_group(snapshot, name),
             duplicate=self._duplicates[name].update(snapshot),
-            inherits_block=snapshot.readiness.inherits_block.get(name, ""),
         )
-        # Add the Pacemaker scheduler's prediction of where the resource could run.
-        return report_rules.with_placement(snapshot, name, entry)
+        return report_rules.describe_resource(snapshot, name, entry)
 
     def _track_claim_age_seconds(
         self, snapshot: NodeState, suspects: frozenset[str], pending_claims: tuple[str, ...]

@@ -129,9 +129,14 @@ def configure_logging(level: str) -> None:
 def log_crash(error: BaseException) -> None:
     """Log an unhandled exception, and then each line of its traceback, as critical."""
     logger.critical("Exiting after an internal error", reason=f"{type(error).__name__}: {error}")
+    log_traceback(logging.CRITICAL, error)
+
+
+def log_traceback(level: int, error: BaseException) -> None:
+    """Log each line of an exception's traceback as a separate record."""
     text = "".join(traceback.format_exception(type(error), error, error.__traceback__))
     for line in text.splitlines():
-        logger.critical("Traceback", line=line)
+        logger.log(level, "Traceback", line=line)
 
 
 class CallStatus:

@@ -23,7 +23,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Callable, Optional
 
-from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES, ResourceState
+from eip_contract.report import MAX_NODES, PACEMAKER_STATES, RESOURCE_STATES
 
 from eip_agent import __version__, ownership, report_rules
 from eip_agent.aws.client import AwsClock
@@ -33,6 +33,7 @@ from eip_agent.node_state import NEVER, NodeState
 from eip_agent.ownership import REGISTRATION_GRACE_SECONDS
 from eip_agent.state_store import StateStore
 from eip_agent.system import HttpHeadReader
+from eip_agent.task import Task, contain_errors
 
 PREFIX = "eip_agent_"
 METRICS = {
@@ -70,8 +71,6 @@ REQUEST_TIMEOUT_SECONDS = 2.0
 """Time limit for reading a whole request, and again for sending the response."""
 MAX_REQUEST_BYTES = 8192
 """Size limit for the request line and headers together."""
-_BIND_RETRY_SECONDS = 15.0
-"""Delay before retrying when the port cannot be opened."""
 _PAUSE_SECONDS = 0.1
 """Delay after each response, so that a looping client cannot starve the agent's heartbeats."""
 
@@ -142,9 +141,7 @@ def collect_resources(snapshot: NodeState, resources: Iterable[str]) -> Iterator
         labels = {"resource": name}
         yield from _collect_enum("resource_state", labels, state, RESOURCE_STATES)
         yield "address_pending", labels, None if state == "unknown" else name in pending
-        # `with_placement` adds the Pacemaker scheduler's predictions to a `ResourceState`. Only the
-        # predictions are needed here, so the state's age is a dummy 0.
-        placement = report_rules.with_placement(snapshot, name, ResourceState(state, 0))
+        placement = report_rules.get_placement(snapshot, name)
         yield "resource_could_run", labels, placement.could_run
         next_node = placement.next_node
         # The next node is None if unknown, and an empty string if no node could take over.
@@ -201,32 +198,6 @@ def _collect_enum(
             yield metric, {**labels, "state": candidate}, candidate == state
 
 
-def serve(port: int, render: Callable[[], bytes]) -> None:
-    """Serve the result of `render()` at /metrics forever. Retry while the port is in use.
-
-    Clients are served one at a time. Requests are limited in duration and size, and their bodies
-    are never read, so a hostile client can only delay other clients.
-    """
-    bind_status = CallStatus("serve_metrics", address=f"{LOOPBACK}:{port}")
-    while True:
-        try:
-            server = socket.create_server((LOOPBACK, port))
-        except OSError as error:
-            bind_status.record_failure(str(error.errno), str(error))
-            time.sleep(_BIND_RETRY_SECONDS)
-            continue
-        bind_status.record_success()
-        while True:
-            # A client that disconnects or times out is not worth logging.
-            with contextlib.suppress(OSError), server.accept()[0] as connection:
-                reader = HttpHeadReader(connection, REQUEST_TIMEOUT_SECONDS, MAX_REQUEST_BYTES)
-                request_line = reader.read_line()
-                reader.skip_head()  # Discard the request's headers.
-                connection.settimeout(REQUEST_TIMEOUT_SECONDS)
-                connection.sendall(_build_response(request_line, render))
-            time.sleep(_PAUSE_SECONDS)
-
-
 def _build_response(request_line: str, render: Callable[[], bytes]) -> bytes:
     # The empty strings stand in for the missing parts of a malformed request line.
     method, target, *_ = [*request_line.split(), "", ""]
@@ -246,47 +217,30 @@ class Exporter:
     def __init__(self, store: StateStore, settings: Settings, clock: AwsClock) -> None:
         self._store, self._settings, self._clock = store, settings, clock
         self._path, self._started_at = settings.metrics_file, clock.now_ms() / 1000
-        self._node_name = store.peek().node_name
-        self._render_status = CallStatus("render_metrics")
-        self._write_status = CallStatus("write_metrics", path=self._path)
-        self._stopping = threading.Event()
-        self._writer = threading.Thread(
-            target=self._write_periodically, name="metrics", daemon=True
-        )
+        self._node_name = ""  # Pacemaker's last known name for this node.
+        self._server: socket.socket | None = None
+        self._file_lock = threading.Lock()
 
-    def start(self) -> None:
-        """Start a thread for each configured output."""
-        snapshot = self._store.peek()
-        # Choose the `node_name` label. After a boot, Pacemaker may not have provided the name yet,
-        # so use the name that the arbiter has stored. The configured name is the last resort: if it
-        # differs from Pacemaker's, Prometheus briefly shows a second node.
-        if snapshot.arbiter.status is not None and not snapshot.pacemaker.node_name:
-            self._node_name = snapshot.own_node.name or snapshot.node_name
+    def list_tasks(self) -> Iterator[Task]:
+        """Yield a task for each configured output."""
         if self._path:
-            self._writer.start()
+            yield Task("write_metrics", self._write_file, is_optional=True)
         if self._settings.metrics_port:
-            arguments = int(self._settings.metrics_port), self.text
-            threading.Thread(target=serve, args=arguments, name="metrics http", daemon=True).start()
+            yield Task("serve_metrics", self._serve, is_optional=True)
 
     def stop(self) -> None:
         """Remove the metrics file, so that node_exporter does not keep serving stale values."""
         if self._path:
-            self._stopping.set()
-            self._writer.join(_STOP_TIMEOUT_SECONDS)
+            # The lock is never released, so the file is not written again.
+            self._file_lock.acquire(timeout=_STOP_TIMEOUT_SECONDS)
             with contextlib.suppress(OSError):
                 os.unlink(self._path)
 
     def text(self) -> bytes:
         """Return the current metrics. On an error, log it and return a document without samples."""
-        try:
-            text = self._render().encode()
-        except Exception as error:  # noqa: BLE001 - a metrics bug must not stop the agent
-            self._render_status.record_failure(
-                type(error).__name__, f"{type(error).__name__}: {error}"
-            )
-            return format_metrics({}, ()).encode()
-        self._render_status.record_success()
-        return text
+        with contain_errors(self._store, "render_metrics"):
+            return self._render().encode()
+        return format_metrics({}, ()).encode()
 
     def _render(self) -> str:
         store, snapshot, unix_time = (
@@ -321,28 +275,40 @@ class Exporter:
         )
         # Keep the last known name while Pacemaker provides none, so that the label stays stable.
         self._node_name = snapshot.pacemaker.node_name or self._node_name
-        common_labels = {"cluster_id": self._settings.cluster_id, "node_name": self._node_name}
+        # After a boot, use the name that the arbiter has stored. The configured name is the last
+        # resort: if it differs from Pacemaker's, Prometheus briefly shows a second node.
+        node_name = self._node_name or snapshot.own_node.name or snapshot.node_name
+        common_labels = {"cluster_id": self._settings.cluster_id, "node_name": node_name}
         return format_metrics(common_labels, samples)
 
-    def _write_periodically(self) -> None:
-        while True:
-            try:
-                self._write_file()
-            except OSError as error:
-                self._write_status.record_failure(str(error.errno), str(error))
-            else:
-                self._write_status.record_success()
-            if self._stopping.wait(WRITE_INTERVAL_SECONDS):
-                return
+    def _serve(self) -> float:
+        """Open the port or serve one client, and return the seconds until the next step.
 
-    def _write_file(self) -> None:
-        """Replace the metrics file atomically.
+        Requests are limited in duration and size, and their bodies are never read, so a hostile
+        client can only delay other clients.
+        """
+        if self._server is None:
+            self._server = socket.create_server((LOOPBACK, int(self._settings.metrics_port)))
+            return 0.0
+        # A client that disconnects or times out is not worth logging.
+        with contextlib.suppress(OSError), self._server.accept()[0] as connection:
+            reader = HttpHeadReader(connection, REQUEST_TIMEOUT_SECONDS, MAX_REQUEST_BYTES)
+            request_line = reader.read_line()
+            reader.skip_head()  # Discard the request's headers.
+            connection.settimeout(REQUEST_TIMEOUT_SECONDS)
+            connection.sendall(_build_response(request_line, self.text))
+        return _PAUSE_SECONDS
+
+    def _write_file(self) -> float:
+        """Replace the metrics file atomically, and return the seconds until the next write.
 
         The file is world-readable regardless of the umask, because node_exporter runs as another
         user. There is no fsync, because the file does not need to survive a crash.
         """
         temporary_path, text = f"{self._path}.new", self.text()
-        with open(temporary_path, "wb") as file:
-            os.fchmod(file.fileno(), 0o644)
-            file.write(text)
-        os.replace(temporary_path, self._path)
+        with self._file_lock:
+            with open(temporary_path, "wb") as file:
+                os.fchmod(file.fileno(), 0o644)
+                file.write(text)
+            os.replace(temporary_path, self._path)
+        return WRITE_INTERVAL_SECONDS

@@ -14,7 +14,7 @@ All times (`now`, `*_at` and `*_since`) are in seconds on this machine's monoton
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -308,45 +308,89 @@ class Placement:
             holder or, if there is no holder, the node that runs the resource.
         reason: A message that explains `reason_code`. It is only for display.
         reason_code: Why either prediction is negative or unknown.
-        follows: The resources that determine where this resource runs, because it is colocated with
-            them, nearest first. A failover request moves them too.
-        service: The resources that belong on the same node as this resource.
         reason_subject: The resource or constraint that makes `could_run` False, or "".
-        enabled_parts: The parts of `service` that an operator has neither disabled nor left
-            unmanaged. A failover request succeeds only if all of them run on its target.
     """
 
     could_run: bool | None = None
     next_node: str | None = None
     reason: str = ""
     reason_code: ReasonCode | None = None
-    follows: tuple[str, ...] = ()
-    service: Sequence[str] = dataclasses.field(default=(), compare=False)
     reason_subject: str = ""
-    enabled_parts: Sequence[str] = dataclasses.field(default=(), compare=False)
 
 
 @dataclass(frozen=True)
-class Readiness:
-    """The result of the last readiness check, which runs the scheduler on a copy of the CIB.
+class Forecast:
+    """The predictions of Pacemaker's scheduler. They only inform operators and gate their requests.
 
     Attributes:
-        placements: The scheduler's prediction for each watched resource.
+        placements: The prediction for each watched resource.
         checked_at: When the predictions were last known to be current.
-        cluster_name: The name of the Corosync cluster, which the check finds in the CIB.
-        missing_services: By watched resource, the value of `ResourceState.missing_service`.
-        starts_before_promotion: The watched resources that lack a promotion order.
-        services: By watched resource, the primitives and bundles of its service.
-        inherits_block: By watched resource, the value of `ResourceState.inherits_block`.
     """
 
     placements: Mapping[str, Placement] = dataclasses.field(default_factory=dict)
     checked_at: float = NEVER
+
+
+class Reason(NamedTuple):
+    """Why a resource would not run, or why the prediction is unknown.
+
+    Attributes:
+        code: The reason, for programs.
+        message: The reason, for display.
+        subject: The resource or constraint that is responsible, or "".
+    """
+
+    code: ReasonCode
+    message: str
+    subject: str = ""
+
+
+@dataclass(frozen=True)
+class Service:
+    """The observed service of one watched resource. `ServiceGraph` defines what belongs to it.
+
+    Attributes:
+        parts: The primitives and bundles that belong on the resource's node, nearest first.
+        enabled_parts: The parts that an operator has neither disabled nor left unmanaged. A
+            failover request succeeds only if all of them run on its target.
+        follows: The resources that determine where this resource runs, because it is colocated with
+            them, nearest first. A failover request moves them too.
+        missing: The value of `ResourceState.missing_service`.
+        inactive_reason: Set if the resource does not exist, or if it or a prerequisite is disabled.
+        starts_before_promotion: Whether the resource lacks a promotion order.
+        inherits_block: The value of `ResourceState.inherits_block`.
+    """
+
+    parts: tuple[str, ...] = ()
+    enabled_parts: tuple[str, ...] = ()
+    follows: tuple[str, ...] = ()
+    missing: MissingService | None = None
+    inactive_reason: Reason | None = None
+    starts_before_promotion: bool = False
+    inherits_block: str = ""
+
+
+@dataclass(frozen=True)
+class Services:
+    """The last successful observation of the watched resources' services.
+
+    Attributes:
+        by_resource: The service of each watched resource.
+        cluster_name: The name of the Corosync cluster according to the CIB.
+        read_at: The `ClusterPoll.read_at` of the poll that was evaluated.
+        is_in_grace_period: A part is missing, but a later poll has yet to confirm that.
+        error: Why the latest attempt failed, or "". If it is set, the services' state is unknown.
+    """
+
+    by_resource: Mapping[str, Service] = dataclasses.field(default_factory=dict)
     cluster_name: str = ""
-    missing_services: Mapping[str, MissingService] = dataclasses.field(default_factory=dict)
-    starts_before_promotion: frozenset[str] = frozenset()
-    services: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
-    inherits_block: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    read_at: float = NEVER
+    is_in_grace_period: bool = False
+    error: str = ""
+
+    def get(self, resource: str) -> Service:
+        """Return a resource's service. Before its first observation, that is the resource alone."""
+        return self.by_resource.get(resource) or Service(parts=(resource,))
 
 
 @dataclass(frozen=True)
@@ -439,7 +483,8 @@ class NodeState:
         corosync: The status of Corosync's links.
         arbiter: The cluster's status according to the arbiter.
         imds: The public IPs according to the instance metadata service.
-        readiness: The predictions of Pacemaker's scheduler.
+        services: The resources that belong with each floating IP, and whether they run here.
+        forecast: The predictions of Pacemaker's scheduler.
         quorum_vote: The quorum device's vote.
         errors: The errors of the calls to Pacemaker and the arbiter.
         last_actions: The resource agent's last action, by resource.
@@ -457,7 +502,8 @@ class NodeState:
     corosync: CorosyncStatus = CorosyncStatus()
     arbiter: ArbiterView = ArbiterView()
     imds: ImdsView = ImdsView()
-    readiness: Readiness = Readiness()
+    services: Services = Services()
+    forecast: Forecast = Forecast()
     quorum_vote: QuorumVote = QuorumVote()
     errors: CallErrors = CallErrors()
     last_actions: Mapping[str, LastAction] = dataclasses.field(default_factory=dict)

@@ -401,7 +401,7 @@ def _must_yield_to_predecessor(snapshot: NodeState, address: AddressStatus) -> b
     return (
         is_stuck
         and is_view_current(snapshot)
-        and not resources.blocked.issuperset(snapshot.readiness.services.get(resource, ()))
+        and not resources.blocked.issuperset(snapshot.services.get(resource).parts)
         and bool(peers)
     )
 

@@ -19,13 +19,13 @@ import dataclasses
 import re
 from collections.abc import Mapping
 
-from eip_contract.report import NodeReport, ResourceState
+from eip_contract.report import MissingService, NodeReport, ReasonCode, ResourceState
 from eip_contract.state import SETTLED, AddressStatus
 from eip_contract.validation import NAME_PATTERN, SUBJECT_PATTERN
 from eip_contract.vote import LEASE_MS, Ballot
 
 from eip_agent.config import Settings
-from eip_agent.node_state import NEVER, VOTE_PENDING, NodeState
+from eip_agent.node_state import NEVER, VOTE_PENDING, NodeState, Placement
 from eip_agent.ownership import SETTLED_STATES, get_resource_state, is_running_on_holder
 
 NEW_CLAIM_SECONDS = 30.0
@@ -252,35 +252,47 @@ def to_report_text(message: str) -> str:
     return text if len(text) <= _MAX_TEXT_LENGTH else f"{text[: _MAX_TEXT_LENGTH - 3]}..."
 
 
-def with_placement(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:
-    """Return `state` with the Pacemaker scheduler's prediction of where the resource could run.
-
-    Omit the prediction if it is missing or expired. Do the same while Pacemaker's state is
-    unreliable, because the prediction is derived from that state. `starts_before_promotion` depends
-    only on the configuration, so it is always included.
-    """
-    if resource in snapshot.readiness.starts_before_promotion:
-        state = dataclasses.replace(state, starts_before_promotion=True)
-    placement = snapshot.readiness.placements.get(resource)
-    is_expired = snapshot.now - snapshot.readiness.checked_at > PLACEMENT_MAX_AGE_SECONDS
-    if placement is None or is_expired or snapshot.pacemaker.state not in SETTLED_STATES:
-        return state
-    stop_reason = snapshot.poll.stop_reasons.get(resource)
-    if stop_reason and state.state in ("stopped", "failed") and placement.could_run is not False:
-        # The prediction predates the stop. Replace only its explanation, which affects no decision.
-        code, message = stop_reason
-        placement = dataclasses.replace(placement, reason_code=code, reason=message)
-    missing = snapshot.readiness.missing_services.get(resource)
-    subject = placement.reason_subject
+def describe_resource(snapshot: NodeState, resource: str, state: ResourceState) -> ResourceState:
+    """Return a report's entry with the observed service and the scheduler's prediction added."""
+    service, placement = snapshot.services.get(resource), get_placement(snapshot, resource)
+    code, message, subject = placement.reason_code, placement.reason, placement.reason_subject
+    if snapshot.pacemaker.state in SETTLED_STATES and state.state not in ("starting", "started"):
+        if service.inactive_reason and not snapshot.services.error:
+            placement, (code, message, subject) = Placement(False, ""), service.inactive_reason
+        elif state.state != "unknown" and placement.could_run is not False:
+            # The prediction may predate the stop. Replace only its explanation.
+            code, message = snapshot.poll.stop_reasons.get(resource, (code, message))
+    missing = service.missing
+    if snapshot.services.error and not (missing and missing.is_fault):
+        missing = MissingService(resource, "unknown") if state.state == "started" else None
     return dataclasses.replace(
         state,
         could_run=placement.could_run,
         next_node=placement.next_node,
-        reason=placement.reason,
-        reason_code=placement.reason_code,
+        reason=to_report_text(message),
+        reason_code=code,
         reason_subject=subject if SUBJECT_PATTERN.match(subject) else "",
         missing_service=missing if snapshot.pacemaker.state == "online" else None,
+        starts_before_promotion=service.starts_before_promotion,
+        inherits_block=service.inherits_block,
     )
+
+
+def get_placement(snapshot: NodeState, resource: str) -> Placement:
+    """Return the scheduler's prediction, or an unknown one if it is missing or outdated.
+
+    A prediction is outdated if it has expired, or if the last poll does not confirm its reason.
+    That matters most for a missing or disabled resource, because the arbiter then sends no alert.
+    """
+    placement, state = snapshot.forecast.placements.get(resource), snapshot.pacemaker.state
+    is_expired = snapshot.now - snapshot.forecast.checked_at > PLACEMENT_MAX_AGE_SECONDS
+    if placement is None or is_expired or state not in SETTLED_STATES:
+        return Placement()
+    code, observed = placement.reason_code, snapshot.services.get(resource).inactive_reason
+    if code in (ReasonCode.RESOURCE_MISSING, ReasonCode.RESOURCE_DISABLED):
+        is_confirmed = observed and observed.code is code and not snapshot.services.error
+        return placement if is_confirmed else Placement()
+    return Placement() if code is ReasonCode.NODE_STANDBY and state == "online" else placement
 
 
 def extract_significant_fields(report: NodeReport) -> tuple[object, ...]:

@@ -8,22 +8,11 @@ only role source, and `eip_agent.daemon` selects it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from threading import Event
-from typing import Callable, NamedTuple, Protocol
+from typing import Protocol
 
 from eip_contract.report import RequestProgress
 
-
-class Task(NamedTuple):
-    """A loop that the daemon runs in a dedicated thread.
-
-    Attributes:
-        step: Runs one iteration, and returns the number of seconds to wait before the next.
-        wake: An event that ends the wait early, if the task has one.
-    """
-
-    step: Callable[[], float]
-    wake: Event | None = None
+from eip_agent.task import Task
 
 
 class RoleSource(Protocol):
@@ -36,11 +25,8 @@ class RoleSource(Protocol):
     def run_first_poll(self) -> None:
         """Poll the cluster manager before any task starts, so that the first report is accurate."""
 
-    def list_poll_tasks(self) -> Sequence[Task]:
-        """Return the tasks that poll the cluster manager."""
-
-    def list_action_tasks(self) -> Sequence[Task]:
-        """Return the tasks that act on the poll results. The daemon starts the poll tasks first."""
+    def list_tasks(self) -> Sequence[Task]:
+        """Return the tasks that poll the cluster manager and act on the results."""
 
     def on_failure(self, resource: str) -> None:
         """Record that a start was refused or that a monitor action found the floating IP lost.

@@ -37,11 +37,13 @@ class StateStore:
         imds_reads: The status of reading the public IPs from IMDS.
         credential_refreshes: The status of renewing the AWS credentials.
         cache_writes: The status of writing to the state directory.
+        optional_tasks: The status of each optional task that has run. Copy it to iterate over it.
         cluster_wake: Set this event to poll Pacemaker immediately.
         status_wake: Set this event to read the arbiter's table immediately.
         metadata_wake: Set this event to read IMDS immediately.
         action_wake: Set this event to run pending Pacemaker actions immediately.
-        readiness_wake: Set this event to wake the readiness check.
+        service_wake: Set this event to check the services after a poll of Pacemaker.
+        forecast_wake: Set this event if an input of the forecast may have changed.
     """
 
     def __init__(
@@ -60,6 +62,7 @@ class StateStore:
         self.imds_reads = CallStatus("read_instance_metadata", system.monotonic)
         self.credential_refreshes = CallStatus("refresh_credentials", system.monotonic)
         self.cache_writes = CallStatus("write_state_cache", system.monotonic)
+        self.optional_tasks: dict[str, CallStatus] = {}
         # A failure to send a report makes the next report due sooner. `update` without arguments
         # wakes the main thread, which schedules the reports.
         self.eventbridge_calls.on_failure = self.function_url_calls.on_failure = self.update
@@ -67,7 +70,8 @@ class StateStore:
         self.status_wake = system.new_event()
         self.metadata_wake = system.new_event()
         self.action_wake = system.new_event()
-        self.readiness_wake = system.new_event()
+        self.service_wake = system.new_event()
+        self.forecast_wake = system.new_event()
         self.report_interval_seconds = 1.0
         self.runtime_files = runtime_files
         self._state = NodeState(node_name, instance_id, now, last_actions=runtime_files.load(now))

@@ -13,7 +13,7 @@ from eip_agent.node_state import ClusterView, MoveBan
 from eip_agent.pacemaker.actions.cib_writer import CibWriter
 from eip_agent.pacemaker.actions.move_bans import Move, MoveBans
 from eip_agent.pacemaker.crm_mon import find_unpromoted, parse_crm_mon
-from eip_agent.pacemaker.forecast.updater import copy_cib
+from eip_agent.pacemaker.forecast.updater import predict_live
 from eip_agent.system import REAL_SYSTEM
 
 from tests.support.agent.builders import build_node_state
@@ -122,7 +122,7 @@ def test_old_node_can_take_over_despite_the_ban(file: CibFile, commands: FakeCom
     file.path.write_text(cib(STICKY_IP))
     file.move("eip", "n2")
     settings = Settings(node_name="n1", socket=str(file.path.with_name("agent.sock")))
-    assert copy_cib(settings).forecast({"eip": "n2"})["eip"].could_run
+    assert predict_live(settings, {"eip": "n2"})["eip"].could_run
 
 
 @pytest.mark.parametrize(

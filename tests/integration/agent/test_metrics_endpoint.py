@@ -6,12 +6,16 @@ import contextlib
 import http.client
 import socket
 import threading
+from unittest.mock import Mock
 
 import pytest
 from eip_agent import metrics
+from eip_agent.aws.client import AwsClock
+from eip_agent.config import Settings
+from eip_agent.state_store import StateStore
+from eip_agent.task import run_task
 
 from tests.support.agent.fake_node import wait_until
-from tests.support.agent.log import capture_log, format_without_details
 
 
 @pytest.fixture(scope="module")
@@ -20,8 +24,13 @@ def port() -> int:
     with socket.socket() as probe:
         probe.bind((metrics.LOOPBACK, 0))
         free: int = probe.getsockname()[1]
-    arguments = (free, lambda: b"# EOF\n")
-    threading.Thread(target=metrics.serve, args=arguments, daemon=True).start()
+    store = StateStore("n1", "i-1", Mock())
+    exporter = metrics.Exporter(store, Settings(metrics_port=str(free)), AwsClock())
+    exporter.text = lambda: b"# EOF\n"  # type: ignore[method-assign]
+    (task,) = exporter.list_tasks()
+    # An error that a client causes must not be hidden by a retry.
+    arguments = task._replace(is_optional=False), store
+    threading.Thread(target=run_task, args=arguments, daemon=True).start()
     wait_until(lambda: is_open(free), "it listens")
     return free
 
@@ -63,18 +72,6 @@ def test_incomplete_request_only_delays_next_client(
         with contextlib.suppress(OSError):  # The server may already have disconnected.
             hostile.sendall(sent)
         assert send_request(port) == (200, b"# EOF\n")
-
-
-def test_error_is_logged_when_port_is_in_use() -> None:
-    lines = capture_log(format_without_details)
-    with socket.socket() as taken:
-        taken.bind((metrics.LOOPBACK, 0))
-        taken.listen()
-        number = taken.getsockname()[1]
-        arguments = number, lambda: b""
-        threading.Thread(target=metrics.serve, args=arguments, daemon=True).start()
-        wait_until(lambda: lines, "the error is logged")
-    assert lines == [f"Operation failed  operation=serve_metrics  address=127.0.0.1:{number}"]
 
 
 @pytest.mark.parametrize(

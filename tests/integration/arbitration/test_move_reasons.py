@@ -6,10 +6,10 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
-from eip_agent.node_state import Placement
+from eip_agent.node_state import Placement, Service
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
 from eip_agent.pacemaker.reasons import find_stop_reasons
-from eip_agent.report_rules import list_health_failures, with_placement
+from eip_agent.report_rules import describe_resource, list_health_failures
 from eip_contract.report import ResourceState
 
 from tests.support.agent.builders import ME, build_node_state, status
@@ -48,15 +48,16 @@ def test_move_names_its_cause_although_the_forecast_predates_the_stop(
     agent = build_node_state(
         pacemaker=parse_crm_mon(xml, "n1", ["eip"]),
         arbiter__status=status(ME),
-        readiness__placements={"eip": Placement(True, "n2", service=("eip", "nginx"))},
-        readiness__checked_at=99.0,
+        forecast__placements={"eip": Placement(True, "n2")},
+        services__by_resource={"eip": Service(("eip", "nginx"))},
+        forecast__checked_at=99.0,
     )
     agent = with_fields(agent, poll__stop_reasons=find_stop_reasons(agent, xml))
     local.settle_on_n1(cluster)
     notifier = Mock()
     local.arbiter = replace(local.arbiter, notifier=notifier)
 
-    resources = {"eip": with_placement(agent, "eip", ResourceState("stopped", 0))}
+    resources = {"eip": describe_resource(agent, "eip", ResourceState("stopped", 0))}
     release = cluster.report("n1", resources=resources, health_failures=list_health_failures(agent))
     local.deliver(with_fields(release, pacemaker__state=agent.pacemaker.state))
     local.deliver(cluster.claims("n2", lost=()))

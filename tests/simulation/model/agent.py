@@ -86,7 +86,8 @@ class AgentProcess:
             pacemaker=PacemakerEnvironment(
                 crm_mon=tools,
                 controller=FakeController(node),
-                copy_cib=tools.copy_cib,
+                read_services=tools.read_services,
+                predict=tools.predict,
                 links=FakeLinks(node),
                 quorum_device_nodes=lambda: 2 if node.votequorum else 0,
             ),

@@ -1,25 +1,29 @@
 """Fakes of the Pacemaker and Corosync tools on one node.
 
-Three fakes return parsed values, because the model cannot produce the real output: `crm_mon`'s
-view of the cluster, the forecast of `crm_simulate`, and the state of Corosync's links. The other
+Four fakes return parsed values, because the model cannot produce the real output: `crm_mon`'s
+view of the cluster, the services, the forecast of `crm_simulate`, and Corosync's links. The other
 commands receive the agent's real arguments and print text that the agent's own code parses.
 """
 
 from __future__ import annotations
 
-import xml.etree.ElementTree as ET
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from eip_contract.report import ReasonCode
+
 from tests.simulation.product import (
     QUERY_TIMEOUT_SECONDS,
-    CibCopy,
     ClusterView,
     CommandError,
     CommandResult,
     LinkQueryError,
+    NodeState,
     Placement,
+    Reason,
+    Service,
+    Services,
     Settings,
 )
 
@@ -41,6 +45,7 @@ class FakeTools:
         self._node = node
         self._state: object = None
         self._version = 0
+        self._services_xml = ""  # The poll for which the CIB was last read.
         self._resources = "".join(
             f'<resource id="{name}" resource_agent="ocf:{self._get_resource_agent(name)}"/>'
             for name in node.resources
@@ -88,29 +93,33 @@ class FakeTools:
         view = self._node.pacemaker_view()
         return view, self._crm_mon_xml(view)
 
-    def copy_cib(self, settings: Settings) -> CibCopy:
-        """Return a copy of the CIB, with the forecast for the cluster's state at this moment."""
+    def read_services(self, snapshot: NodeState) -> Services:
+        """Return each resource's group as its service. No part is ever reported as missing."""
+        if snapshot.poll.crm_mon_xml != self._services_xml:
+            self._query("cibadmin", "--query")
+            self._services_xml = snapshot.poll.crm_mon_xml
+        return Services({name: self._find_service(name) for name in self._node.resources}, "ha")
+
+    def _find_service(self, name: str) -> Service:
+        configuration = self._node.cluster.configuration
+        parts = tuple(configuration.group) if name in configuration.group else (name,)
+        enabled = tuple(takewhile(lambda part: part not in configuration.disabled, parts))
+        reason = None if name in enabled else Reason(ReasonCode.RESOURCE_DISABLED, "")
+        if name in configuration.absent or name not in self._node.peer.resources:
+            reason = Reason(ReasonCode.RESOURCE_MISSING, "")
+        return Service(parts, enabled, inactive_reason=reason)
+
+    def predict(self, settings: Settings, _holders: Mapping[str, str]) -> dict[str, Placement]:
+        """Return the forecast for the cluster's state at the beginning of this call."""
         node = self._node
-        root = ET.fromstring(self._query("cibadmin", "--query"))  # noqa: S314 - the fake's own
+        self._query("cibadmin", "--query")
         codes = {name: node.find_obstacle(name) for name in settings.resources}
-        placements = {
-            name: Placement(code is None, reason_code=code) for name, code in codes.items()
-        }
-
-        def forecast(_holders: Mapping[str, str]) -> dict[str, Placement]:
-            # The real forecast needs these tools too, and fails if one of them does.
-            for tool in ("crm_mon", "crm_resource", "corosync-quorumtool"):
-                if node.get_tool_failure(tool):
-                    self._query(tool)
-            node.loop.sleep(node.rng.uniform(*FORECAST_SECONDS))
-            return placements
-
-        group = node.cluster.configuration.group
-        enabled = list(
-            takewhile(lambda name: name not in node.cluster.configuration.disabled, group)
-        )
-        parts = {name: enabled for name in settings.resources if name in group}
-        return CibCopy(root, forecast, find_enabled_parts=lambda: parts)
+        # The real forecast needs these tools too, and fails if one of them does.
+        for tool in ("crm_mon", "crm_resource", "corosync-quorumtool"):
+            if node.get_tool_failure(tool):
+                self._query(tool)
+        node.loop.sleep(node.rng.uniform(*FORECAST_SECONDS))
+        return {name: Placement(code is None, reason_code=code) for name, code in codes.items()}
 
     def _query(self, *command: str) -> str:
         result = self.run(command, QUERY_TIMEOUT_SECONDS)
@@ -178,11 +187,7 @@ class FakeTools:
             node.cluster.change_bans(node.peer, arguments)
             return 0, ""
         if "--xpath" not in arguments:
-            return 0, (
-                f'<cib epoch="{self._cib_version(node.pacemaker_view())}"><configuration>'
-                '<crm_config><nvpair name="cluster-name" value="ha"/></crm_config>'
-                "</configuration></cib>"
-            )
+            return 0, "<cib/>"
         if node.peer.unprobed:
             return NO_SUCH_OBJECT, ""
         results = "".join(

@@ -16,12 +16,12 @@ from eip_agent.node_state import (
     ClusterPoll,
     ClusterView,
     CorosyncStatus,
+    Forecast,
     ImdsView,
     LastAction,
     Membership,
     NodeState,
     Placement,
-    Readiness,
 )
 from eip_agent.runtime_files import RuntimeFiles
 from eip_agent.state_store import StateStore
@@ -55,7 +55,7 @@ ACTIVE_NODE = NodeState(
     poll=ClusterPoll(read_at=99.0),
     corosync=CorosyncStatus(links={2: True}),
     history=ClusterHistory(seen_nodes=frozenset({"n1", "n2"}), last_roles={"eip": "started"}),
-    readiness=Readiness(
+    forecast=Forecast(
         placements={"eip": Placement(could_run=True, next_node="n2")}, checked_at=90.0
     ),
     arbiter=ArbiterView(status=STATUS, read_at=98.0),
@@ -74,7 +74,7 @@ def export_metrics(folder: Path) -> str:
         store,
         **fields,
         poll__read_at=ACTIVE_NODE.poll.read_at + time_shift,
-        readiness__checked_at=ACTIVE_NODE.readiness.checked_at + time_shift,
+        forecast__checked_at=ACTIVE_NODE.forecast.checked_at + time_shift,
         arbiter__read_at=ACTIVE_NODE.arbiter.read_at + time_shift,
     )
     for call in (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from eip_agent.node_state import MoveBan, NodeState, Placement
+from eip_agent.node_state import MoveBan, NodeState, Placement, Service
 from eip_agent.pacemaker.actions.failover_requests import FailoverRequests
 from eip_agent.pacemaker.actions.move_bans import MoveBans
 
@@ -39,12 +39,14 @@ def state_with_request(now: float = 0.0, *, force: bool = False, **changes: Any)
         PEER, request_id="o1", request_target=ME, request_until_ms=5_000, request_force=force
     )
     times = dict.fromkeys(
-        ("now", "arbiter__read_at", "poll__read_at", "readiness__checked_at"), now
+        ("now", "arbiter__read_at", "poll__read_at", "forecast__checked_at", "services__read_at"),
+        now,
     )
     base = build_node_state(
         arbiter__status=request,
         pacemaker=RUNNING_ON_PEER,
-        readiness__placements={"eip": Placement(True, enabled_parts=("eip", "app"))},
+        forecast__placements={"eip": Placement(True)},
+        services__by_resource={"eip": Service(enabled_parts=("eip", "app"))},
         **times,
     )
     return with_fields(base, **changes)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from eip_agent.duplicate_tracker import DuplicateTracker
+from eip_agent.node_state import Service
 from eip_contract.report import Duplicate
 
 from tests.support.agent.builders import failed_start_state, with_view
@@ -23,7 +24,7 @@ def poll(
         pacemaker=with_view(resources__duplicates=duplicates, **view),
         poll__read_at=now,
         errors__cluster_poll=error,
-        readiness__services={"eip": ["eip", "app"]},
+        services__by_resource={"eip": Service(("eip", "app"))},
     )
     return tracker.update(snapshot)
 

@@ -115,10 +115,11 @@ def test_nothing_is_printed_unless_logging_is_configured() -> None:
 
 def test_all_messages_and_operation_names_are_string_literals() -> None:
     positions = {f"logger.{name}": 0 for name in ("debug", "info", "warning", "error", "critical")}
-    positions |= {"logger.log": 1, "CallStatus": 0}
+    positions |= {"logger.log": 1, "CallStatus": 0, "Task": 0, "contain_errors": 1}
     messages = [
         node.args[positions[name]]
         for path in Path(log.__file__).parent.rglob("*.py")
+        if path.name != "task.py"  # It only passes on the names that its callers provide.
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Call) and (name := ast.unparse(node.func)) in positions
     ]

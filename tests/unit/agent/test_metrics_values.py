@@ -109,7 +109,7 @@ def test_peer_is_omitted_after_clean_shutdown_and_unreachable_when_lost() -> Non
 def test_failover_possible_is_omitted_when_placement_is_unknown(
     placement: Placement, shown: int | None
 ) -> None:
-    state = with_fields(ACTIVE_NODE, readiness__placements={"eip": placement})
+    state = with_fields(ACTIVE_NODE, forecast__placements={"eip": placement})
     assert collect_values(state).get("failover_possible") == shown
 
 

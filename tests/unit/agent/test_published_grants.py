@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from eip_agent.config import Settings
-from eip_agent.node_state import ClusterView, Grant, ImdsObservation, LastAction, NodeState
+from eip_agent.node_state import ClusterView, Grant, ImdsObservation, LastAction, NodeState, Service
 from eip_agent.ownership import decide_monitor, decide_start, find_uncontested
 from eip_agent.pacemaker.actions.node_attribute import NodeAttribute
 from eip_agent.pacemaker.crm_mon import parse_crm_mon
@@ -121,7 +121,7 @@ def test_monitor_yields_to_the_previous_holder_if_the_move_is_stuck(
         arbiter__report_seen_at={ME: 99.0},
         imds__public_ips=(),
         pacemaker__resources__running_on=ON_PEER,
-        readiness__services={"eip": ("eip", "app")},
+        services__by_resource={"eip": Service(("eip", "app"))},
         pacemaker__resources__blocked={"eip"},
         **started(public_ip=""),
     )

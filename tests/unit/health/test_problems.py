@@ -11,7 +11,7 @@ from eip_arbiter.decision.models import ClusterState, FailoverRequest, Membershi
 from eip_arbiter.health.models import CheckResult, Ec2Findings
 from eip_arbiter.health.problems import ClusterHealth, ClusterRecord, HealthChecker
 from eip_arbiter.text import quote_untrusted
-from eip_contract.report import ReasonCode, ResourceState
+from eip_contract.report import MissingService, ReasonCode, ResourceState
 from eip_contract.vote import GRANTED, Ballot, Vote
 from hypothesis import given
 from hypothesis import strategies as st
@@ -107,7 +107,10 @@ DOWN = {
         assess(n1(state="failed", **FAILED), n2(**FAILED)), FORCE,
         "n1 cannot run eip: Pacemaker reports “app has failed (fail count 1)”. n2 cannot run",
     ),
-    "partial failure": (assess(n1(**FAILED), n2(**FAILED)), FORCE, "n1 is running only part"),
+    "partial failure": (
+        assess(n1(missing_service=MissingService("app", "stopped"), **FAILED), n2(**FAILED)),
+        FORCE, "n1 has the floating IP, but app is stopped there",
+    ),
     "resource failed, standby node dead": (
         assess(n1(state="failed", **FAILED), n2(ago_ms=90_000)), "failover web --to n1 --force",
         "n2 stopped reporting 90 s ago.",
@@ -466,3 +469,7 @@ def test_quoted_text_cannot_form_a_link_mention_or_command_or_escape_its_quotes(
 @pytest.mark.parametrize("text", ["/data is full", "[/data] is 99.5 % full", "unit nginx.service"])
 def test_ordinary_health_check_output_is_quoted_unchanged(text: str) -> None:
     assert quote_untrusted(text) == f"“{text}”"
+
+
+def test_negative_prediction_alone_is_a_warning_and_not_an_outage() -> None:
+    assert assess(n1(**FAILED), n2(**FAILED)).severity == "warning"

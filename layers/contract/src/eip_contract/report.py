@@ -92,6 +92,7 @@ class ReasonCode(Enum):
 
     A code gives the most likely cause of a negative or unknown `ResourceState.could_run` or
     `ResourceState.next_node`. Programs act on the code and only display the accompanying message.
+    `RESOURCE_MISSING` and `RESOURCE_DISABLED` suppress alerts, so they are observed, not predicted.
     A later release might add codes, which an older reader treats as `UNKNOWN`.
     """
 
@@ -177,7 +178,8 @@ class MissingService(NamedTuple):
     Attributes:
         resource: The resource's name, for display.
         state: `stopped`, `unpromoted` or `failed` for a fault, and `disabled` or `unmanaged` if an
-            operator is responsible. A state that a later release adds is not treated as a fault.
+            operator is responsible. With `unknown`, the agent cannot observe the service, and
+            `resource` is the IP's resource. A state that a later release adds is not a fault.
     """
 
     resource: str
@@ -187,6 +189,11 @@ class MissingService(NamedTuple):
     def is_fault(self) -> bool:
         """Return True if the resource is supposed to be running."""
         return self.state in ("stopped", "unpromoted", "failed")
+
+    @property
+    def is_unknown(self) -> bool:
+        """Return True if the service may or may not be running."""
+        return self.state == "unknown"
 
 
 class Duplicate(NamedTuple):
@@ -228,7 +235,7 @@ class ResourceState:
         reason_code: Why `could_run` or `next_node` is negative or unknown.
         missing_service: A part of the service that is not running on this node although the IP's
             resource is, or a disabled resource that keeps the IP's resource stopped. None if there
-            is no such resource or if that is unknown. No decision uses it.
+            is no such resource. No decision uses it.
         reason_subject: The name of the object that keeps the resource off this node, or "" if it is
             unknown. It is a resource for `RESOURCE_FAILED` and for a ban by command, and a
             constraint for `BANNED_BY_CONSTRAINT`.

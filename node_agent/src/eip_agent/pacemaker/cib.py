@@ -75,8 +75,7 @@ class Cib:
     @classmethod
     def copy_live(cls, settings: Settings, folder: str) -> Cib:
         """Copy the live CIB. If it is large, omit resources unrelated to `settings.resources`."""
-        root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
-        prune_unrelated_resources(root, settings.resources)
+        root = query_live_cib(settings.resources)
         # Predictions decide who should have the quorum device's vote, so they must ignore the ban
         # that results from not having it. Otherwise, a recall would be its own justification.
         for attribute in root.iterfind(f"status//nvpair[@value='{OUTVOTED_VALUE}']"):
@@ -160,7 +159,7 @@ class Cib:
     def prune(self, resources: Iterable[str]) -> Cib:
         """Return a copy of this CIB. If it is large, omit everything unrelated to `resources`."""
         root = copy.deepcopy(self.root)
-        prune_unrelated_resources(root, resources)
+        _prune_unrelated_resources(root, resources)
         return self.save_as("pruned", root)
 
     def run_transition(self, name: str, options: Iterable[str] = (), quorate: bool = True) -> Cib:
@@ -229,6 +228,13 @@ def parse_xml(text: str, command: str) -> ET.Element:
         raise CommandError(f"{command} did not return XML: {' '.join(text.split())[:60]}") from None
 
 
+def query_live_cib(watched: Iterable[str]) -> ET.Element:
+    """Return the live CIB's root. If the CIB is large, omit everything unrelated to `watched`."""
+    root = parse_xml(check_command("cibadmin", "--query").output, "cibadmin")
+    _prune_unrelated_resources(root, watched)
+    return root
+
+
 def check_cib_complete(cib: ET.Element) -> None:
     """Raise `CommandError` if ACLs hide part of the CIB, which would make simulations wrong."""
     # If ACLs allow access only to an element's children, Pacemaker strips the element's attributes.
@@ -264,7 +270,7 @@ def _count_primitives(cib: ET.Element) -> int:
     return len(cib.findall("configuration/resources//primitive"))
 
 
-def prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
+def _prune_unrelated_resources(cib: ET.Element, watched: Iterable[str]) -> None:
     """Remove the resources, constraints and tags that cannot affect the watched resources."""
     if _count_primitives(cib) <= _PRUNE_ABOVE_PRIMITIVES:
         return

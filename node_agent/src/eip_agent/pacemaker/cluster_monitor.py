@@ -59,6 +59,7 @@ from eip_agent.system import (
     identify_listener,
     run_command,
 )
+from eip_agent.task import contain_errors
 
 logger = Logger(__name__)
 
@@ -158,10 +159,13 @@ class ClusterMonitor:
             lambda: self._crm_mon.poll(initial.node_name), initial
         )
         is_readable = view.state not in ("offline", "unknown")
-        quorum_mode = "unknown"
+        quorum_mode, stop_reasons = "unknown", {}
         if is_readable:
             self._controller.identify()
             quorum_mode = self._quorum.get_mode(view, initial.poll.quorum_mode, polled_at)
+            # This runs here because the report of a stop waits for the poll to provide its reason.
+            with contain_errors(self._store, "find_stop_reasons"):
+                stop_reasons = find_stop_reasons(initial, xml)
         with self._store.changed:
             if view.node_name and view.node_name != initial.node_name:
                 self._store.update(node_name=view.node_name)
@@ -175,7 +179,7 @@ class ClusterMonitor:
             if is_readable:
                 self._store.update(
                     pacemaker=view,
-                    poll=ClusterPoll(polled_at, xml, quorum_mode, find_stop_reasons(previous, xml)),
+                    poll=ClusterPoll(polled_at, xml, quorum_mode, stop_reasons),
                     history=self._extend_history(previous, view, polled_at),
                 )
             elif self._is_within_grace(previous, polled_at):
@@ -186,8 +190,6 @@ class ClusterMonitor:
                 self._store.update(pacemaker=view, poll=poll)
         snapshot = self._store.snapshot()
         self._record_membership_change(previous.pacemaker, snapshot.pacemaker)
-        # Wake the thread that asks Pacemaker's scheduler where the resources could run.
-        self._store.readiness_wake.set()
         is_moving = snapshot.failover_requests or snapshot.resources.move_bans
         is_membership_new = polled_at - self._membership_changed_at < SETTLING_SECONDS
         # A service that has not started yet waits until the duplicate of its IP is removed.
@@ -202,6 +204,7 @@ class ClusterMonitor:
             or is_membership_new
             or view.resources.duplicates
             or view.resources.merge_bans
+            or snapshot.services.is_in_grace_period
         )
         return _FAST_POLL_SECONDS if needs_attention else self._settings.report_seconds
 

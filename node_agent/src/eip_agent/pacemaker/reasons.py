@@ -9,11 +9,10 @@ from __future__ import annotations
 import itertools
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from eip_contract.report import ReasonCode
 
-from eip_agent.node_state import NodeState
+from eip_agent.node_state import NodeState, Reason
 from eip_agent.pacemaker.cib import (
     parse_xml,
 )
@@ -45,20 +44,6 @@ _REASON_BY_NODE_STATE = {
 }
 
 
-class Reason(NamedTuple):
-    """Why a resource would not run, or why the prediction is unknown.
-
-    Attributes:
-        code: The reason, for programs.
-        message: The reason, for display.
-        subject: The resource or constraint that is responsible, or "".
-    """
-
-    code: ReasonCode
-    message: str
-    subject: str = ""
-
-
 def explain_failed_start(status: ET.Element, name: str, node: str) -> Reason:
     """Return a reason stating that Pacemaker is retrying a failed start or promotion on a node."""
     histories = status.iterfind(f"node_history/node[@name='{node}']/resource_history")
@@ -76,13 +61,13 @@ def find_stop_reasons(snapshot: NodeState, crm_mon_xml: str) -> dict[str, tuple[
     for them.
     """
     node, result = snapshot.node_name, dict[str, tuple[ReasonCode, str]]()
-    for name, placement in snapshot.readiness.placements.items():
+    for name, service in snapshot.services.by_resource.items():
         address = snapshot.get_address(name)
-        if not (placement.service and address and address.holder == snapshot.instance_id):
+        if not (address and address.holder == snapshot.instance_id):
             continue
         status = parse_xml(crm_mon_xml, "crm_mon")
         reasons = list(_find_node_reasons(status, node))
-        for top_level in dict.fromkeys(find_top_level(status, part) for part in placement.service):
+        for top_level in dict.fromkeys(find_top_level(status, part) for part in service.parts):
             reasons += () if top_level is None else _find_resource_reasons(status, top_level, node)
         for code, message, subject in reasons:
             if subject or code is ReasonCode.NODE_SHUTDOWN:  # Failures and bans have a subject.
@@ -91,16 +76,16 @@ def find_stop_reasons(snapshot: NodeState, crm_mon_xml: str) -> dict[str, tuple[
 
 
 def explain_stopped(status: ET.Element, name: str, node: str) -> Reason:
-    """Return the most likely reason why the scheduler would not run a resource on a node."""
+    """Return the most likely reason why Pacemaker does not run an enabled resource on a node."""
     top_level = find_top_level(status, name)
+    default = Reason(ReasonCode.LEFT_STOPPED, "the scheduler leaves it stopped: see `pcs status`")
     if top_level is None:
-        return Reason(ReasonCode.RESOURCE_MISSING, f"Pacemaker has no resource {name}")
+        return default
     reasons = itertools.chain(
         _find_node_reasons(status, node),
         _find_resource_reasons(status, top_level, node),
         _find_promotion_reasons(top_level, node),
     )
-    default = Reason(ReasonCode.LEFT_STOPPED, "the scheduler leaves it stopped: see `pcs status`")
     return next(reasons, default)
 
 
@@ -127,8 +112,6 @@ def _find_resource_reasons(
     parts = [part for part in top_level.iter() if part.tag in _RESOURCE_TAGS]
     for part in parts:
         name = get_base_name(part)
-        if part.get("target_role", "").lower() == "stopped":
-            yield Reason(ReasonCode.RESOURCE_DISABLED, f"target-role of {name} is Stopped")
         # Check `blocked` first, because Pacemaker also shows a blocked resource as unmanaged.
         if part.get("blocked") == "true":
             message = f"{name} is blocked: it failed to stop or is active on multiple nodes"

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
+
 from eip_contract.report import MissingService, ReasonCode
 
-from eip_agent.pacemaker.cib import (
-    Cib,
-)
+from eip_agent.node_state import Reason
 from eip_agent.pacemaker.constraints import (
     INFINITY,
     PROMOTED_ROLES,
@@ -34,76 +34,6 @@ from eip_agent.pacemaker.reasons import (
 from eip_agent.report_rules import to_report_text
 
 
-def find_followed_resources(cib: Cib) -> dict[str, tuple[str, ...]]:
-    """Map each watched resource to the resources that determine its node through colocation.
-
-    For example, an IP that is colocated with a database follows that database. Direct colocations
-    come before indirect ones. A failover request must move these resources too.
-    """
-    graph = ServiceGraph(cib)
-    return {name: graph.find_followed(name) for name in cib.settings.resources}
-
-
-def find_services(cib: Cib) -> dict[str, list[str]]:
-    """Map each watched resource to all parts of its service, nearest first."""
-    graph = ServiceGraph(cib)
-    return {name: graph.find_service(name) for name in cib.settings.resources}
-
-
-def find_enabled_parts(cib: Cib) -> dict[str, list[str]]:
-    """Map each watched resource to the parts of its service whose absence here would be a fault."""
-    graph = ServiceGraph(cib)
-    return {
-        name: [p for p in graph.find_service(name) if _explain_missing(cib, graph, p).is_fault]
-        for name in cib.settings.resources
-    }
-
-
-def find_missing_services(cib: Cib) -> dict[str, MissingService]:
-    """Find the watched resources that run on this node without a part of their service.
-
-    The result names one part for each such resource. A fault takes precedence over a resource that
-    an operator disabled, and a cause over the resources that are stopped because of it. The result
-    also covers a watched resource that cannot run because another resource is disabled.
-    """
-    graph, node = ServiceGraph(cib), cib.settings.node_name
-    result = {}
-    for name in cib.settings.resources:
-        parts = graph.find_service(name) if node in find_assigned_nodes(cib.status, name) else []
-        stopped = [part for part in parts if node not in find_running_nodes(cib.status, part)]
-        # A resource has fewer prerequisites than the resources that depend on it.
-        stopped.sort(key=lambda part: len(graph.find_prerequisites(part)))
-        # A resource that runs nowhere matters more than one that runs on another node.
-        stopped.sort(key=lambda part: bool(find_running_nodes(cib.status, part)))
-        if missing := [_explain_missing(cib, graph, part) for part in stopped]:
-            result[name] = max(missing, key=lambda part: part.is_fault)
-        # An IP that is colocated with its service stops when an operator disables that service.
-        if (disabled := graph.find_disabled(name)) and disabled not in graph.expand(name):
-            result[name] = MissingService(to_report_text(disabled), "disabled")
-    return result
-
-
-def _explain_missing(cib: Cib, graph: ServiceGraph, name: str) -> MissingService:
-    """Return the state of a resource that is not running on this node.
-
-    If it waits for a prerequisite that is disabled or unmanaged, return that resource's state.
-    """
-    status, node = cib.status, cib.settings.node_name
-    if disabled := graph.find_disabled(name):
-        return MissingService(to_report_text(disabled), "disabled")
-    for part in graph.find_prerequisites(name):
-        for instance in find_primitives(status, part):
-            # Pacemaker also shows a resource as unmanaged if it is blocked after a failure.
-            is_unmanaged = instance.get("managed") == "false" and instance.get("blocked") != "true"
-            if is_unmanaged and node not in find_running_nodes(status, part):
-                return MissingService(to_report_text(part), "unmanaged")
-    state = "unpromoted" if (name, node) in find_unpromoted(status) else "stopped"
-    code, _, subject = explain_stopped(status, name, node)
-    has_failed = code is ReasonCode.RESOURCE_FAILED and subject == name
-    has_failed |= (name, node) in find_failed_starts(status)
-    return MissingService(to_report_text(name), "failed" if has_failed else state)
-
-
 class ServiceGraph:
     """The dependencies between resources that follow from groups and constraints.
 
@@ -122,18 +52,19 @@ class ServiceGraph:
         _follows: Pairs (a, b) in which b must move for a to move.
     """
 
-    def __init__(self, cib: Cib) -> None:
-        self._cib = cib
+    def __init__(self, cib: ET.Element, status: ET.Element) -> None:
+        """Build the graph from the CIB's root element and the parsed output of `crm_mon`."""
+        self._cib, self._status = cib, status
         self._together: list[tuple[str, str]] = []
         self._needs: list[tuple[str, str]] = []
-        for group in cib.root.iterfind("configuration/resources//group"):
+        for group in cib.iterfind("configuration/resources//group"):
             members = self.expand(group.get("id", ""))
             self._needs += zip(members[1:], members)
             self._together += (*zip(members[1:], members), *zip(members, members[1:]))
         self._restarts = list(self._needs)
-        for rule in cib.root.iterfind("configuration/constraints/rsc_order"):
+        for rule in cib.iterfind("configuration/constraints/rsc_order"):
             if is_mandatory_order(rule) and rule.get("first-action") not in ("stop", "demote"):
-                pairs = [(a, b) for (a, _), (b, _), _ in list_pairs(cib.root, rule)]
+                pairs = [(a, b) for (a, _), (b, _), _ in list_pairs(cib, rule)]
                 self._needs += pairs
                 self._restarts += pairs if is_symmetrical_order(rule) else []
         self._follows = list(self._together)
@@ -153,7 +84,7 @@ class ServiceGraph:
 
     def find_disabled(self, name: str) -> str | None:
         """Return the resource, or a prerequisite of it, that an operator has stopped or demoted."""
-        status = self._cib.status
+        status = self._status
         disabled = {
             get_base_name(part)
             for part in (*status.iter("resource"), *status.iter("bundle"))
@@ -166,20 +97,66 @@ class ServiceGraph:
     def find_followed(self, name: str) -> tuple[str, ...]:
         """Return the other top-level resources that determine a resource's node, nearest first."""
         parts = find_reachable(self.expand(name), self._follows)
-        elements = dict.fromkeys(find_top_level(self._cib.status, part) for part in parts)
+        elements = dict.fromkeys(find_top_level(self._status, part) for part in parts)
         return tuple(get_base_name(element) for element in elements if element is not None)[1:]
+
+    def find_inactive_reason(self, name: str) -> Reason | None:
+        """Return why a resource is not meant to run on any node, or None if it is meant to run."""
+        if find_top_level(self._status, name) is None:
+            return Reason(ReasonCode.RESOURCE_MISSING, f"Pacemaker has no resource {name}")
+        if disabled := self.find_disabled(name):
+            return Reason(ReasonCode.RESOURCE_DISABLED, f"{disabled} is disabled by target-role")
+        return None
+
+    def find_missing_part(self, name: str, node: str) -> MissingService | None:
+        """Return a part of a resource's service that is missing on the node that runs the resource.
+
+        A fault takes precedence over a resource that an operator disabled, and a cause over the
+        resources that are stopped because of it. A disabled prerequisite counts on every node,
+        because it keeps the resource itself stopped.
+        """
+        if (disabled := self.find_disabled(name)) and disabled not in self.expand(name):
+            return MissingService(to_report_text(disabled), "disabled")
+        parts = self.find_service(name) if node in find_assigned_nodes(self._status, name) else []
+        stopped = [part for part in parts if node not in find_running_nodes(self._status, part)]
+        # A resource has fewer prerequisites than the resources that depend on it.
+        stopped.sort(key=lambda part: len(self.find_prerequisites(part)))
+        # A resource that runs nowhere matters more than one that runs on another node.
+        stopped.sort(key=lambda part: bool(find_running_nodes(self._status, part)))
+        missing = [self.explain_missing(part, node) for part in stopped]
+        return max(missing, key=lambda part: part.is_fault, default=None)
+
+    def explain_missing(self, name: str, node: str) -> MissingService:
+        """Return the state of a resource that is not running on a node.
+
+        If it waits for a prerequisite that is disabled or unmanaged, return that resource's state.
+        """
+        status = self._status
+        if disabled := self.find_disabled(name):
+            return MissingService(to_report_text(disabled), "disabled")
+        for part in self.find_prerequisites(name):
+            for each in find_primitives(status, part):
+                # Pacemaker also shows a resource as unmanaged if it is blocked after a failure.
+                is_unmanaged = each.get("managed") == "false" and each.get("blocked") != "true"
+                if is_unmanaged and node not in find_running_nodes(status, part):
+                    return MissingService(to_report_text(part), "unmanaged")
+        state = "unpromoted" if (name, node) in find_unpromoted(status) else "stopped"
+        code, _, subject = explain_stopped(status, name, node)
+        has_failed = code is ReasonCode.RESOURCE_FAILED and subject == name
+        has_failed |= (name, node) in find_failed_starts(status)
+        return MissingService(to_report_text(name), "failed" if has_failed else state)
 
     def _add_colocations(self) -> None:
         """Record the colocations that place resources on the same node."""
         colocations = [
             (score >= INFINITY, *dependent, *primary)
-            for rule in self._cib.root.iterfind("configuration/constraints/rsc_colocation")
+            for rule in self._cib.iterfind("configuration/constraints/rsc_colocation")
             # With another attribute, the resources only share a site or a similar set of nodes.
             if rule.get("node-attribute", "#uname") == "#uname"
-            for dependent, primary, score in list_pairs(self._cib.root, rule)
+            for dependent, primary, score in list_pairs(self._cib, rule)
             if score > 0
         ]
-        status = self._cib.status
+        status = self._status
         cloned = set(map(get_base_name, status.iterfind("resources/clone//resource")))
         duplicates = find_duplicates(status)
         # A read-only IP prefers a replica, and uses the promoted instance only as a fallback.
@@ -201,12 +178,12 @@ class ServiceGraph:
 
     def _allows_replica(self, name: str, role: str) -> bool:
         """Return True if an unpromoted instance can satisfy a constraint that names this role."""
-        promotable = self._cib.status.iterfind("resources/clone[@multi_state='true']//resource")
+        promotable = self._status.iterfind("resources/clone[@multi_state='true']//resource")
         # `crm_mon` does not mark a bundle as promotable, so check the roles of its replicas.
-        replicas = self._cib.status.iterfind(f"resources/bundle[@id='{name}']//resource")
+        replicas = self._status.iterfind(f"resources/bundle[@id='{name}']//resource")
         is_promotable = name in map(get_base_name, promotable) or any(map(is_unpromoted, replicas))
         return is_promotable and role not in PROMOTED_ROLES
 
     def expand(self, name: str) -> list[str]:
         """Return the primitives and bundles that a resource, a tag or a template stands for."""
-        return expand(self._cib.root, name)
+        return expand(self._cib, name)

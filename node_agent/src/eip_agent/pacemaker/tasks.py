@@ -19,6 +19,7 @@ from eip_agent.aws.client import AwsClock
 from eip_agent.config import Settings
 from eip_agent.heartbeat import Reporter
 from eip_agent.log import Logger
+from eip_agent.node_state import NodeState, Services
 from eip_agent.ownership import is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter
 from eip_agent.pacemaker.actions.cleanup import FailureCleanup, Reprobe, StaleProbeCleanup
@@ -43,9 +44,10 @@ from eip_agent.pacemaker.corosync import (
     find_unconfigured,
     read_qdevice_node_count,
 )
-from eip_agent.pacemaker.forecast.updater import CibCopy, ReadinessCheck, copy_cib
-from eip_agent.source import Task
+from eip_agent.pacemaker.forecast.updater import ForecastUpdater, Predictor, predict_live
+from eip_agent.pacemaker.service_monitor import ServiceMonitor, ServiceReader
 from eip_agent.state_store import StateStore
+from eip_agent.task import Task
 
 logger = Logger(__name__)
 
@@ -64,7 +66,8 @@ class PacemakerEnvironment:
     Attributes:
         crm_mon: Polls Pacemaker.
         controller: Detects a crash of Pacemaker.
-        copy_cib: Copies the CIB, so that Pacemaker's scheduler can be queried.
+        read_services: Determines the watched resources' services from a poll and the CIB.
+        predict: Runs Pacemaker's scheduler on a copy of the CIB.
         links: Polls Corosync's links.
         quorum_device_nodes: Returns the number of nodes in corosync.conf if that file configures
             the arbiter as the quorum device, and 0 otherwise.
@@ -72,7 +75,8 @@ class PacemakerEnvironment:
 
     crm_mon: CrmMon
     controller: ControllerProcess
-    copy_cib: Callable[[Settings], CibCopy]
+    read_services: Callable[[NodeState], Services]
+    predict: Predictor
     links: Links
     quorum_device_nodes: Callable[[], int]
 
@@ -82,7 +86,8 @@ def build_pacemaker_environment(settings: Settings) -> PacemakerEnvironment:
     return PacemakerEnvironment(
         crm_mon=CrmMonCommand(settings),
         controller=Controller(),
-        copy_cib=copy_cib,
+        read_services=ServiceReader(settings.resources).read,
+        predict=predict_live,
         links=_open_links(settings),
         quorum_device_nodes=read_qdevice_node_count,
     )
@@ -149,7 +154,8 @@ class PacemakerSource:
             controller=environment.controller,
             links=environment.links,
         )
-        self._readiness = ReadinessCheck(store, settings, environment.copy_cib)
+        self._services = ServiceMonitor(store, environment.read_services)
+        self._forecast = ForecastUpdater(store, settings, environment.predict)
 
     def run_first_poll(self) -> None:
         """Start the quorum device if it is configured, then poll Corosync and Pacemaker."""
@@ -161,19 +167,28 @@ class PacemakerSource:
         self._monitor.poll_pacemaker()
         self._monitor.poll_links()
 
-    def list_poll_tasks(self) -> list[Task]:
-        """Return the tasks that poll Pacemaker and Corosync."""
+    def list_tasks(self) -> list[Task]:
+        """Return the tasks that observe the cluster, change it and predict its reactions."""
+        store, services, forecast = self._store, self._services, self._forecast
         return [
-            Task(self._poll_pacemaker, self._store.cluster_wake),
-            Task(self._monitor.watch_links),
-            Task(self._poll_node_list),
-        ]
-
-    def list_action_tasks(self) -> list[Task]:
-        """Return the tasks that change Pacemaker's state or query its scheduler."""
-        return [
-            Task(self._run_actions, self._store.action_wake),
-            Task(self._readiness.step, self._store.readiness_wake),
+            Task("poll_pacemaker", self._poll_pacemaker, store.cluster_wake),
+            Task("poll_corosync_links", self._monitor.watch_links),
+            Task("run_actions", self._run_actions, store.action_wake),
+            Task("poll_node_list", self._poll_node_list, is_optional=True),
+            Task(
+                "check_services",
+                services.step,
+                store.service_wake,
+                is_optional=True,
+                on_error=services.record_error,
+            ),
+            Task(
+                "query_scheduler",
+                forecast.step,
+                store.forecast_wake,
+                is_optional=True,
+                on_error=forecast.record_error,
+            ),
         ]
 
     def on_failure(self, resource: str) -> None:
@@ -212,6 +227,8 @@ class PacemakerSource:
     def _poll_pacemaker(self) -> float:
         """Poll Pacemaker, and return the seconds until the next poll."""
         delay_seconds = self._monitor.poll_pacemaker()
+        self._store.service_wake.set()
+        self._store.forecast_wake.set()
         if self._store.cluster_polls.error:
             self._node_attribute.record_poll_error(self._store.system.monotonic())
         resources = self._store.peek().resources

@@ -36,7 +36,7 @@ from eip_agent.pacemaker.actions.ban_xml import get_merge_ban_id
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.cluster_monitor import CrmMonCommand
 from eip_agent.pacemaker.corosync import CommandLinks, LinkQueryError
-from eip_agent.pacemaker.service_graph import find_followed_resources
+from eip_agent.pacemaker.service_graph import ServiceGraph
 from eip_agent.system import CommandError
 from eip_agent.tools.status import (
     AgentUnavailableError,
@@ -215,10 +215,12 @@ def _read_cluster_view(settings: Settings, cache: CachedStatus) -> ClusterView:
 
 
 def _read_followed_resources(settings: Settings) -> dict[str, tuple[str, ...]]:
-    """Return `Placement.follows` for each watched resource. Warn if the CIB cannot be read."""
+    """Return `Service.follows` for each watched resource. Warn if the CIB cannot be read."""
     try:
         with tempfile.TemporaryDirectory() as folder:
-            return find_followed_resources(Cib.copy_live(settings, folder))
+            cib = Cib.copy_live(settings, folder)
+            graph = ServiceGraph(cib.root, cib.status)
+            return {name: graph.find_followed(name) for name in settings.resources}
     except (CommandError, OSError) as error:
         print_error(f"cannot read the constraints, so the steps may not move the service: {error}")
         return dict.fromkeys(settings.resources, ())
@@ -253,7 +255,7 @@ def plan_failover(
         links: Whether Corosync can reach each node, by Corosync node ID.
         resource: The name of the floating IP's Pacemaker resource.
         local_ips: The public IPs that instance metadata currently shows on this node.
-        follows: The other resources to move. See `Placement.follows`.
+        follows: The other resources to move. See `Service.follows`.
     """
     address = cache.status.addresses.get(resource)
     if address is None:

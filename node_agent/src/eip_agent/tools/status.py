@@ -287,7 +287,9 @@ def _find_resource_problems(response: Mapping[str, Any]) -> Iterator[str]:
         if resource["state"] == "failed":
             duration = _format_duration_suffix(response, f"resource {name}")
             yield f"{name} has failed on this node{duration}"
-        if missing := resource.get("missing_service"):
+        if (missing := resource.get("missing_service")) and missing["state"] == "unknown":
+            yield f"it is unknown whether the service of {name} is running here"
+        elif missing:
             fact = f"{missing['resource']} is {missing['state']}"
             yield f"the service of {name} is incomplete here: {fact}. Run: crm_resource --why"
     for name, resource in resources.items():
@@ -326,6 +328,8 @@ def _find_node_problems(response: Mapping[str, Any]) -> Iterator[str]:
     yield from describe_problems(
         response, "endangered_ip", "metadata", "credentials", "cache_writes"
     )
+    for task, error in response.get("task_errors", {}).items():
+        yield f"the agent's task {task} is failing: {error}. Run: journalctl -u eip-agent"
     # If the eip-agent daemon refuses a resource start, Pacemaker records a failed start. The daemon
     # cleans up that failure later.
     for resource in response["refused_starts"]:

@@ -87,7 +87,7 @@ def plan_commands(cib: Cib, resource: str, node: str, keep: str) -> Iterator[lis
     """
     if node == keep:
         raise RefusedError(f"this node is {keep}, so run the command on the other nodes instead")
-    graph, duplicates = ServiceGraph(cib), find_duplicates(cib.status)
+    graph, duplicates = ServiceGraph(cib.root, cib.status), find_duplicates(cib.status)
     service = graph.find_service(resource)
     # The resource agent of each part that is active here. Clones and bundles keep running.
     agents = {

@@ -102,7 +102,7 @@ INELIGIBLE = {
     "unmanaged by its template": (cib(TEMPLATE), "eip is not managed"),
     "disabled": (
         cib(primitive("eip", "target-role=Stopped")),
-        "target-role of eip is Stopped",
+        "eip is disabled by target-role",
     ),
     "stop-all-resources": (
         cib(EIP, options="stop-all-resources=true"),

@@ -15,11 +15,13 @@ from eip_agent.config import Settings
 from eip_agent.node_state import NodeState
 from eip_agent.pacemaker.cib import Cib
 from eip_agent.pacemaker.crm_mon import find_running_nodes, parse_crm_mon
-from eip_agent.pacemaker.forecast.updater import SERVICE_GRACE_SECONDS, ReadinessCheck, copy_cib
-from eip_agent.pacemaker.service_graph import find_missing_services
-from eip_agent.report_rules import with_placement
+from eip_agent.pacemaker.forecast.updater import ForecastUpdater, predict_live
+from eip_agent.pacemaker.service_graph import ServiceGraph
+from eip_agent.pacemaker.service_monitor import SERVICE_GRACE_SECONDS, ServiceMonitor, ServiceReader
+from eip_agent.report_rules import describe_resource
 from eip_agent.state_store import StateStore
 from eip_agent.system import REAL_SYSTEM
+from eip_agent.task import contain_errors
 from eip_agent.tools.break_glass import _build_pacemaker_commands, _read_followed_resources
 from eip_agent.tools.status import _find_resource_problems
 from eip_arbiter.aws.codec import _decode_report, encode_report
@@ -155,10 +157,12 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_missing_service_matches_the_configuration(cluster: OfflineCluster, case: str) -> None:
     text, expected = CASES[case]
-    assert " ".join(find_missing_services(open_cib(cluster, text)).get("eip", ())) == expected
+    opened = open_cib(cluster, text)
+    missing = ServiceGraph(opened.root, opened.status).find_missing_part("eip", "n1")
+    assert " ".join(missing or ()) == expected
 
 
-def run_readiness_check(cluster: OfflineCluster, text: str) -> NodeState:
+def run_agent_tasks(cluster: OfflineCluster, text: str) -> NodeState:
     """Return the state of the agent on n1 after the grace period."""
     (cluster.folder / "cib").write_text(text)
     (cluster.folder / "quorum").write_text(TWO_NODES)
@@ -170,17 +174,22 @@ def run_readiness_check(cluster: OfflineCluster, text: str) -> NodeState:
     crm_mon = open_cib(cluster, text).crm_mon
     view = parse_crm_mon(crm_mon, "n1", ("eip",))
     update_store(store, poll__crm_mon_xml=crm_mon, pacemaker=view)
-    check = ReadinessCheck(store, Settings(socket=str(cluster.folder / "agent.sock")), copy_cib)
-    check.step()
-    now += SERVICE_GRACE_SECONDS + 1
-    check.step()
+    settings = Settings(socket=str(cluster.folder / "agent.sock"))
+    forecast = ForecastUpdater(store, settings, predict_live)
+    with contain_errors(store, "query_scheduler", forecast.record_error):
+        forecast.step()
+    monitor = ServiceMonitor(store, ServiceReader(settings.resources).read)
+    for _ in range(2):
+        now += SERVICE_GRACE_SECONDS + 1
+        update_store(store, poll__read_at=now)
+        monitor.step()
     return store.snapshot()
 
 
 def build_report(cluster: OfflineCluster, text: str) -> dict[str, Any]:
     """Return the JSON report of the agent on n1 after the grace period."""
-    snapshot = run_readiness_check(cluster, text)
-    state = with_placement(snapshot, "eip", ResourceState(snapshot.resources.roles["eip"], 0))
+    snapshot = run_agent_tasks(cluster, text)
+    state = describe_resource(snapshot, "eip", ResourceState(snapshot.resources.roles["eip"], 0))
     return builders.node_report(resources={"eip": state}).to_detail()
 
 
@@ -273,9 +282,9 @@ def test_forecast_names_the_service_that_the_ip_follows(
 
 def test_followed_service_is_known_although_the_simulation_fails(cluster: OfflineCluster) -> None:
     cluster.commands.install("crm_simulate", "exit 1")
-    snapshot = run_readiness_check(cluster, build_takeover("", FOLLOWS_DB))
-    placement = snapshot.readiness.placements["eip"]
-    assert (placement.could_run, placement.follows) == (None, ("c",))
+    snapshot = run_agent_tasks(cluster, build_takeover("", FOLLOWS_DB))
+    assert snapshot.forecast.placements["eip"].could_run is None
+    assert snapshot.services.get("eip").follows == ("c",)
 
 
 @pytest.mark.parametrize("service", ["app", "db"])
@@ -298,3 +307,13 @@ def test_break_glass_moves_the_service_with_its_ip(cluster: OfflineCluster, serv
     before.run("sh", "-c", _build_pacemaker_commands(view, "eip", follows)[0])
     status = before.run_transition("after").status
     assert find_running_nodes(status, "eip") == find_running_nodes(status, service) == {"n2"}
+
+
+def test_unknown_service_is_a_warning_and_not_an_outage(cluster: OfflineCluster) -> None:
+    detail = build_report(cluster, build_cib(EIP, running="eip"))
+    detail["resources"]["eip"]["missing_service"] = {"resource": "eip", "state": "unknown"}
+
+    health, _ = check_health(detail)
+
+    assert health.severity == "warning"
+    assert "cannot determine whether the service of eip is running" in health.message

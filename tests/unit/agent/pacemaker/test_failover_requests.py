@@ -49,7 +49,7 @@ def run_steps(
 def test_slow_move_changes_the_cib_only_at_its_beginning_and_end() -> None:
     """Only the DC shows this transition, as is the case during notifications."""
     driver = RequestDriver()
-    moving = (state_with_ban(now, readiness__placements=BANNED) for now in range(1, 300))
+    moving = (state_with_ban(now, forecast__placements=BANNED) for now in range(1, 300))
     assert driver.run(state_with_request(), *moving, dc_state=BUSY) == [BAN]
     assert driver.progress.startswith("moving")
     assert driver.run(state_with_ban(300, arbiter__status=status(ME))) == [UNBAN]
@@ -68,7 +68,7 @@ def test_restarted_agent_continues_the_move_without_a_cib_change() -> None:
         {"pacemaker__resources__roles": {"eip": "started", "app": "starting"}},
         {"pacemaker__resources__stopping": frozenset({"app"})},
         {"pacemaker__resources__move_bans": BANS_ME},
-        {"readiness__placements": {}},
+        {"services__by_resource": {}},
     ],
     ids=["incomplete group", "starting", "stopping", "moving away", "unknown service"],
 )
@@ -92,7 +92,7 @@ def test_move_of_a_promotable_clone_waits_for_an_idle_dc_and_a_new_prediction() 
     driver = RequestDriver()
     busy = (state_with_request(now, **PROMOTABLE) for now in range(60))
     assert driver.run(*busy, dc_state=BUSY) == []
-    assert driver.run(state_with_request(60, readiness__checked_at=58.0, **PROMOTABLE)) == []
+    assert driver.run(state_with_request(60, forecast__checked_at=58.0, **PROMOTABLE)) == []
     assert driver.run(state_with_request(61, **PROMOTABLE)) == [BAN]
 
 
@@ -106,8 +106,8 @@ def test_move_begins_only_after_the_ban_of_a_replaced_request_is_removed() -> No
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"readiness__placements": BANNED}, "a ban"),
-        ({"readiness__placements": UNKNOWN}, "the move may fail and needs --force: too slow"),
+        ({"forecast__placements": BANNED}, "a ban"),
+        ({"forecast__placements": UNKNOWN}, "the move may fail and needs --force: too slow"),
         (START_FAILED, "web failed on n1 earlier and needs a cleanup"),
         ({"poll__read_at": -1.0}, "cannot read the Pacemaker status"),
         ({"errors__cluster_poll": "timed out"}, "cannot read the Pacemaker status"),
@@ -127,20 +127,20 @@ def test_blocked_request_fails_without_running_any_command(
 @pytest.mark.parametrize(
     "before",
     [
-        {"readiness__checked_at": -1.0},
-        {"readiness__checked_at": 0.0, "readiness__placements": UNKNOWN},
+        {"forecast__checked_at": -1.0},
+        {"forecast__checked_at": 0.0, "forecast__placements": UNKNOWN},
     ],
     ids=["queried before the request", "queried while the node joined"],
 )
 def test_request_waits_for_a_slow_scheduler(before: dict[str, Any]) -> None:
     """The wait covers an outdated query (9 s), a pause (10 s) and a new query (9 s)."""
     waiting = (state_with_request(now, **before) for now in range(28))
-    commands, progress = run_steps(*waiting, state_with_request(28, readiness__checked_at=19.0))
+    commands, progress = run_steps(*waiting, state_with_request(28, forecast__checked_at=19.0))
     assert (commands, progress) == ([BAN], "moving: waiting for Pacemaker to move the resource")
 
 
 def test_request_fails_after_a_minute_without_scheduler_response() -> None:
-    silent = (state_with_request(now, readiness__checked_at=-1.0) for now in range(61))
+    silent = (state_with_request(now, forecast__checked_at=-1.0) for now in range(61))
     assert run_steps(*silent) == ([], "failed: Pacemaker's scheduler has not responded")
 
 
@@ -211,7 +211,7 @@ def test_force_clears_restrictions_once_and_overrides_only_an_inconclusive_resul
         RUNNING_ON_PEER, state="standby", resources__banned_here={"web": frozenset({"app"})}
     )
     still_banned = [
-        state_with_request(now, force=True, pacemaker=view, readiness__placements=BANNED)
+        state_with_request(now, force=True, pacemaker=view, forecast__placements=BANNED)
         for now in range(3)
     ]
     clear_commands = [
@@ -222,7 +222,7 @@ def test_force_clears_restrictions_once_and_overrides_only_an_inconclusive_resul
     ]
     assert run_steps(*still_banned)[0] == clear_commands
     assert run_steps(
-        *still_banned, state_with_request(3, force=True, readiness__placements=UNKNOWN)
+        *still_banned, state_with_request(3, force=True, forecast__placements=UNKNOWN)
     )[0] == [
         *clear_commands,
         BAN,
@@ -241,7 +241,7 @@ def test_concurrent_requests_both_run_and_the_failure_is_reported() -> None:
     both = dataclasses.replace(status(), addresses={"eip": eip, "vip": vip})
     allowed = dict.fromkeys(both.addresses, Placement(True))
     first, second = (
-        state_with_request(now, arbiter__status=both, readiness__placements=allowed)
+        state_with_request(now, arbiter__status=both, forecast__placements=allowed)
         for now in range(2)
     )
     driver = RequestDriver()
@@ -259,3 +259,14 @@ def test_forced_move_waits_without_idle_timeout_while_the_peer_has_the_vote() ->
     assert run_steps(*refused) == ([cleanup], "seen: none")
     voting = state_with_request(61, force=True, quorum_vote__state="lent")
     assert run_steps(*refused, voting)[0] == [cleanup, BAN]
+
+
+def test_only_a_forced_request_moves_a_service_whose_resources_are_unknown() -> None:
+    unknown: dict[str, Any] = {"services__error": "KeyError", "services__read_at": -1.0}
+
+    commands, progress = run_steps(*(state_with_request(now, **unknown) for now in range(20)))
+    assert commands == []
+    assert progress.endswith("the move needs --force: KeyError")
+
+    commands, _ = run_steps(*(state_with_request(now, force=True, **unknown) for now in (0, 1)))
+    assert BAN in commands

@@ -35,12 +35,13 @@ def test_poll_error_between_two_runs_of_the_actions_triggers_the_cib_repair(
     run = Mock(return_value=CommandResult("", 0, ""))
     monkeypatch.setattr(StoppedClock, "run", run)
     source, store = build_source(tmp_path)
-    source.list_poll_tasks()[0].step()
+    steps = {task.name: task.step for task in source.list_tasks()}
+    steps["poll_pacemaker"]()
     assert store.cluster_polls.error
 
     # The next poll succeeds, but it does not show this node's attribute.
     store.cluster_polls.record_success()
     store.update(pacemaker=ClusterView("online"))
-    source.list_action_tasks()[0].step()
+    steps["run_actions"]()
 
     assert [call.args[0][0] for call in run.call_args_list].count("cibadmin") == 1

@@ -610,7 +610,7 @@ class _ProblemFinder:
             problem = self._build("setup", address.resource, message, advice)
             yield replace(problem, remediation={"action": "setup"}, command="eip-agent setup")
         missing = readiness.get_holder_resource(context).missing_service
-        if missing and not missing.is_fault:
+        if missing and not (missing.is_fault or missing.is_unknown):
             message = f"part of the service is not running on {context.node_name(address.holder)}"
             cause = sanitize(f"the resource {missing.resource} is {missing.state} in Pacemaker")
             yield self._build("service-disabled", service, message, cause)
@@ -723,6 +723,9 @@ class _ProblemFinder:
         if reason is None and reported.state == "unknown":
             advice = "Check the resources setting of its agent"
             reason = f"does not report the state of {resource}. {advice}"
+        elif reason is None and reported.missing_service and reported.missing_service.is_unknown:
+            advice = "To see its agent's error, run eip-agent status there"
+            reason = f"cannot determine whether the service of {resource} is running. {advice}"
         elif reason is None and reported.could_run is False and not context.request_address.request:
             suffix = readiness.format_pacemaker_reason(reported)
             reason = f"has the floating IP but cannot keep running {resource}{suffix}"

@@ -335,10 +335,12 @@ def is_awaiting_setup(context: RuleContext) -> bool:
 def _is_resource_uncreated(context: RuleContext) -> bool:
     """Return True if the IP's resource does not exist yet. After a grant, it counts as deleted."""
     nodes = filter(context.is_fresh, context.state.verified_nodes.values())
-    codes = (get_reported_resource(context, node).reason_code for node in nodes)
-    # Setup creates the resource in maintenance mode, so it cannot start until that mode ends.
-    pending_codes = {ReasonCode.RESOURCE_MISSING, ReasonCode.MAINTENANCE_MODE}
-    return not (context.address.rule or context.holder or pending_codes.isdisjoint(codes))
+    return not (context.address.rule or context.holder) and any(
+        get_reported_resource(context, node).reason_code is ReasonCode.RESOURCE_MISSING
+        # Setup creates the resource in maintenance mode, so it cannot start until that mode ends.
+        or (node.report and node.report.pacemaker_state == "maintenance")
+        for node in nodes
+    )
 
 
 def check_readiness(context: RuleContext, findings: Ec2Findings) -> Readiness:
@@ -623,16 +625,6 @@ def _find_service_outage(context: RuleContext, node: Node) -> Outage | None:
         advice = f". To find the cause, run crm_resource --why and crm_simulate -Ls on {node.name}"
         suffix += "" if _find_node_command(context, node) else advice
         return Outage(f"{node.name} has the floating IP, but {fact}{suffix}", since_ms)
-    # The IP's resource can be running while Pacemaker reports that the node cannot run it
-    # (`could_run` is False). That normally means that another part of the service is down, which is
-    # an outage. However, a planned move looks the same. There is therefore no outage if a failover
-    # request is pending, if an operator has banned the resource, or if the reason is unknown.
-    # On an online node, MAINTENANCE_MODE is an outdated prediction, as after `eip-agent setup`.
-    planned_codes = (ReasonCode.BANNED_BY_COMMAND, ReasonCode.MAINTENANCE_MODE, ReasonCode.UNKNOWN)
-    may_be_planned = context.request_address.request or reported.reason_code in planned_codes
-    if is_running and reported.could_run is False and not may_be_planned:
-        suffix = format_pacemaker_reason(reported)
-        return Outage(f"{node.name} is running only part of the service{suffix}", 0)
     return None
 
 

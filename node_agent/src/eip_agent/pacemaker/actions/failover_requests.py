@@ -25,7 +25,7 @@ from eip_contract.state import AddressStatus
 from eip_contract.vote import REFUSED
 
 from eip_agent.log import Logger
-from eip_agent.node_state import NodeState, Placement, ResourceStatus
+from eip_agent.node_state import NodeState, ResourceStatus
 from eip_agent.ownership import get_resource_state, is_view_current
 from eip_agent.pacemaker.actions.cib_writer import CibWriter, DcState
 from eip_agent.pacemaker.actions.move_bans import Move, MoveBans, find_failed_start
@@ -159,7 +159,7 @@ class FailoverRequests:
         if not service.missing and not is_leaving:
             request.last_activity_at = snapshot.now
             # Until the CIB has been read, the service may have parts that are not known here.
-            if address.resource in snapshot.readiness.placements:
+            if address.resource in snapshot.services.by_resource:
                 self._confirm(snapshot, request)
             return ""
         request.settled_at = math.inf
@@ -168,7 +168,7 @@ class FailoverRequests:
         self._set_progress(request, "seen", "the service is not running on the target node")
         return self._begin(snapshot, address, service, request)
 
-    def _begin(
+    def _begin(  # noqa: PLR0911 - one return per precondition
         self, snapshot: NodeState, address: AddressStatus, service: _Service, request: _Request
     ) -> str:
         """Create the move's ban if nothing prevents that. Return why the request failed, or ""."""
@@ -181,6 +181,8 @@ class FailoverRequests:
         if _find_banned_nodes(snapshot, service) or self._writer.must_wait(change):
             request.ready_at = request.last_activity_at = now
             return ""
+        if blocker := _find_service_blocker(snapshot, address, request.ready_at):
+            return blocker if _has_timed_out(snapshot, request) else ""
         if address.request_force and request.force_commands is None:
             request.force_commands = _build_force_commands(snapshot, service)
         if request.force_commands:
@@ -188,7 +190,7 @@ class FailoverRequests:
             return self._run_force_commands(change, request.force_commands)
         # Each Pacemaker poll advances `checked_at` while the prediction is still valid. An old
         # `checked_at` therefore means that the scheduler is computing a new prediction.
-        is_scheduler_busy = now - snapshot.readiness.checked_at > _MAX_DATA_AGE_SECONDS
+        is_scheduler_busy = now - snapshot.forecast.checked_at > _MAX_DATA_AGE_SECONDS
         if is_scheduler_busy and now - request.ready_at <= _SCHEDULER_WAIT_SECONDS:
             request.last_activity_at = now
         blocker = _find_scheduler_blocker(snapshot, address, request.ready_at)
@@ -275,13 +277,13 @@ class FailoverRequests:
 
 def _observe_service(snapshot: NodeState, resource: str) -> _Service:
     """Return the service of a floating IP's resource, and its state on this node."""
-    placement = snapshot.readiness.placements.get(resource, Placement())
-    parts = tuple(dict.fromkeys((resource, *placement.enabled_parts)))
-    status, names = snapshot.resources, {*parts, *placement.follows}
+    service = snapshot.services.get(resource)
+    parts = tuple(dict.fromkeys((resource, *service.enabled_parts)))
+    status, names = snapshot.resources, {*parts, *service.follows}
     if not names <= status.roles.keys():  # The snapshot covers only the watched resources.
         status = parse_crm_mon(snapshot.poll.crm_mon_xml, snapshot.node_name, names).resources
     # A resource moves with the outermost group or clone that contains it.
-    to_move = (*placement.follows, snapshot.resources.top_level.get(resource, resource))
+    to_move = (*service.follows, snapshot.resources.top_level.get(resource, resource))
     states = {**status.roles, resource: get_resource_state(snapshot, resource)}
     missing = [name for name in parts if states.get(name) != "started" or name in status.stopping]
     missing = missing or [name for name in to_move if name in status.incomplete_groups]
@@ -344,6 +346,17 @@ def _find_connection_blocker(snapshot: NodeState, ready_at: float) -> str:
     return ""
 
 
+def _find_service_blocker(snapshot: NodeState, address: AddressStatus, ready_at: float) -> str:
+    """Return why the resources to move are not known as of `ready_at`, or "" if they are.
+
+    If they cannot be determined, a forced request moves the resources that were last known.
+    """
+    services = snapshot.services
+    if services.read_at >= ready_at or (services.error and address.request_force):
+        return ""
+    return f"the service's resources are unknown, so the move needs --force: {services.error}"
+
+
 def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, ready_at: float) -> str:
     """Return why the move cannot begin, or "" if it can.
 
@@ -351,8 +364,8 @@ def _find_scheduler_blocker(snapshot: NodeState, address: AddressStatus, ready_a
     the move, and False prevents it. None means inconclusive, and allows the move only with
     `--force`. The prediction must not be older than `ready_at`.
     """
-    placement = snapshot.readiness.placements.get(address.resource)
-    if placement is None or snapshot.readiness.checked_at < ready_at:
+    placement = snapshot.forecast.placements.get(address.resource)
+    if placement is None or snapshot.forecast.checked_at < ready_at:
         return "Pacemaker's scheduler has not responded"
     if placement.could_run is None:
         return (

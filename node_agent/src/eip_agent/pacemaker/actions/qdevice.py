@@ -159,7 +159,7 @@ class QuorumDevice:
                 ring=ring,
                 members=member_count,
             )
-            for wake_event in (store.status_wake, store.action_wake, store.readiness_wake):
+            for wake_event in (store.status_wake, store.action_wake, store.forecast_wake):
                 wake_event.set()
 
 

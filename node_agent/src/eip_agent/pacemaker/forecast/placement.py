@@ -10,8 +10,8 @@ assign the IP to a node on which Pacemaker really starts the resource, and ignor
 exclude a node, use a Pacemaker constraint or the `nofailover` tag (see the arbiter's
 `RuleContext.ineligible_reason`). The arbiter uses a `could_run` of False to:
 
-- Show the node as not ready or degraded in status and alerts, detect outages, and choose the advice
-  for operators. It also skips its EC2 dry runs for a standby node that is not ready.
+- Show the node as not ready or degraded in status and alerts, and choose the advice for
+  operators. It also skips its EC2 dry runs for a standby node that is not ready.
 - Predict the outcome of a node failure for an operator, if `next_node` names no node.
 - Refuse an operator's failover request to the node. A forced request is still accepted. So is a
   request that would lift a ban, if the arbiter caused that ban by refusing a start.
@@ -34,7 +34,7 @@ from collections.abc import Collection, Iterable, Mapping
 from eip_contract.report import ReasonCode
 from eip_contract.validation import NAME_PATTERN
 
-from eip_agent.node_state import Placement
+from eip_agent.node_state import Placement, Reason
 from eip_agent.pacemaker.cib import Cib, ClusterTooLargeError, check_cib_complete, find_remote_nodes
 from eip_agent.pacemaker.corosync import is_quorate_without
 from eip_agent.pacemaker.crm_mon import (
@@ -51,7 +51,6 @@ from eip_agent.pacemaker.forecast.fencing import (
 )
 from eip_agent.pacemaker.forecast.simulation import Scenario, Simulation
 from eip_agent.pacemaker.reasons import (
-    Reason,
     explain_failed_start,
     explain_stopped,
 )
@@ -89,7 +88,9 @@ def predict_placements(cib: Cib, holders: Mapping[str, str]) -> dict[str, Placem
     return {name: forecast.predict(name) for name in cib.settings.resources}
 
 
-def build_unknown_placements(resources: Iterable[str], error: Exception) -> dict[str, Placement]:
+def build_unknown_placements(
+    resources: Iterable[str], error: Exception | str
+) -> dict[str, Placement]:
     """Return a `Placement` for each resource stating that `error` prevented a prediction."""
     is_too_large = isinstance(error, ClusterTooLargeError)
     code = ReasonCode.CLUSTER_TOO_LARGE if is_too_large else ReasonCode.SCHEDULER_UNAVAILABLE
@@ -115,7 +116,7 @@ class _PlacementForecast:
         if view.state in ("offline", "unknown"):
             raise CommandError(f"crm_mon does not show the state of {settings.node_name}")
         self._membership = view.membership
-        self._graph = ServiceGraph(cib)
+        self._graph = ServiceGraph(cib.root, cib.status)
         self._required = {name: self._find_required_resources(name) for name in settings.resources}
         self._simulation = Simulation(cib, self._status, set().union(*self._required.values()))
         self._fencing = FencingForecast(self._simulation)
@@ -136,10 +137,7 @@ class _PlacementForecast:
         node_constraint_ids = (constraint.get("id") for constraint in node_constraints)
         if code is ReasonCode.BANNED_BY_CONSTRAINT and subject not in node_constraint_ids:
             subject = ""
-        result = Placement(
-            could_run, next_node, to_report_text(message), code, reason_subject=subject
-        )
-        return dataclasses.replace(result, service=self._graph.find_service(name))
+        return Placement(could_run, next_node, to_report_text(message), code, subject)
 
     def _find_required_resources(self, name: str) -> tuple[str, ...]:
         """Return the resources that a node must be able to run to take over the resource `name`.
@@ -182,6 +180,8 @@ class _PlacementForecast:
                 return (None, reason) if reason else (True, None)
 
         # Neither scenario runs all required resources on this node. Find out why.
+        if reason := self._graph.find_inactive_reason(name):
+            return False, reason
         result = self._simulation.run(peers_fail)
         if all(node in result.running_if_promoted[resource] for resource in required):
             return None, _PROMOTION_UNKNOWN

@@ -87,7 +87,7 @@ class Takeovers:
         # Pacemaker has now validated and upgraded this CIB. Validating it again in every run would
         # take three quarters of the time.
         self.initial.root.set("validate-with", "none")
-        self.graph = ServiceGraph(self.initial)
+        self.graph = ServiceGraph(self.initial.root, self.initial.status)
         self._outcomes = {Event(EventKind.NONE): self.initial}
 
     def find_partners(self, ip: str) -> set[str]:

@@ -29,7 +29,10 @@ _RUN_SETUP = "Run: eip-agent setup"
 
 def check_merge(cib: Cib, ip: str) -> Iterator[Finding]:
     """Check for duplicates, and for settings that make a merge harmful, without a simulation."""
-    service, duplicates = ServiceGraph(cib).find_service(ip), find_duplicates(cib.status)
+    service, duplicates = (
+        ServiceGraph(cib.root, cib.status).find_service(ip),
+        find_duplicates(cib.status),
+    )
     if names := [name for name in service if name in duplicates]:
         nodes = sorted({node for name in names for node in duplicates[name]})
         message = f"active on multiple nodes ({', '.join(nodes)}): {', '.join(names)}"
@@ -70,7 +73,7 @@ def _check_quorum_loss(cib: Cib, ip: str) -> Iterator[Finding]:
 
 def _check_start_order(cib: Cib, ip: str) -> Iterator[Finding]:
     """Warn if an overlay IP restarts with a resource that both partitions start."""
-    causes = set(ServiceGraph(cib).find_restart_causes(ip))
+    causes = set(ServiceGraph(cib.root, cib.status).find_restart_causes(ip))
     ips = {name for name in (ip, *causes) if multiple_active.is_ip_resource(cib.root, name)}
     cloned = map(get_base_name, cib.status.iterfind("resources/clone//resource"))
     if first := min(causes.difference(ips, [get_local_id(ip)], cloned), default=""):

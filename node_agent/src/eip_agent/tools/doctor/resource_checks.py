@@ -433,7 +433,7 @@ def _check_start_order(cib: Cib, check: str, ip: str) -> Iterator[Finding]:
     # A clone is expected on both nodes, and setup itself can order IPaddr2 before the IP.
     paths = ("clone//primitive", "master//primitive", "bundle", "*[@type='IPaddr2']")
     exempt = {element.get("id") for path in paths for element in cib.root.iterfind(f".//{path}")}
-    causes = set(ServiceGraph(cib).find_restart_causes(ip))
+    causes = set(ServiceGraph(cib.root, cib.status).find_restart_causes(ip))
     for name in sorted(causes.difference(exempt, cib.settings.resources, [ip])):
         message = f"{ip} must start after {name}, so a Corosync crash can move {ip} twice"
         yield warning(check, message, f"Use kind=Optional, or put {ip} first in its group.")

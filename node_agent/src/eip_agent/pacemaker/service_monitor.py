@@ -1,0 +1,163 @@
+"""Observes whether the service of each floating IP runs on the node that runs the IP's resource.
+
+After each poll of Pacemaker, `ServiceReader` combines the output of `crm_mon` with the constraints
+in the CIB. `ServiceMonitor` then applies the grace periods. Nothing is simulated.
+"""
+
+from __future__ import annotations
+
+import math
+import xml.etree.ElementTree as ET
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Callable
+
+from eip_contract.report import OUTAGE_GRACE_MS, MissingService
+from eip_contract.validation import NAME_PATTERN
+from eip_contract.vote import RECALLED
+
+from eip_agent.node_state import NEVER, NodeState, Service, Services
+from eip_agent.ownership import SETTLED_STATES
+from eip_agent.pacemaker.cib import check_cib_complete, parse_xml, query_live_cib
+from eip_agent.pacemaker.multiple_active import find_members_inheriting_block
+from eip_agent.pacemaker.promotion_order import find_missing_orders
+from eip_agent.pacemaker.service_graph import ServiceGraph
+from eip_agent.report_rules import to_report_text
+from eip_agent.state_store import StateStore
+
+SERVICE_GRACE_SECONDS = OUTAGE_GRACE_MS / 1000
+"""How long a part of the service must be missing, while Pacemaker is idle, to be reported."""
+_MAX_TRANSITION_SECONDS = 90.0
+"""The grace period if Pacemaker is never idle. An outage must be alerted within 120 s."""
+_MAX_WAIT_SECONDS = 60.0
+"""The longest wait for the next step, which each poll of Pacemaker triggers."""
+_LAST_CHANGE_RESOLUTION_SECONDS = 1.0
+"""`crm_mon` shows the time of the last configuration change in whole seconds."""
+
+
+class ServiceReader:
+    """Determines the services of the watched resources. It keeps the CIB until that changes."""
+
+    def __init__(self, resources: Sequence[str]) -> None:
+        self._resources = resources
+        self._cib = ET.Element("cib")
+        self._last_change: list[dict[str, str]] | None = None
+        self._changed_at = self._cib_read_at = NEVER
+
+    def read(self, snapshot: NodeState) -> Services:
+        """Return the services as of the last poll, without any grace period.
+
+        Raises:
+            CommandError: The CIB has changed and cannot be read completely.
+        """
+        status = parse_xml(snapshot.poll.crm_mon_xml, "crm_mon")
+        last_change = [element.attrib for element in status.iterfind("summary/last_change")]
+        if last_change != self._last_change:
+            self._last_change, self._changed_at = last_change, snapshot.now
+        # A second change within the same second would be invisible, so read the CIB again later.
+        if self._cib_read_at < self._changed_at + _LAST_CHANGE_RESOLUTION_SECONDS:
+            cib = query_live_cib(self._resources)
+            check_cib_complete(cib)
+            self._cib, self._cib_read_at = cib, snapshot.now
+        graph = ServiceGraph(self._cib, status)
+        return Services(
+            {name: self._build(graph, name, snapshot.node_name) for name in self._resources},
+            cluster_name=_get_cluster_name(self._cib),
+        )
+
+    def _build(self, graph: ServiceGraph, name: str, node: str) -> Service:
+        parts = tuple(graph.find_service(name))
+        inheriting = find_members_inheriting_block(self._cib, name)
+        return Service(
+            parts=parts,
+            enabled_parts=tuple(p for p in parts if graph.explain_missing(p, node).is_fault),
+            follows=graph.find_followed(name),
+            missing=graph.find_missing_part(name, node),
+            inactive_reason=graph.find_inactive_reason(name),
+            starts_before_promotion=bool(find_missing_orders(self._cib, [name])),
+            inherits_block=to_report_text(inheriting[0]) if inheriting else "",
+        )
+
+
+class ServiceMonitor:
+    """Keeps the store's `services` record current. `read` is `ServiceReader.read` or a fake.
+
+    Durations are measured between polls, so only a new poll can end a grace period.
+    """
+
+    def __init__(self, store: StateStore, read: Callable[[NodeState], Services]) -> None:
+        self._store, self._read = store, read
+        self._missing_since: dict[str, float] = {}  # When each fault was first seen.
+        self._in_transition_at = NEVER  # When Pacemaker was last seen changing any resource.
+        self._busy_since = math.inf  # When the current series of changes began, on any node.
+
+    def step(self) -> float:
+        """Evaluate the last poll, and return the seconds until the next step."""
+        snapshot = self._store.snapshot()
+        self._track_transitions(snapshot)
+        if snapshot.pacemaker.state in SETTLED_STATES:
+            services = self._apply_grace_periods(snapshot, self._read(snapshot))
+            has_changed = services != replace(snapshot.services, read_at=services.read_at)
+            self._store.update(services=services, notify=has_changed)
+        return _MAX_WAIT_SECONDS
+
+    def record_error(self, message: str) -> None:
+        """Mark the services as unknown. The last result remains, because no recovery was seen."""
+        self._store.update_record("services", error=message, is_in_grace_period=False)
+
+    def _track_transitions(self, snapshot: NodeState) -> None:
+        """Record when Pacemaker began to change resources, and when it last changed one."""
+        now = snapshot.poll.read_at
+        if snapshot.pacemaker.state != "online":
+            self._in_transition_at, self._busy_since = snapshot.now, math.inf
+            self._missing_since = {}
+        elif snapshot.pacemaker.is_in_transition:
+            self._in_transition_at, self._busy_since = now, min(self._busy_since, now)
+        elif now - self._in_transition_at >= SERVICE_GRACE_SECONDS:
+            self._busy_since = math.inf
+
+    def _apply_grace_periods(self, snapshot: NodeState, observed: Services) -> Services:
+        """Return the observed services without the faults that are too new to be reported."""
+        self._missing_since = {
+            name: self._missing_since.get(name, snapshot.poll.read_at)
+            for name, service in observed.by_resource.items()
+            if service.missing and service.missing.is_fault
+        }
+        confirmed = {
+            name: replace(service, missing=self._confirm(snapshot, name, service.missing))
+            for name, service in observed.by_resource.items()
+        }
+        return Services(
+            confirmed,
+            observed.cluster_name,
+            snapshot.poll.read_at,
+            is_in_grace_period=confirmed != observed.by_resource,
+        )
+
+    def _confirm(
+        self, snapshot: NodeState, name: str, missing: MissingService | None
+    ) -> MissingService | None:
+        """Return the missing part to report for a watched resource, if any.
+
+        Pacemaker runs one transition at a time, so a slow action on any resource can delay the
+        service. That extends the grace period, unless the service has already failed to start. A
+        reported fault remains until the service runs, so that a retry does not resolve its alert.
+        """
+        now, reported = snapshot.poll.read_at, snapshot.services.get(name).missing
+        if snapshot.quorum_vote.state == RECALLED:
+            return reported  # The recall stops the IP, which hides the fault that caused it.
+        if missing is None or not missing.is_fault or (reported and reported.is_fault):
+            return missing
+        missing_seconds = now - self._missing_since[name]
+        is_idle = now - self._in_transition_at >= SERVICE_GRACE_SECONDS
+        # In a switchover, the outage begins with the stop on the other node, so the extended grace
+        # period counts from Pacemaker's first action.
+        is_overdue = max(missing_seconds, now - self._busy_since) >= _MAX_TRANSITION_SECONDS
+        is_certain = is_idle or is_overdue or missing.state == "failed"
+        return missing if is_certain and missing_seconds >= SERVICE_GRACE_SECONDS else None
+
+
+def _get_cluster_name(cib: ET.Element) -> str:
+    """Return the CIB's `cluster-name` option, or "unnamed" if the name is missing or invalid."""
+    pairs = cib.iterfind("configuration/crm_config//nvpair[@name='cluster-name']")
+    return next(filter(NAME_PATTERN.match, (pair.get("value", "") for pair in pairs)), "unnamed")

@@ -1,0 +1,167 @@
+"""Tests when the agent reports a missing part of a service, and when it reads the CIB."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from eip_agent.pacemaker.service_graph import ServiceGraph
+from eip_agent.pacemaker.service_monitor import ServiceMonitor, ServiceReader
+from eip_agent.report_rules import describe_resource
+from eip_agent.state_store import StateStore
+from eip_agent.system import CommandResult
+from eip_agent.task import contain_errors
+from eip_contract.report import MissingService, ResourceState
+
+from tests.support.agent.builders import with_view
+from tests.support.agent.records import update_store
+
+EMPTY = "<resources/><constraints/>"
+
+
+class Harness:
+    """Runs the real monitor and reader, with a fake clock, CIB and missing part."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now, self.configuration, self.last_change, self.cib_reads = 100.0, EMPTY, 0, 0
+        self.missing: MissingService | None = None
+        monkeypatch.setattr(time, "monotonic", lambda: self.now)
+        monkeypatch.setattr("eip_agent.pacemaker.cib.check_command", self._query_cib)
+        monkeypatch.setattr(ServiceGraph, "find_missing_part", lambda *_: self.missing)
+        self.store = StateStore("n1", "i-1", Mock())
+        self.monitor = ServiceMonitor(self.store, ServiceReader(["eip"]).read)
+
+    def _query_cib(self, *_: str) -> CommandResult:
+        self.cib_reads += 1
+        sections = f"<configuration><crm_config/><nodes/>{self.configuration}</configuration>"
+        return CommandResult("cibadmin", 0, f"<cib validate-with='x'>{sections}<status/></cib>")
+
+    def configure(self, configuration: str) -> None:
+        self.configuration, self.last_change = configuration, self.last_change + 1
+
+    def poll(self, seconds: int = 1, **view: Any) -> ResourceState:
+        """Poll Pacemaker once per second, and return the report's entry for a started resource."""
+        xml = f"<result><summary><last_change time='{self.last_change}'/></summary></result>"
+        update_store(self.store, poll__crm_mon_xml=xml, pacemaker=with_view(**view))
+        for _ in range(seconds):
+            update_store(self.store, poll__read_at=self.now)
+            with contain_errors(self.store, "check_services", self.monitor.record_error):
+                self.monitor.step()
+            self.now += 1
+        return describe_resource(self.store.snapshot(), "eip", ResourceState("started", 5))
+
+
+@pytest.fixture
+def harness(monkeypatch: pytest.MonkeyPatch) -> Harness:
+    return Harness(monkeypatch)
+
+
+def report_service(harness: Harness, state: str, seconds: int, **view: Any) -> str:
+    """Keep `db` in a state ("" for running) for some time, and return the reported state."""
+    harness.missing = MissingService("db", state) if state else None
+    missing = harness.poll(seconds, **view).missing_service
+    return missing.state if missing else ""
+
+
+def test_missing_service_is_reported_from_grace_period_until_it_runs(harness: Harness) -> None:
+    assert report_service(harness, "stopped", 14) == ""
+    assert report_service(harness, "stopped", 4) == "stopped"
+    assert report_service(harness, "stopped", 60, is_in_transition=True) == "stopped"
+    assert report_service(harness, "", 2) == ""
+    assert report_service(harness, "stopped", 14) == ""
+
+
+def test_slow_start_is_reported_after_a_longer_grace_period(harness: Harness) -> None:
+    assert report_service(harness, "disabled", 60) == "disabled"
+    assert report_service(harness, "stopped", 50, is_in_transition=True) == ""
+    assert report_service(harness, "unpromoted", 10) == ""
+    assert report_service(harness, "unpromoted", 30, is_in_transition=True) == ""
+    assert report_service(harness, "unpromoted", 20, is_in_transition=True) == "unpromoted"
+
+
+def test_slow_stop_on_the_peer_counts_toward_the_grace_period_of_a_start(harness: Harness) -> None:
+    assert report_service(harness, "", 60, is_in_transition=True) == ""
+    assert report_service(harness, "stopped", 25, is_in_transition=True) == ""
+    assert report_service(harness, "stopped", 20, is_in_transition=True) == "stopped"
+
+
+def test_finished_transition_does_not_shorten_the_next_grace_period(harness: Harness) -> None:
+    assert report_service(harness, "", 80, is_in_transition=True) == ""
+    assert report_service(harness, "", 30) == ""
+    assert report_service(harness, "stopped", 80, is_in_transition=True) == ""
+
+
+def test_failed_start_is_reported_while_pacemaker_retries(harness: Harness) -> None:
+    assert report_service(harness, "failed", 70, is_in_transition=True) == "failed"
+
+
+def test_failed_service_stays_reported_while_a_recall_stops_the_ip(harness: Harness) -> None:
+    assert report_service(harness, "failed", 60) == "failed"
+    update_store(harness.store, quorum_vote__state="recalled")
+    assert report_service(harness, "", 60) == "failed"
+    update_store(harness.store, quorum_vote__state="refused")
+    assert report_service(harness, "", 2) == ""
+
+
+def test_only_a_new_poll_ends_the_grace_period(harness: Harness) -> None:
+    assert report_service(harness, "stopped", 1) == ""
+    harness.now += 60
+
+    harness.monitor.step()
+
+    services = harness.store.peek().services
+    assert (services.get("eip").missing, services.is_in_grace_period) == (None, True)
+
+
+@pytest.mark.parametrize("state", ["maintenance", "standby", "unknown"])
+def test_missing_service_is_not_reported_unless_online(harness: Harness, state: str) -> None:
+    assert report_service(harness, "stopped", 60) == "stopped"
+    assert harness.poll(state=state).missing_service is None
+
+
+@pytest.mark.parametrize("configuration", ["<truncated", "<resources/>"], ids=["garbage", "ACL"])
+@pytest.mark.parametrize(
+    ("before", "expected"), [("", "unknown"), ("disabled", "unknown"), ("stopped", "stopped")]
+)
+def test_unreadable_cib_makes_the_service_unknown_and_resolves_no_fault(
+    harness: Harness, configuration: str, before: str, expected: str
+) -> None:
+    assert report_service(harness, before, 30) == before
+    harness.configure(configuration)
+    assert report_service(harness, "", 30) == expected
+
+    harness.configuration = EMPTY
+    assert report_service(harness, "", 1) == ""
+
+
+def test_cib_is_read_at_each_change_and_once_more_a_second_later(harness: Harness) -> None:
+    harness.poll(60)
+    assert harness.cib_reads == 2
+
+    harness.configure(EMPTY)
+    harness.poll(60)
+    assert harness.cib_reads == 4
+
+
+def test_missing_promotion_order_is_reported(harness: Harness) -> None:
+    order = "<rsc_order first='db' first-action='promote' then='eip' then-action='start'/>"
+    for orders, expected in (("", True), (order, False)):
+        harness.configure(
+            "<resources><master id='db'/></resources><constraints>"
+            "<rsc_colocation rsc='eip' with-rsc='db' with-rsc-role='Master' score='1'/>"
+            f"{orders}</constraints>"
+        )
+        assert harness.poll().starts_before_promotion is expected
+
+
+def test_group_member_that_inherits_block_is_reported(harness: Harness) -> None:
+    harness.configure(
+        "<resources><group id='web'><meta_attributes>"
+        "<nvpair id='eip-agent-merge-block-web' name='multiple-active' value='block'/>"
+        "</meta_attributes><primitive id='eip' provider='eip-arbiter'/><primitive id='app'/>"
+        "</group></resources><constraints/>"
+    )
+    assert harness.poll().inherits_block == "app"
+    assert harness.store.peek().services.get("eip").parts == ("eip", "app")
