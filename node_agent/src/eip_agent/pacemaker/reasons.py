@@ -119,11 +119,13 @@ def _find_resource_reasons(
         elif part.get("managed") == "false":
             yield Reason(ReasonCode.RESOURCE_UNMANAGED, f"{name} is not managed")
     names = set(map(get_base_name, parts))
+    # A fail count bans nothing with `on-fail=ignore`, or with `migration-threshold=0`.
+    counted = {get_base_name(part) for part in parts if part.get("failure_ignored") != "true"}
     for history in status.iterfind(f"node_history/node[@name='{node}']/resource_history"):
         name = get_base_name(history)
         count = history.get("fail-count", "0")
         threshold = history.get("migration-threshold") or "INFINITY"
-        if name in names and parse_score(count) >= parse_score(threshold):
+        if name in counted and 0 < parse_score(threshold) <= parse_score(count):
             message = f"{name} has failed (fail count {count})"
             yield Reason(ReasonCode.RESOURCE_FAILED, message, name)
     for ban in status.iterfind(f"bans/ban[@node='{node}']"):

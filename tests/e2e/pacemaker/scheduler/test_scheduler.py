@@ -120,6 +120,18 @@ INELIGIBLE = {
         ),
         "eip has failed (fail count 2)",
     ),
+    **{
+        f"a ban, {count} failures and no threshold": (
+            cib(
+                primitive("eip", "migration-threshold=0"),
+                nodes={"n1": op_history("eip"), "n2": op_history("eip", task="stop")},
+                transient={"n2": f"fail-count-eip#monitor_10000={count}"},
+                constraints=BAN_ON_N2.format("eip"),
+            ),
+            "constraint avoid bans eip",
+        )
+        for count in (0, 2)
+    },
     "red health": (
         cib(
             EIP,
