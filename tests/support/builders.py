@@ -45,11 +45,8 @@ def resource(number: int, changes: dict[str, Any], *, for_ms: int) -> ResourceSt
         "could_run": True,
         "next_node": f"n{number}",
     }
-    values |= {
-        key: changes.pop(key)
-        for key in [*values, "reason", "reason_code", "reason_subject", "claim", "group"]
-        if key in changes
-    }
+    optional = "reason", "reason_code", "reason_subject", "claim", "group", "missing_service"
+    values |= {key: changes.pop(key) for key in [*values, *optional] if key in changes}
     return ResourceState(**values)
 
 

@@ -98,7 +98,12 @@ class Cib:
     @cached_property
     def status(self) -> ET.Element:
         """The parsed output of `crm_mon` for this copy."""
-        return parse_xml(self.crm_mon, "crm_mon")
+        status = parse_xml(self.crm_mon, "crm_mon")
+        # `crm_mon` can exit with status 0 even if the file is missing or is not a CIB.
+        if status.find("summary") is None:
+            reason = status.findtext(".//error")
+            raise CommandError(f"crm_mon cannot read the simulated CIB: {reason}")
+        return status
 
     def run(
         self, program: str, *arguments: str, success_statuses: Collection[int] = (0,)
